@@ -74,6 +74,27 @@ struct TaskCommandTests {
         }
     }
 
+    @Test("a trap in a workflow's code ends its worker and no node, and another worker goes on behind the last step")
+    func workflows() async throws {
+        let traps = ["FLOTILLA_SAMPLE_TRAPS": "1"]
+        try await CommandDesk.with("bodies", nodeArguments: ["--workflows-on", "shop"], environment: traps) { desk in
+            let first = try await worker(desk, "first", "--workflows", "--queue", "shop", environment: traps)
+            try await desk.flotilla(
+                "workflow", "start", "sample_words", "--id", "a", "--input", #"["step:one","signal"]"#)
+            try await desk.flotilla("workflow", "start", "sample_words", "--id", "bad", "--input", #"["trap:exit"]"#)
+            #expect(await first.wait(limit: CommandDesk.patience) == .exited(1))
+            try await desk.flotilla("workflow", "terminate", "bad")
+            let second = try await worker(desk, "second", "--workflows", "--queue", "shop")
+            try await desk.flotilla("workflow", "signal", "a", "word", "--value", #""two""#)
+            #expect(try await desk.json("workflow", "result", "a") == ["one", "two"])
+            for node in desk.cluster.nodes { #expect(await desk.cluster.api(node).isReady()) }
+            second.send(signal: SIGTERM)
+            #expect(await second.wait(limit: CommandDesk.patience) == .exited(0))
+            let limited = try await desk.refused("worker", "run", "--workflows", "--sandbox", code: 64)
+            #expect(limited.contains("--sandbox is for programs"), "\(limited)")
+        }
+    }
+
     private static let pythonPath: String? =
         ["/usr/bin/python3", "/usr/local/bin/python3"].first { access($0, X_OK) == 0 }
 

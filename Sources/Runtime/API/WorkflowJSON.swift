@@ -161,6 +161,7 @@ package enum WorkflowJSON {
         if let finishedAt = info.finishedAt { object["finishedAt"] = time(finishedAt) }
         if let owner = info.owner { object["owner"] = number(owner.rawValue) }
         if let parent = info.parent { object["parent"] = .string(parent) }
+        if let worker = info.worker { object["worker"] = .string(worker) }
         if let reason = info.parkedReason { object["parkedReason"] = .string(reason) }
         if let reason = info.reason { object["reason"] = .string(reason) }
         if !info.attributes.isEmpty { object["attributes"] = .object(info.attributes.mapValues(JSONText.string)) }

@@ -85,7 +85,7 @@ enum ClientTables {
             ("id", "id"), ("run", "run"), ("execution", "execution"), ("parent", "parent"), ("type", "type"),
             ("version", "version"), ("status", "status"),
             ("reason", "reason"), ("cancel requested", "cancelRequestedAt"),
-            ("owner", "owner"), ("fencing token", "epoch"),
+            ("owner", "owner"), ("body on worker", "worker"), ("fencing token", "epoch"),
             ("started", "startedAt"),
             ("finished", "finishedAt"), ("attributes", "attributes"), ("trace", "traceparent"),
             ("forked from", "forkedFrom"), ("input", "input"),

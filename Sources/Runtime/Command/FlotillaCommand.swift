@@ -28,7 +28,10 @@ public enum FlotillaCommand {
     }
 
     static func subcommands(workflows: [any RegisterableWorkflow], services: [FleetService] = []) -> [Subcommand] {
-        [NodeRunCommand.subcommand(workflows: workflows, services: services)] + ClientCommands.all.map(\.asking)
+        [
+            NodeRunCommand.subcommand(workflows: workflows, services: services),
+            WorkerRunCommand.subcommand(workflows: workflows).asking,
+        ] + ClientCommands.all.map(\.asking)
             + StorageCommands.all
             + CertificateCommands.all + ProxyCommands.all
     }

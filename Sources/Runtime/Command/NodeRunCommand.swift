@@ -42,6 +42,7 @@ enum NodeRunCommand {
             .value(
                 "role", "voter|learner",
                 "whether this node is to vote in the management group (default: as the policy chooses)"),
+            .value("workflows-on", "QUEUE", "leave the code of workflows to that queue's workers (default: it runs here)"),
             .value("label", "KEY=VALUE,...", "what is to be known of this node, such as zone=b"),
             .flag(
                 "programs",
@@ -71,8 +72,9 @@ enum NodeRunCommand {
 
     static func subcommand(workflows: [any RegisterableWorkflow], services: [FleetService]) -> Subcommand {
         Subcommand(description: description) { options in
-            try await run(
-                try configuration(try NodeSettings.complete(options)), workflows: workflows, services: services)
+            let options = try NodeSettings.complete(options)
+            let lent = options.string("workflows-on").map { queue in workflows.map { $0.onWorkers(queue: queue) } }
+            try await run(try configuration(options), workflows: lent ?? workflows, services: services)
         }
     }
 

@@ -89,6 +89,7 @@ final class NodeServices: Sendable {
             placements: PlacementView(core: core, directory: machines.directory), random: environment.random)
         tasks = TaskExchange(router, logger: configuration.logger)
         engines.tools.add(tasks)
+        engines.tools.add(tasks as any BodyLender)
         if configuration.jobs.sender == .leader { engines.tools.add(LeaderDelivery(router, desk: deliveries)) }
         serviceManager = ServiceManager(
             core: core, directory: machines.directory, attention: machines.serviceAttention,

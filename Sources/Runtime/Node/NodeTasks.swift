@@ -20,6 +20,10 @@ extension Node {
         try await exchange.finish(token, outcome)
     }
 
+    package func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8] {
+        try await exchange.exchange(request, token)
+    }
+
     package func taskQueues() async throws -> TaskQueues { try await exchange.queues() }
 
     package func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {

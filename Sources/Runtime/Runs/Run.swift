@@ -187,6 +187,8 @@ package struct Run: Sendable {
     @Sparse package var cancellation: Request?
     /// The wish that terminated a terminated run, or paused a paused one.
     @Sparse package var intervention: Request?
+    /// The name of the worker that runs its body in this epoch.
+    @Sparse package var worker: String?
     /// The processes that its code has ended.
     @Sparse package var traps: RunTraps?
     /// The home of the workflow id, if it is another group, may know where the run is: it hears of the run's removal.

@@ -68,6 +68,7 @@ extension Run {
         if let traps { writer.message(91) { traps.write(to: &$0) } }
         if let content { writer.message(92) { content.write(to: &$0) } }
         for deed in deeds ?? [] { writer.message(93) { deed.write(to: &$0) } }
+        if let worker { writer.stringAlways(94, worker) }
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -183,6 +184,7 @@ private struct RunHeader {
     var traps: RunTraps?
     var content: ArchivedContent?
     var deeds: [WorkflowDeed]?
+    var worker: String?
 
     mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -230,6 +232,7 @@ private struct RunHeader {
         case 93:
             var inner = try reader.message()
             deeds = (deeds ?? []) + [try WorkflowDeed(from: &inner)]
+        case 94: worker = try reader.string()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -264,6 +267,7 @@ private struct RunHeader {
         run.traps = traps
         run.content = content
         run.deeds = deeds
+        run.worker = worker
         return run
     }
 }

@@ -21,6 +21,8 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
     public var finishedAt: Int64?
     /// Nil while it is parked; the last owner once it has ended.
     public var owner: NodeID?
+    /// The worker that runs its body now; nil where its owner does, or nobody.
+    public var worker: String?
     /// Why a parked run waits.
     public var parkedReason: String?
     /// Why it was terminated or paused, or else is to be cancelled; empty where nobody said why, nil where none of this
@@ -53,6 +55,7 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
         startedAt = run.startedAt
         finishedAt = run.finishedAt
         owner = run.owner
+        worker = run.worker
         parkedReason = run.parkedReason
         reason = (run.intervention ?? run.cancellation)?.reason
         cancelRequestedAt = run.cancellation?.requestedAt

@@ -194,7 +194,9 @@ extension WorkflowState {
         guard let run = runs[key] else { preconditionFailure("run \(key) is gone") }
         discount(run)
         let changed = update(key) { run in
+            let epoch = run.epoch
             change(&run)
+            if run.status != .running || run.epoch != epoch { run.worker = nil }
             return run
         }
         guard let changed else { preconditionFailure("run \(key) is gone") }

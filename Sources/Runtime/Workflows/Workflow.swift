@@ -73,6 +73,8 @@ public struct WorkflowDefinition: RegisterableWorkflow {
     public let contentType: String
     /// What the workflow does.
     public let run: Run
+    /// The queue whose workers run the code; nil where the node does.
+    package var queue: String?
     /// When there is something to do for the body of a run that has only waited so far, in nanoseconds since 1970; nil for at
     /// once. It is not begun before, so that a million of them take no more than their records.
     package var beginsAt: (@Sendable (_ run: FlotillaRuns.Run, _ input: [UInt8]) -> Int64?)?

@@ -77,6 +77,7 @@ import Testing
                 #"{"queue":"q","tasks":["a"],"assignments":[{"token":?}]}"#,
             ]
         ),
+        ("POST", ["v1", "bodies", "*"], [], [#"{"offset":?}"#, #"{"offset":0,"bytes":?}"#]),
         ("POST", ["v1", "tasks", "*"], [], [#"{"output":?}"#, #"{"failure":?}"#, #"{"failure":{"message":?}}"#]),
         (
             "POST", ["v1", "graphs"], [],

@@ -75,7 +75,7 @@ struct AccessTableTests {
 
     /// Who may, by what a request is for.
     private func allowed(_ rule: AccessRule) -> Set<CertificateRole?> {
-        let open = ["/dashboard/", "/health", "/openapi.json", "/v1/awakeables/", "/v1/tasks/"]
+        let open = ["/dashboard/", "/health", "/openapi.json", "/v1/awakeables/", "/v1/bodies/", "/v1/tasks/"]
         if rule.path == "/" || open.contains(where: rule.path.hasPrefix) {
             return Set(CertificateRole.allCases.map(Optional.some) + [nil])
         }

@@ -40,6 +40,11 @@ extension FakeNode {
         if token.node == NodeID(1) { throw WorkflowError(.conflict, "the task was given to another worker") }
     }
 
+    func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8] {
+        calls.withLock { $0.changes.append("body \(token.workflowID) \(request.offset)") }
+        return [1]
+    }
+
     func taskQueues() async throws -> TaskQueues {
         var worker = TaskWorker(id: "w", queue: "media", tasks: ["resize"], slots: 2)
         worker.name = "gpu-1"

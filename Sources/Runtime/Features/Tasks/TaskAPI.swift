@@ -19,6 +19,8 @@ package protocol TaskOperations: Sendable {
     ) async throws -> [TaskToken]
     /// - Parameter outcome: nil gives it back.
     func finishTask(_ token: TaskToken, _ outcome: TaskOutcome?) async throws
+    /// - Returns: the owner's bytes, where the request asks for them.
+    func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8]
     func taskQueues() async throws -> TaskQueues
     /// - Parameter limits: without any, the queue has none from now on.
     func limitQueue(_ queue: String, _ limits: QueueLimits) async throws
@@ -78,6 +80,10 @@ package struct TaskRoutes: Sendable {
                 "released?": .flag,
             ], answers: [204: .nothing]
         ).needsBody(),
+        AccessRule("POST", "/v1/bodies/{token}", .itsOwnToken).says(
+            "exchangeWithBody",
+            "Carries what a workflow's body on a Swift worker and the owner of its run tell each other.",
+            body: ["offset": .whole, "bytes?": .text], ["bytes": .text]),
     ]
 
     package func routes(for path: [String]) -> [HTTPAPI.Route]? {
@@ -89,6 +95,7 @@ package struct TaskRoutes: Sendable {
             return [("POST", { try await beat(path[2], $0) })]
         case 3 where path.starts(with: ["v1", "queues"]): return [("PUT", { try await limit(path[2], $0) })]
         case 3 where path.starts(with: ["v1", "tasks"]): return [("POST", { try await finish(path[2], $0) })]
+        case 3 where path.starts(with: ["v1", "bodies"]): return [("POST", { try await exchange(path[2], $0) })]
         default: return nil
         }
     }
@@ -186,6 +193,19 @@ package struct TaskRoutes: Sendable {
         }
         try await node.finishTask(token, outcome)
         return HTTPResponse(status: 204)
+    }
+
+    private func exchange(_ text: String, _ request: HTTPRequest) async throws -> HTTPResponse {
+        try request.allowQuery()
+        guard let token = TaskToken(text) else { throw Problem.notFound("'\(text.prefix(100))' is no token of a body") }
+        let body = try request.object(allowing: ["offset", "bytes"])
+        let sent = try body.string("bytes").map(Base64Text.decode)
+        guard case .integer(let offset)? = body["offset"], sent != .some(nil) else {
+            throw Problem.badRequest("say an offset, and perhaps bytes in base64")
+        }
+        let exchange = BodyExchange(offset: Int(offset), bytes: (sent ?? nil).map { LinkBytes($0) })
+        let bytes = try await node.exchangeWithBody(token, exchange)
+        return .json(try JSONCoding.encode(["bytes": LinkBytes(bytes)]))
     }
 
     private func worker(_ id: String, _ body: JSONObject) throws -> TaskWorker {

@@ -132,29 +132,42 @@ package final class TaskDesk: Sendable {
         _ offer: TaskOffer, _ input: [UInt8], _ workflowID: String, _ step: StepContext, _ ledger: TaskLedger,
         _ losses: Int, _ progress: [UInt8]?
     ) async throws -> (TaskRecord, TaskAssignment, number: UInt64) {
-        let (number, taker) = try await taker(for: offer)
-        let secret = [random(), random()].flatMap { number in
-            (0..<8).map { UInt8(truncatingIfNeeded: number >> ($0 * 8)) }
-        }
-        let token = TaskToken(workflowID: workflowID, node: node, secret: secret)
-        let record = TaskRecord(
-            worker: taker.worker.id, workerName: taker.worker.name, digest: token.digest, attempt: step.attempt,
-            losses: losses, progress: progress)
-        do {
-            // On record before anybody begins: whoever owns the run next knows who is at it.
+        let token = makeToken(for: workflowID)
+        let work = TaskWork(
+            token: token.text, task: offer.task, input: input, idempotencyKey: step.idempotencyKey,
+            attempt: step.attempt, needs: offer.needs, progress: progress)
+        let given = try await give(work, offer) { worker in
+            let record = TaskRecord(
+                worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,
+                losses: losses, progress: progress)
             try await step.record(record)
+            let assignment = assign(record)
+            ledger.add(assignment, record.digest, self)
+            return (record, assignment)
+        }
+        return (given.recorded.0, given.recorded.1, given.number)
+    }
+
+    func makeToken(for workflowID: String) -> TaskToken {
+        let secret = withUnsafeBytes(of: (random(), random())) { Array($0) }
+        return TaskToken(workflowID: workflowID, node: node, secret: secret)
+    }
+
+    /// Waits for a worker, and gives it the work; the caller leaves the number once the worker has it no more.
+    /// - Parameter record: comes before the worker begins, so that whoever owns the run next knows who is at it.
+    func give<Recorded>(
+        _ work: TaskWork, _ offer: TaskOffer, record: (TaskWorker) async throws -> Recorded
+    ) async throws -> (number: UInt64, worker: TaskWorker, recorded: Recorded) {
+        let (number, taker) = try await taker(for: offer)
+        do {
+            let recorded = try await record(taker.worker)
+            taker.work.fulfill(work)
+            return (number, taker.worker, recorded)
         } catch {
             leave(number)
             taker.work.fulfill(nil)
             throw error
         }
-        let assignment = assign(record)
-        ledger.add(assignment, record.digest, self)
-        taker.work.fulfill(
-            TaskWork(
-                token: token.text, task: offer.task, input: input,
-                idempotencyKey: step.idempotencyKey, attempt: step.attempt, needs: offer.needs, progress: progress))
-        return (record, assignment, number)
     }
 
     private func taker(for offer: TaskOffer) async throws -> (number: UInt64, Taker) {
@@ -199,7 +212,7 @@ package final class TaskDesk: Sendable {
     }
 
     /// No worker has the task any more, so that another one may begin where its queue has a limit.
-    private func leave(_ number: UInt64) {
+    func leave(_ number: UInt64) {
         guard let offer = state.withLock({ $0.given.removeValue(forKey: number) }), isLimited(offer.queue) else {
             return
         }

@@ -11,6 +11,8 @@ import FlotillaWorkflows
 package final class TaskExchange: Sendable {
     package let broker: TaskBroker
     package let desk: TaskDesk
+    /// The links of bodies that this node has lent, by the digests of their tokens.
+    let links = Lock<[[UInt8]: LentBody.Link]>([:])
     private let router: WorkflowRouter
     private let logger: FlotillaLogger
     /// Nodes that did not answer, and until when others are asked in their place.
@@ -58,7 +60,7 @@ package final class TaskExchange: Sendable {
         }
         return [
             answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
-            answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self),
+            answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
         ]
     }
 
@@ -247,6 +249,13 @@ package final class TaskExchange: Sendable {
             try await loop.sleep(for: .milliseconds(100))
         }
         throw WorkflowError(.unavailable, "the task's run has no owner now; tell the same again")
+    }
+
+    /// Brings a worker's request to the node that has lent it a body.
+    /// - Throws: `WorkflowError` with `conflict` where that body is over.
+    package func exchange(_ request: BodyExchange, _ token: TaskToken) async throws -> [UInt8] {
+        guard router.directory.read({ $0.nodes[token.node] != nil }) else { throw WorkflowError.bodyIsOver }
+        return try await ask(ExchangeWithBody(digest: token.digest, request: request), of: token.node).wrappedValue
     }
 
     // MARK: Owners

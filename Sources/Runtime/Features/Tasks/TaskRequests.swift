@@ -1,3 +1,4 @@
+import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
 import FlotillaValues
@@ -100,6 +101,22 @@ struct FinishTask: TaskRequest {
     func perform(on exchange: TaskExchange) async throws -> Reply {
         let news = outcome.map(TaskAssignment.News.outcome) ?? .released
         return Reply(isRecorded: try await exchange.desk.finish(digest, news))
+    }
+}
+
+/// Passes on to the owner of a run what the worker with its body says or asks.
+struct ExchangeWithBody: TaskRequest {
+    typealias Reply = LinkBytes
+    static let name = "exchangeWithBody"
+    @Base64 var digest: [UInt8]
+    var request: BodyExchange
+
+    func perform(on exchange: TaskExchange) async throws -> LinkBytes {
+        guard let link = exchange.links.withLock({ $0[digest] }) else { throw WorkflowError.bodyIsOver }
+        link.noteContact()
+        guard let bytes = request.bytes else { return LinkBytes(try await link.outgoing(from: request.offset)) }
+        try link.receive(bytes.wrappedValue, at: request.offset)
+        return LinkBytes([])
     }
 }
 

@@ -41,6 +41,7 @@ struct WorkerConnection: Sendable {
                 if (200..<300).contains(answer.status) {
                     return (try? JSONText(parsing: answer.body)) ?? .null
                 }
+                if answer.status == 409, path.hasPrefix("/v1/bodies") { throw WorkflowError.bodyIsOver }
                 // A node of an earlier version knows nothing of workers.
                 let isUnknown = answer.status == 404 && path.hasPrefix("/v1/workers")
                 guard isUnknown || answer.status == 503 || answer.status == 429 else {
@@ -59,5 +60,12 @@ struct WorkerConnection: Sendable {
             }
             try await Task.sleep(for: backoff.next(using: &generator))
         }
+    }
+
+    func exchange(_ request: BodyExchange, _ token: String) async throws -> [UInt8] {
+        let answer = try await post(
+            "/v1/bodies/\(token)", JSONText(parsing: JSONCoding.encode(request)), wait: BodyExchange.wait,
+            limit: TaskDesk.beatInterval)
+        return try JSONCoding.decode([String: LinkBytes].self, from: answer.bytes)["bytes"]?.wrappedValue ?? []
     }
 }

@@ -2,7 +2,7 @@ import FlotillaAPI
 import FlotillaIO
 import FlotillaValues
 
-/// `flotilla worker run`: does tasks by programs, whose input is JSON on standard input.
+/// `flotilla worker run`: does tasks by programs, whose input is JSON on standard input, or runs bodies of workflows.
 struct WorkerProgram: Sendable {
     /// The commands of the tasks, by their names.
     var commands: [String: String]
@@ -14,6 +14,8 @@ struct WorkerProgram: Sendable {
     /// How long tasks may go on once the worker is to end.
     var patience: Duration = .seconds(30)
     let connection: WorkerConnection
+    /// Set where the tasks are bodies.
+    var bodies: BodyWorker?
 
     /// How long a worker that is to end tries to tell of a task.
     private static let farewellTime: Duration = .seconds(5)
@@ -133,7 +135,8 @@ struct WorkerProgram: Sendable {
                 try await Task.sleep(for: TaskDesk.beatInterval)
                 let tokens = work.withLock { Array($0.running.keys) }
                 guard !tokens.isEmpty else { continue }
-                let assignments = tokens.map { JSONText.object(["token": .string($0)]) }
+                // The link of a body says that it goes on.
+                let assignments = (bodies == nil ? tokens : []).map { JSONText.object(["token": .string($0)]) }
                 let answer = try await connection.post(
                     "/v1/workers/\(worker.id)/heartbeat", profile(current(work), ["assignments": .array(assignments)]),
                     limit: TaskDesk.beatInterval)
@@ -153,6 +156,13 @@ struct WorkerProgram: Sendable {
 
     private func perform(_ task: GivenTask, _ work: Lock<Work>) async {
         guard let isToEnd = work.withLock({ $0.running[task.token] }) else { return }
+        defer {
+            work.withLock { work in
+                work.running[task.token] = nil
+                for (name, amount) in task.resources { work.resources[name, default: 0] += amount }
+            }
+        }
+        if let bodies { return await bodies.run(until: isToEnd) { try await connection.exchange($0, task.token) } }
         let told = Promise<Void>()
         // Nil where it was ended early.
         let answer = await withTaskGroup(of: [String: JSONText]?.self) { group in
@@ -183,10 +193,6 @@ struct WorkerProgram: Sendable {
             }
             try? await told.wait()
             group.cancelAll()
-        }
-        work.withLock { work in
-            work.running[task.token] = nil
-            for (name, amount) in task.resources { work.resources[name, default: 0] += amount }
         }
     }
 

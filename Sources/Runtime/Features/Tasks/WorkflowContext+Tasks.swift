@@ -43,16 +43,13 @@ extension WorkflowContext {
             throw WorkflowError(
                 .inputTooLarge, "the input of task '\(name)' takes \(input.count) bytes, the limit is \(inputMax)")
         }
-        guard let exchange = execution.environment.context.tools.get(TaskExchange.self) else {
-            throw WorkflowError(.unavailable, "this node gives no tasks to workers")
-        }
         var policy = retry
         policy.isCancelledWithRun = true
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }
         let ledger = TaskLedger()
         do {
-            let output = try await self.step(step ?? name, retry: policy) { [offer, workflowID] step in
-                let bytes = try await exchange.desk.perform(offer, input: input, for: workflowID, in: step, ledger)
+            let output = try await self.step(step ?? name, retry: policy) { [offer] step in
+                let bytes = try await perform(offer, input: input, in: step, ledger)
                 do {
                     return try JSONCoding.decode(type, from: bytes)
                 } catch {
@@ -67,5 +64,17 @@ extension WorkflowContext {
             ledger.settle(isRecorded: !(error is CancellationError))
             throw error
         }
+    }
+
+    private func perform(
+        _ offer: TaskOffer, input: [UInt8], in step: StepContext, _ ledger: TaskLedger
+    ) async throws -> [UInt8] {
+        if let exchange = execution.environment.context.tools.get(TaskExchange.self) {
+            return try await exchange.desk.perform(offer, input: input, for: workflowID, in: step, ledger)
+        }
+        guard let owner = execution.environment.owner as? BodyOwner else {
+            throw WorkflowError(.unavailable, "this node gives no tasks to workers")
+        }
+        return try await owner.perform(offer, input: input, in: step)
     }
 }

@@ -19,6 +19,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case pruneRun(PruneRun)
     case pruneFinished(PruneFinished)
     case archiveEnded(ArchiveEnded)
+    case lendRun(LendRun)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -53,6 +54,7 @@ enum OperationNumber: UInt32 {
     case forkRun = 85
     case heartbeat = 90
     case archiveEnded = 92
+    case lendRun = 94
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -106,6 +108,7 @@ extension WorkflowOperation {
         case .pruneRun: .pruneRun(try PruneRun(from: &reader))
         case .pruneFinished: .pruneFinished(try PruneFinished(from: &reader))
         case .archiveEnded: .archiveEnded(try ArchiveEnded(from: &reader))
+        case .lendRun: .lendRun(try LendRun(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -158,6 +161,7 @@ extension WorkflowOperation {
         case .pruneRun(let operation): operation.encoded
         case .pruneFinished(let operation): operation.encoded
         case .archiveEnded(let operation): operation.encoded
+        case .lendRun(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -194,6 +198,7 @@ extension WorkflowOperation {
         case .pruneRun(let operation): operation.subject
         case .pruneFinished(let operation): operation.subject
         case .archiveEnded(let operation): operation.subject
+        case .lendRun(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -224,6 +229,7 @@ extension WorkflowState {
         case .pruneRun(let operation): try operation.apply(to: &self, context)
         case .pruneFinished(let operation): try operation.apply(to: &self, context)
         case .archiveEnded(let operation): try operation.apply(to: &self, context)
+        case .lendRun(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

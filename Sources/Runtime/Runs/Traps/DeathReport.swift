@@ -16,6 +16,9 @@ package struct DeathReport: Hashable, Sendable {
         }
     }
 
+    /// Stands for the node where the process was a worker's.
+    package static let worker = NodeID(0)
+
     /// Whose process ended.
     package var node: NodeID
     /// What it was at work on.

@@ -47,6 +47,9 @@ package struct RunTraps: Hashable, Sendable {
     package var reason: String {
         let remedy = "resume it once its code is mended, or fork or terminate it"
         for (deaths, place) in [(deaths, "was at work"), (queries, "was asked something")] where deaths.areNoChance {
+            guard deaths.last?.node != DeathReport.worker else {
+                return "\(deaths.count) workers were lost while it \(place): \(remedy)"
+            }
             let nodes = Set(deaths.map(\.node)).sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
             return "\(deaths.count) processes, of node \(nodes), ended without a word while it \(place): \(remedy)"
         }

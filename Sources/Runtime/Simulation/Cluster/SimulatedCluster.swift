@@ -26,6 +26,8 @@ public final class SimulatedCluster: @unchecked Sendable {
 
     /// Sends the requests of jobs, of the nodes that start from now on; nil for nobody.
     package var sender: (any HTTPSender)?
+    /// Without workers, as in users' tests, nodes run the code that they would leave to them.
+    package var hasWorkers = false
 
     /// How busy each node says that its machine is, from 0 to 1.
     public var machineLoad = 0.0 { didSet { sharedLoad.withLock { [machineLoad] in $0 = machineLoad } } }
@@ -184,8 +186,8 @@ public final class SimulatedCluster: @unchecked Sendable {
 
     private func start(_ number: Int) {
         let process = world.start(NodeID(UInt64(number)))
-        let definitions = (workflows[number] ?? []).map { [stepFaults] in
-            $0.definition.intercepted(by: stepFaults.meet)
+        let definitions = (workflows[number] ?? []).map { [stepFaults, hasWorkers] in
+            hasWorkers ? $0.definition : $0.definition.intercepted(by: stepFaults.meet)
         }
         let node = Node(
             configuration(number, process), workflows: definitions, services: services[number] ?? [],

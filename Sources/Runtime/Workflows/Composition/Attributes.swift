@@ -27,7 +27,7 @@ extension RunExecution {
         let step = count("$attributesRead", counter: .steps)
         let record = RecordKey(.step, step)
         let reply = try await ask(record, .record) { [self] in
-            inspect { run in self.submit(run.attributes.texts, as: step, mayLeave: true) }
+            inspect(about: nil) { run in self.submit(run.attributes.texts, as: step, mayLeave: true) }
         }
         guard case .outcome(.value(let value)) = reply else { throw unexpected(record) }
         return try recordedValue(value, of: record, "\(step)")

@@ -8,6 +8,8 @@ package final class CancelRequest: Sendable {
     }
     private let state = Lock(State())
 
+    package init() {}
+
     package var isMade: Bool { state.withLock { $0.isMade } }
 
     package func make() {

@@ -162,8 +162,12 @@ extension WorkflowEngine: WorkflowObserver {
         environment.logger.log(.debug, "run begins on \(node)", execution.metadata)
         // The one task that its creator may leave behind: a body that never ends would hold up the node's end, and the
         // next life of its run, for ever.
-        let body = Task(executorPreference: execution.executor) {
-            await TrapMark.$current.withValue(execution.mark) { await self.runBody(of: execution, definition) }
+        let body = Task(executorPreference: execution.loan == nil ? execution.executor : nil) {
+            if let loan = execution.loan {
+                await self.serve(loan, execution)
+            } else {
+                await TrapMark.$current.withValue(execution.mark) { await execution.runBody(definition) }
+            }
             execution.endBody()
             stop.fulfill(.ended)
             self.state.withLock { $0.clearUnresponsive(execution) }
@@ -207,7 +211,8 @@ extension WorkflowEngine: WorkflowObserver {
                 guard let run else { return nil }
                 // Not on the loop, whose memory has the state: what is free between its parts is not given back.
                 let execution = RunExecution(
-                    key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel)
+                    key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel,
+                    loan: loan(of: run, assignment.key))
                 if state.withLock({ $0.enter(execution) }) { return execution }
             }
         } catch is CancellationError {
@@ -216,53 +221,6 @@ extension WorkflowEngine: WorkflowObserver {
             stopRunning(because: "\(error)")
             return nil
         }
-    }
-
-    /// Runs the user's function and records how it ended, unless it ended because it was stopped here.
-    private func runBody(of execution: RunExecution, _ definition: WorkflowDefinition) async {
-        let context = WorkflowContext(execution: execution)
-        let result: RunResult
-        do {
-            let output = try await definition.run(try await execution.input(), context)
-            try execution.checkSize(output, "the output of \(definition.type)")
-            result = .success(try environment.codec.encode(output))
-        } catch let error as WorkflowError where error.code == .cancelled && execution.isCancelled {
-            result = .cancelled
-        } catch let error as WorkflowError where error.code == .undecodableInput && execution.hasMetNothing {
-            _ = execution.stopForMismatch(error, at: nil)
-            return
-        } catch {
-            result = .failure(WorkflowFailure(error))
-        }
-        guard !Task.isCancelled, !execution.isOver else { return }
-        do {
-            try await execution.finish(with: result)
-            execution.report(result)
-        } catch is CancellationError {
-            // Stopped or lost meanwhile, and the next owner ends it; or this node has seen the end before the answer.
-            if await hasEnded(execution) { execution.report(result) }
-        } catch let error as WorkflowError where error.code == .resultTooLarge {
-            let failure = RunResult.failure(WorkflowFailure(error))
-            if (try? await execution.finish(with: failure)) != nil { execution.report(failure) }
-        } catch {
-            environment.logger.log(
-                .error, "the end of a run was not recorded: \(error)", execution.metadata)
-        }
-    }
-
-    /// Whether the end of a traced run is on record, by this execution.
-    private func hasEnded(_ execution: RunExecution) async -> Bool {
-        guard execution.isTraced else { return false }
-        let (key, epoch) = (execution.key, execution.epoch)
-        // No child: this task is cancelled.
-        return await Task { [environment] in
-            let hasEnded = try? await environment.withMachine { machine in
-                machine.state.runs[key].map { run in
-                    run.epoch == epoch && [.completed, .failed, .cancelled].contains(run.status)
-                }
-            }
-            return (hasEnded ?? nil) ?? false
-        }.value
     }
 
     /// Names the steps in the log that go on in spite of their cancellation. A timer, because every task here is

@@ -37,15 +37,11 @@ package struct HistoryReplay {
     /// - Returns: nil where the code does what is recorded.
     package func difference() async throws -> Difference? {
         let notes = ReplayNotes()
-        let journal = CheckpointJournal(worker: ReplayWorker(), loop: ReplayLoop(), logger: .silent) {
-            MemoryCheckpointStore()
-        }
+        let journal = CheckpointJournal.standAlone()
         let (key, run) = try record(in: journal)
         let environment = EngineEnvironment(
-            client: ReplayClient(), group: Self.group,
-            context: EngineContext(
-                boot: 0, definitions: [:], checkpoints: journal, loop: ReplayLoop(), random: { 0 }),
-            bells: RunBells(of: Lock(EngineState())))
+            withoutReplicaOf: Self.group,
+            context: EngineContext(boot: 0, definitions: [:], checkpoints: journal, loop: ReplayLoop(), random: { 0 }))
         let execution = RunExecution(
             key: key, recorded: run, environment: environment, stop: Promise(), cancel: CancelRequest(),
             replay: notes)
@@ -175,49 +171,4 @@ extension WorkflowEvent {
         case .failedStep, .sleep, .message, .reply, .receipt, .awakeable: true
         }
     }
-}
-
-// MARK: A world in which nothing happens
-
-/// Never asked: what is not recorded ends the body's branch first.
-private struct ReplayClient: GroupProposer {
-    var node: NodeID { NodeID(0) }
-    private var refusal: GroupError { GroupError(.stopped, "nothing is recorded while a history is replayed") }
-
-    func propose(_ operations: [Operation], ownerEpoch: UInt64) async throws -> Answer { throw refusal }
-    func barrier() async throws { throw refusal }
-    func withState<Result: Sendable>(
-        _ body: @escaping @Sendable (any StateMachine) -> Result
-    ) async throws -> Result { throw refusal }
-    func propose(
-        _ operations: [Operation], ownerEpoch: UInt64,
-        completion: @escaping @Sendable (Result<Answer, any Error>) -> Void
-    ) { completion(.failure(refusal)) }
-    func inspect(_ body: @escaping @Sendable (any StateMachine) -> Void) {}
-}
-
-/// Does its work where it is given.
-private struct ReplayWorker: Worker {
-    func submit(
-        _ work: @escaping @Sendable () -> Void, then completion: @escaping @Sendable () -> Void, on loop: any Loop
-    ) {
-        work()
-        completion()
-    }
-    func shutdown() async {}
-}
-
-/// Time stands still: no sleep of a replay waits.
-private final class ReplayLoop: Loop {
-    var now: MonotonicTime { MonotonicTime(nanoseconds: 0) }
-    var wallNow: WallTime { WallTime(nanoseconds: 0) }
-    func execute(_ work: @escaping @Sendable () -> Void) { work() }
-    /// By a task, which a simulation keeps on its thread.
-    func executeOnPool(_ work: @escaping @Sendable () -> Void) { Task { work() } }
-    func enqueue(_ job: consuming ExecutorJob) { preconditionFailure("no actor lives on a replay's loop") }
-    func schedule(at deadline: MonotonicTime, _ work: @escaping @Sendable () -> Void) -> TimerToken {
-        preconditionFailure("a replay waits for nothing")
-    }
-    func cancel(_ timer: TimerToken) {}
-    func preconditionOnLoop() {}
 }

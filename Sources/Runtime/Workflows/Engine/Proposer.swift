@@ -11,6 +11,8 @@ package struct EngineEnvironment: Sendable {
     package let context: EngineContext
     /// Ring where runs of the group change.
     package let bells: RunBells
+    /// Set on a worker, where it is asked in place of the group and the history.
+    package var owner: (any DistantOwner)?
 }
 
 extension EngineEnvironment {
@@ -47,6 +49,9 @@ extension EngineEnvironment {
         _ operation: WorkflowOperation, ownerEpoch: UInt64, backoff: Backoff = Backoff(),
         completion: @escaping @Sendable (Result<OperationResult, any Error>) -> Void
     ) {
+        if let owner {
+            return owner.propose(operation.encoded) { answer in completion(Result { try result(of: answer.get()) }) }
+        }
         client.propose([operation.encoded], ownerEpoch: ownerEpoch) { [self] outcome in
             switch outcome {
             case .failure(let error as GroupError) where error.isTemporary:

@@ -71,7 +71,8 @@ extension RunExecution {
         progress.withLock { $0.journal.beginLookUp() }
         defer { progress.withLock { $0.journal.endLookUp() } }
         let records = try await readingCheckpoints { journal in
-            try await journal.page(of: key, from: number, limit: Self.replayPage, until: series.end)
+            if let owner = environment.owner { return try await owner.page(of: series.name, from: number) }
+            return try await journal.page(of: key, from: number, limit: Self.replayPage, until: series.end)
         }
         progress.withLock { $0.replayed[series.name] = records.count > 1 ? records : nil }
         return records[0]
@@ -93,7 +94,7 @@ extension RunExecution {
     }
 
     /// Records that are read at a time while a body is replayed.
-    private static let replayPage = 256
+    package static let replayPage = 256
 
     /// A store that fails is no failure of the run, which goes on elsewhere.
     private func readingCheckpoints<Result>(

@@ -35,7 +35,7 @@ extension RunExecution {
         }
         let reply = try await ask(record, .wait, look: Journal.Look(body: look)) { [self] in
             wait(record, until: deadline) { find(.time) }
-            inspect(look)
+            inspect(about: child, look)
         }
         switch reply {
         case .outcome(.value(let value)): return try decode(value, "\(step)")
@@ -44,8 +44,10 @@ extension RunExecution {
         }
     }
 
-    /// Looks at the run as it stands on this node; on the loop.
-    package func inspect(_ body: @escaping @Sendable (Run) -> Void) {
+    /// Looks at the run as it stands on its owner; on the loop.
+    /// - Parameter part: the child or the ask that `body` looks at, beside attributes: a worker is sent no more.
+    package func inspect(about part: StepKey?, _ body: @escaping @Sendable (Run) -> Void) {
+        if let owner = environment.owner { return owner.inspect(about: part, body) }
         let key = key
         environment.client.inspect { machine in
             if let run = (machine as? WorkflowStateMachine)?.state.runs[key] { body(run) }

@@ -56,7 +56,7 @@ extension RunExecution {
         }
         let reply = try await ask(record, .wait, look: Journal.Look(child: child, body: look)) { [self] in
             wait(record, until: nil)
-            inspect(look)
+            inspect(about: child, look)
         }
         switch reply {
         case .outcome(.value(let end)):

@@ -190,7 +190,7 @@ extension RunExecution {
         return isTooLarge ? Int64.max : sum
     }
 
-    private func stepContext(_ step: StepKey, attempt: Int, _ heart: StepHeart) -> StepContext {
+    package func stepContext(_ step: StepKey, attempt: Int, _ heart: StepHeart) -> StepContext {
         StepContext(
             fencingToken: epoch, attempt: attempt,
             clock: NodeClock(loop: environment.loop), cancel: cancel, heart: heart,

@@ -85,6 +85,8 @@ package final class RunExecution: Sendable {
     package let cancel: CancelRequest
     /// Set where what a run has recorded is held against code: nothing may have effects then.
     package let replay: ReplayNotes?
+    /// Set where a worker runs the body: what happens to the run is told there.
+    package let loan: (any BodyLoan)?
     /// The run id, and behind its first execution the execution's number.
     package let executionName: String
     /// How many steps, sleeps and checkpoints are recorded.
@@ -99,7 +101,7 @@ package final class RunExecution: Sendable {
 
     package init(
         key: RunKey, recorded: Run, environment: EngineEnvironment, stop: Promise<Stop>, cancel: CancelRequest,
-        replay: ReplayNotes? = nil
+        replay: ReplayNotes? = nil, loan: (any BodyLoan)? = nil
     ) {
         self.key = key
         self.recorded = recorded
@@ -107,6 +109,7 @@ package final class RunExecution: Sendable {
         self.stop = stop
         self.cancel = cancel
         self.replay = replay
+        self.loan = loan
         executionName = recorded.execution == 1 ? "\(recorded.runID)" : "\(recorded.runID).\(recorded.execution)"
         recordedCount =
             recorded.stepCount + UInt64(recorded.timers.count)

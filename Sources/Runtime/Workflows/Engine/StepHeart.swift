@@ -20,7 +20,7 @@ package final class StepHeart: Sendable {
     }
 
     private let execution: RunExecution
-    private let step: StepKey
+    package let step: StepKey
     private let attempt: Int
     /// In JSON, how far the attempt before was; nil where it did not say that, or there was none.
     package let progressBefore: [UInt8]?

@@ -1,15 +1,15 @@
 import FlotillaIO
-import FlotillaValues
+package import FlotillaValues
 
 /// A workflow that others update, and that begins with the first one.
-package struct SharedWorkflow: Sendable {
+package struct SharedWorkflow: Codable, Sendable {
     package var id: String
     /// The name of its type.
     package var type: String
     /// Nil for the newest.
     package var version: UInt32?
     /// What it begins with.
-    package var input: [UInt8]
+    @Base64 package var input: [UInt8]
 
     package init(id: String, type: String, version: UInt32? = nil, input: [UInt8]) {
         self.id = id

@@ -10,9 +10,9 @@ public protocol SpanSink: Sendable {
 }
 
 /// An attempt at a step, or an execution of a workflow from its start to its end.
-public struct WorkflowSpan: Hashable, Sendable {
+public struct WorkflowSpan: Hashable, Codable, Sendable {
     /// What a span is of.
-    public enum Kind: String, Sendable {
+    public enum Kind: String, Codable, Sendable {
         /// An execution, from its start to its end.
         case workflow
         /// An attempt at a step.

@@ -207,6 +207,7 @@ struct OperationBytesTests {
         ),
         (.archiveEnded(keptBytes: 5), "92 0805"),
         (.death(DeathReport(node: NodeID(1), suspects: [.init(sequence: 2, epoch: 3)])), "93 0801120408021003"),
+        (.lendRun(run, to: "w", reassigns: true), "94 0a01611210000000000000000700000000000000011a01772001"),
     ]
 
     @Test("every operation is written and read as released versions do it")
@@ -229,7 +230,7 @@ struct OperationBytesTests {
         66: "take", 67: "reply", 68: "createAwakeable", 69: "complete", 70: "announce", 71: "setAttributes",
         72: "continueRun", 73: "post", 74: "settle", 75: "takeEnd", 76: "reportEnd", 77: "closeChild",
         80: "recordProgress", 85: "forkRun", 90: "heartbeat", 91: "reportTrap", 92: "archiveEnded",
-        93: "reportDeath",
+        93: "reportDeath", 94: "lendRun",
     ]
 
     @Test("a number, version or field that this version does not know stops the group, and is named")

@@ -28,6 +28,9 @@ extension WorkflowEngine {
         if let traps = run.traps, traps.hasEndedByQuery {
             throw WorkflowError(.wrongState, "workflow '\(id)' is asked nothing any more: \(traps.reason)")
         }
+        if let queue = definitions[run.type]?.queue, let lender {
+            return try await lender.answer(name, input: input, of: run, key, on: queue, in: environment)
+        }
         let address = RunAddress(workflowID: id, runID: run.runID)
         let mark = environment.context.traps.mark(queryOf: run, address, in: environment.group)
         mark.enter()
@@ -50,7 +53,7 @@ extension WorkflowEngine {
         return try Self.ask(try await replay.answer(to: name), input)
     }
 
-    private static func ask(_ answer: QueryAnswer, _ input: [UInt8]) throws -> [UInt8] {
+    package static func ask(_ answer: QueryAnswer, _ input: [UInt8]) throws -> [UInt8] {
         do {
             return try answer(input)
         } catch let error as WorkflowError {

@@ -57,7 +57,7 @@ extension RunExecution {
 
     /// - Parameter earliest: before this there is no other try.
     private func waitForEnd(of ask: StepKey, from earliest: Int64) {
-        inspect { [self] run in
+        inspect(about: ask) { [self] run in
             let end = run.messages?.end(of: ask) ?? .max
             wait(RecordKey(.receipt, ask), until: max(end, earliest)) { [self] in
                 submit(

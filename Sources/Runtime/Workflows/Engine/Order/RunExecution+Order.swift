@@ -97,6 +97,7 @@ extension RunExecution {
 
     /// Something was recorded. On the loop, in the order of the record.
     package func learn(_ record: RecordKey, _ known: RecordedOutcome) {
+        if let loan { return loan.tell(.recorded(record, known)) }
         let now = environment.loop.now
         progress.withLock { progress in
             progress.activity.last = now
@@ -112,17 +113,21 @@ extension RunExecution {
 
     /// Whether the body waits for what others may have told the run.
     /// - Parameter child: as of `look(at:child:)`.
-    package func looks(at child: StepKey?) -> Bool { progress.withLock { !$0.isOver && $0.journal.looks(at: child) } }
+    package func looks(at child: StepKey?) -> Bool {
+        loan != nil ? child != nil : progress.withLock { !$0.isOver && $0.journal.looks(at: child) }
+    }
 
     /// Others have told the run something, which may be what the body waits for. On the loop.
     /// - Parameter child: the one whose end the run was told of.
     package func look(at run: Run, child: StepKey?) {
+        if let loan, let child { return loan.tell(.childEnded(child, run)) }
         let looks = progress.withLock { $0.isOver ? [] : $0.journal.looks(child: child) }
         for look in looks { look(run) }
     }
 
     /// The state was replaced. On the loop.
     package func lookAgain(at run: Run) {
+        if let loan { return loan.tell(.replaced) }
         let unanswered = progress.withLock { progress in
             progress.journal.mail.replace(by: run.messages)
             return progress.journal.unanswered
@@ -143,6 +148,7 @@ extension RunExecution {
 
     /// The run was asked to end.
     package func requestEnd() {
+        if let loan { return loan.tell(.endRequested) }
         progress.withLock { $0.journal.end.request() }
         executor.ring()
     }

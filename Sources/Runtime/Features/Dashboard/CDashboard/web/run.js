@@ -28,6 +28,7 @@ export default {
       facts([
         ["Workflow", typeName(run)],
         ["Node", run.owner && `${run.owner}`],
+        ["Worker", run.worker],
         ["Started", moment(run.startedAt)],
         [run.finishedAt ? "Took" : "For", runTime(run)],
         ["Owners so far", run.epoch > 1 && `${run.epoch}`],

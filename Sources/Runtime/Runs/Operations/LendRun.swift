@@ -1,0 +1,80 @@
+package import FlotillaActors
+import FlotillaIO
+import FlotillaValues
+
+extension FeatureLevel {
+    /// Bodies may run on workers from this level on.
+    package static let loans: UInt32 = 5
+}
+
+extension WorkflowOperation {
+    /// Records which worker runs a run's body. Under the run's epoch.
+    package struct LendRun: Hashable, Sendable {
+        package var address: RunAddress
+        /// The worker's name; nil where none has the body any more.
+        package var worker: String?
+        /// The run is assigned anew, since a worker that may still be at a step has its fencing token.
+        package var reassigns: Bool
+    }
+
+    package static func lendRun(_ address: RunAddress, to worker: String?, reassigns: Bool = false) -> WorkflowOperation
+    {
+        .lendRun(LendRun(address: address, worker: worker, reassigns: reassigns))
+    }
+
+    /// Whether the body of that workflow may ask for it: nothing else that a worker sends reaches the log.
+    package func isAllowed(toBodyOf workflowID: String) -> Bool {
+        guard subject == workflowID else { return false }
+        switch self {
+        // The archive adds these numbers.
+        case .recordStep(let step): return max(step.step.occurrence, step.keeping) <= UInt64(Int64.max)
+        // Other names with '$' are the history's own series.
+        case .setCheckpoint(let value):
+            return !value.checkpoint.name.text.hasPrefix("$") || StreamKey.isStream(value.checkpoint.name)
+        case .relation(.send(let send)):
+            switch send.message.content {
+            case .signal, .startChild: return send.message.step != nil && send.message.former == nil
+            case .closeChild, .reportEnd: return false
+            }
+        case .recordFailure, .recordProgress, .startTimer, .fireTimer, .finishRun, .composition, .relation(.takeEnd),
+            .message(.limit), .message(.announce), .message(.take), .message(.reply), .message(.createAwakeable):
+            return true
+        default: return false
+        }
+    }
+}
+
+extension WorkflowOperation.LendRun: ReplicatedOperation {
+    static var number: OperationNumber { .lendRun }
+    var subject: String? { address.workflowID }
+
+    func write(to writer: inout ProtobufWriter) {
+        writer.write(address)
+        if let worker { writer.stringAlways(3, worker) }
+        writer.bool(4, reassigns)
+    }
+
+    init(from reader: inout ProtobufReader) throws(WireError) {
+        var fields = RunFields()
+        var (worker, reassigns) = (String?.none, false)
+        while let field = try reader.next() {
+            switch field {
+            case 3: worker = try reader.string()
+            case 4: reassigns = try reader.bool()
+            default: try fields.read(field, of: Self.number, from: &reader)
+            }
+        }
+        self.init(address: try fields.address(), worker: worker, reassigns: reassigns)
+    }
+
+    func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        var sequence: UInt64 = 0
+        let result = try state.withOwnedRun(address, context) { run in
+            run.worker = worker
+            sequence = run.sequence
+            return OperationResult()
+        }
+        if reassigns { state.assign(sequence) }
+        return result
+    }
+}
