@@ -43,7 +43,9 @@ import Testing
             $0.hasPrefix("    ") ? $0.dropFirst(4) : $0
         }
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..")
-        let readme = try String(contentsOf: root.appendingPathComponent("docs/testing.md"), encoding: .utf8)
+        let readme = try String(
+            contentsOf: root.appendingPathComponent("Sources/Runtime/Flotilla/Flotilla.docc/TestingWorkflows.md"),
+            encoding: .utf8)
         #expect(code.count > 20)
         #expect(readme.split(separator: "\n").joined(separator: "\n").contains(code.joined(separator: "\n")))
     }
