@@ -28,6 +28,18 @@ package protocol GroupProposer: GroupClient {
     /// Runs `body` on the group's loop with the state as it stands on this node, unless the group has stopped. Must be
     /// short.
     func inspect(_ body: @escaping @Sendable (any StateMachine) -> Void)
+
+    /// Does `barrier` and then `withState`, for which a group wakes the task once.
+    func readState<Result: Sendable>(_ body: @escaping @Sendable (any StateMachine) -> Result) async throws -> Result
+}
+
+extension GroupProposer {
+    package func readState<Result: Sendable>(_ body: @escaping @Sendable (any StateMachine) -> Result) async throws
+        -> Result
+    {
+        try await barrier()
+        return try await withState(body)
+    }
 }
 
 /// Why a group did not do what was asked.

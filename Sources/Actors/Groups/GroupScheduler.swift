@@ -46,6 +46,7 @@ public actor GroupScheduler: LoopConfined {
     var records = PendingRecords()
     /// Called with every tick, on the loop.
     var onTick: (() -> Void)?
+    private var hasTickedEarly = false
     var metrics = SchedulerMetrics()
     /// Makes a replica for a group that a leader speaks of; nil where that is not to be hosted.
     var makeReplica: ((RoutedMessage) -> RaftGroup?)?
@@ -58,7 +59,8 @@ public actor GroupScheduler: LoopConfined {
     init(_ context: GroupContext, store: any LogStore, logWorker: any Worker, readWorker: any Worker) {
         self.context = context
         unownedExecutor = context.executor
-        logWriter = LogWriter(store: store, worker: logWorker, loop: context.loop)
+        logWriter = LogWriter(
+            store: store, worker: logWorker, loop: context.loop, writesOnLoop: context.settings.writesOnLoop)
         logReader = LogReader(store: store, worker: readWorker, loop: context.loop)
         serving = SnapshotQueue(bytesPerSecond: context.settings.snapshotBytesPerSecond, now: context.loop.now)
     }
@@ -177,6 +179,7 @@ public actor GroupScheduler: LoopConfined {
             markDirty(group)
             showLife()
         }
+        hasTickedEarly = false
         onTick?()
         lookForRoom()
         if diskFull != nil {
@@ -184,6 +187,13 @@ public actor GroupScheduler: LoopConfined {
             startWriting()
         }
         armTick()
+    }
+
+    /// A group is led here in place of a dead node, whose runs need not wait for the next tick; once between two ticks.
+    func didTakeOver() {
+        guard !hasTickedEarly else { return }
+        hasTickedEarly = true
+        loop.execute { [weak self] in self?.assumeOnLoop { $0.onTick?() } }
     }
 
     /// Called for everything that is done to a group. Time is only looked at now and then.
@@ -273,6 +283,8 @@ public actor GroupScheduler: LoopConfined {
     }
 
     private func writeDidComplete(_ writes: [GroupOutput.Write], _ failure: LogError?) {
+        // A node that ends may close its log before the loop has made its last write, which nobody waits for.
+        if stopReason != nil, failure?.code == .closed { return }
         noteShortage()
         if let failure, failure.code == .diskFull {
             logWriter.didStall(writes)
@@ -338,8 +350,10 @@ public actor GroupScheduler: LoopConfined {
 
     // MARK: Output
 
+    func isConnected(to node: NodeID) -> Bool { transport?.assumeOnLoop { $0.isConnected(to: node) } ?? false }
+
     private func post(_ send: GroupOutput.Send, of group: RaftGroup) {
-        guard let transport, transport.assumeOnLoop({ $0.isConnected(to: send.node) }) else { return }
+        guard isConnected(to: send.node) else { return }
         let identity = group.identity
         guard !isBackingOff(identity.group, send.node) else { return }
         let way = group.assumeOnLoop { $0.largeMessages.way(of: send.message, now: loop.now) }

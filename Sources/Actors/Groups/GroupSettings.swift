@@ -37,6 +37,9 @@ public struct GroupSettings: Sendable {
     /// How leaders serve reads. A lease saves them the round of heartbeats, and trusts that the members' clocks run
     /// equally fast: all members of a group should have the same setting.
     public var readConsistency = ReadConsistency.quorum
+    /// Whether the loop makes small writes to the log itself while the disk is fast. The first stall of such a disk then
+    /// holds up the node's heartbeats, so that one longer than `failureTimeout` costs it the groups that it leads.
+    public var writesOnLoop = true
 
     public init() {}
 

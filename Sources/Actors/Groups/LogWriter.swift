@@ -7,6 +7,7 @@ struct LogWriter {
     let store: any LogStore
     let worker: any Worker
     let loop: any Loop
+    private let writesOnLoop: Bool
 
     private var filling: [GroupOutput.Write] = []
     /// The disk had no room for what fills; it is tried again when that is asked for.
@@ -17,7 +18,8 @@ struct LogWriter {
     /// What the store said last; see `LogStore.shortage`.
     let shortage = Lock<LogError?>(nil)
 
-    init(store: any LogStore, worker: any Worker, loop: any Loop) {
+    init(store: any LogStore, worker: any Worker, loop: any Loop, writesOnLoop: Bool) {
+        self.writesOnLoop = writesOnLoop
         self.store = store
         self.worker = worker
         self.loop = loop
@@ -42,18 +44,28 @@ struct LogWriter {
         for write in taken {
             batch.writes.append(write.record)
         }
+        if writesOnLoop, store.isQuick(batch) {
+            // The loop sends what waits before it comes to this, so that followers write at the same time.
+            return loop.execute { [store, batch, shortage, taken] in
+                completion(taken, Self.write(batch, to: store, shortage))
+            }
+        }
         let failure = Lock<LogError?>(nil)
         worker.submit(
             { [store, batch, shortage] in
-                do throws(LogError) {
-                    try store.write(batch)
-                } catch {
-                    failure.withLock { $0 = error }
-                }
-                let found = store.shortage()
-                shortage.withLock { $0 = found }
+                let error = Self.write(batch, to: store, shortage)
+                failure.withLock { $0 = error }
             },
             then: { [taken] in completion(taken, failure.withLock { $0 }) }, on: loop)
+    }
+
+    private static func write(_ batch: LogBatch, to store: any LogStore, _ shortage: Lock<LogError?>) -> LogError? {
+        defer {
+            let found = store.shortage()
+            shortage.withLock { $0 = found }
+        }
+        do throws(LogError) { try store.write(batch) } catch { return error }
+        return nil
     }
 
     /// Has the store look at the disk although nothing is written.

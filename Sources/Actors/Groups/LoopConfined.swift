@@ -15,9 +15,17 @@ extension LoopConfined {
         _ body: (isolated Self) throws(Failure) -> R
     ) throws(Failure) -> R {
         loop.preconditionOnLoop()
-        // As the standard library's does it: the same function, whose parameter is not called isolated.
-        return try withoutActuallyEscaping(body) { body throws(Failure) in
-            try unsafeBitCast(body, to: ((Self) throws(Failure) -> R).self)(self)
-        }
+        let entry = IsolatedEntry<Self, R, Failure> { actor, body throws(Failure) in try body(actor) }
+        return try unsafeBitCast(entry, to: PlainEntry<Self, R, Failure>.self).call(self, body)
     }
+}
+
+// Both hold the same function, since isolation is no part of how one is called. The standard library casts `body` itself,
+// which has to escape for that, and allocates twice.
+private struct IsolatedEntry<Confined: Actor, R, Failure: Error> {
+    let call: (isolated Confined, (isolated Confined) throws(Failure) -> R) throws(Failure) -> R
+}
+
+private struct PlainEntry<Confined: Actor, R, Failure: Error> {
+    let call: (Confined, (isolated Confined) throws(Failure) -> R) throws(Failure) -> R
 }

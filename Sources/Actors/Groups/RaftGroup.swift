@@ -351,6 +351,7 @@ public actor RaftGroup: LoopConfined {
             ["leader": leader.map(\.description) ?? "none"])
         leaderWatchers.tell(LeaderChange(term: status.term, leader: leader, isLocal: status.role == .leader))
         stateMachine.roleDidChange(isLeader: status.role == .leader)
+        if status.role == .leader, !silentNodes.isEmpty { context.scheduler?.assumeOnLoop { $0.didTakeOver() } }
         if status.leader != nil { leaderDidChange(term: status.term) }
     }
 }

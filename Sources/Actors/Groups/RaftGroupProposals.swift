@@ -37,6 +37,23 @@ extension RaftGroup: GroupProposer {
         try await perform { group in body(group.stateMachine) }
     }
 
+    package nonisolated func readState<Result: Sendable>(
+        _ body: @escaping @Sendable (any StateMachine) -> Result
+    ) async throws -> Result {
+        let answer = Completion<Result>()
+        // Only the loop lets a barrier succeed.
+        let barrier = Completion<Void> { outcome in
+            answer.finish(outcome.map { self.assumeOnLoop { body($0.stateMachine) } })
+        }
+        try submit(.barrier(barrier))
+        do {
+            return try await answer.wait()
+        } catch {
+            barrier.finish(.failure(error))
+            throw error
+        }
+    }
+
     package nonisolated func inspect(_ body: @escaping @Sendable (any StateMachine) -> Void) {
         // Whoever is told nothing hears of the group's end otherwise.
         try? submit(.perform { group in body(group.stateMachine) })

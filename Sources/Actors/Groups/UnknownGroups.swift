@@ -101,7 +101,10 @@ extension RaftGroup {
         case .died:
             silentNodes.insert(peer)
             if isLedByPeer {
+                // A leader whose connection stands may only be slow, and haste would unseat one after the other.
+                let isUrgent = !core.isQuiet && context.scheduler?.assumeOnLoop { $0.isConnected(to: peer) } == false
                 core.leaderLost()
+                if isUrgent, core.status.role == .follower, core.status.leader == nil { core.campaign() }
                 return .atOnce
             }
             guard core.status.role == .leader else { return .none }

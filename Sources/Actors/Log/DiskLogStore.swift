@@ -35,6 +35,8 @@ public final class DiskLogStore: LogStore {
     private let durableWrites = Lock(UInt64(0))
     /// Apart from the state, which a write holds through its fsync.
     private let reader = Lock<DiskLogReader?>(nil)
+    /// Nil unless the files are the machine's, whose clock says nothing of others.
+    private let pace: Lock<WritePace>?
 
     /// Touches nothing yet.
     /// - Parameters:
@@ -55,6 +57,7 @@ public final class DiskLogStore: LogStore {
     ) {
         self.directory = directory
         self.fileSystem = fileSystem
+        pace = fileSystem is PosixFileSystem ? Lock(WritePace()) : nil
         self.segmentSizeLimit = segmentSizeLimit
         self.payloadFileLimit = payloadFileLimit
         self.makeSegmentID = makeSegmentID
@@ -95,10 +98,17 @@ public final class DiskLogStore: LogStore {
 
     public func write(_ batch: LogBatch) throws(LogError) {
         try changing { log throws(LogError) in
+            let start = ContinuousClock.now
             try log.write(batch)
             self.noteWrites(of: log)
+            self.pace?.withLock { pace in
+                if pace.isSmall(batch) { pace.note(from: start, to: .now) }
+                pace.room = log.roomAtHand
+            }
         }
     }
+
+    public func isQuick(_ batch: LogBatch) -> Bool { pace?.withLock { $0.isFast && $0.isSmall(batch) } ?? false }
 
     public func shortage() -> LogError? {
         var found: LogError?

@@ -1,6 +1,6 @@
 public import FlotillaRaft
 
-/// Where a node keeps the logs of all its groups. The calls block; the log writer makes those that write on its worker,
+/// Where a node keeps the logs of all its groups. The calls block; the log writer makes those that write,
 /// one at a time. A memory store keeps nothing beyond the process.
 public protocol LogStore: AnyObject, Sendable {
     /// Opens the store, reads and checks all that it holds, and returns everything but the entries themselves. Called
@@ -24,6 +24,10 @@ public protocol LogStore: AnyObject, Sendable {
     /// the node fences its groups.
     func write(_ batch: LogBatch) throws(LogError)
 
+    /// Whether `write` is expected to take a fraction of a millisecond for this batch, so that the loop may call it. Any
+    /// thread, and never waits for a write.
+    func isQuick(_ batch: LogBatch) -> Bool
+
     /// The number of the last durable write, over all boots: it rises with each, and peers remember it, so that an older
     /// copy of the data is not taken for this one. 0 where the store does not count. Any thread, and never waits for a
     /// write.
@@ -40,6 +44,7 @@ public protocol LogStore: AnyObject, Sendable {
 extension LogStore {
     public var lastWrite: UInt64 { 0 }
     public func shortage() -> LogError? { nil }
+    public func isQuick(_ batch: LogBatch) -> Bool { false }
 }
 
 /// Who a node is, for as long as its data lives.

@@ -97,6 +97,13 @@ public struct ProtobufReader: Sendable {
         return buffer.withUnsafeBufferPointer { Array(UnsafeBufferPointer(rebasing: $0[range])) }
     }
 
+    /// Lends the bytes to `body`, for values that need no array.
+    @inlinable
+    public mutating func withBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) throws(WireError) -> Value {
+        let range = try lengthDelimited()
+        return buffer.withUnsafeBytes { body(UnsafeRawBufferPointer(rebasing: $0[range])) }
+    }
+
     public mutating func string() throws(WireError) -> String {
         let range = try lengthDelimited()
         guard let text = String(checkingUTF8: buffer, in: range) else {

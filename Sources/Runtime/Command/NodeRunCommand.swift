@@ -31,6 +31,9 @@ enum NodeRunCommand {
                     + "(default: 1s)"),
             .value(
                 "payload-file-limit", "BYTES", "longer commands are in files beside the log (default: 262144)"),
+            .flag(
+                "disk-may-stall",
+                "make all writes to the log on its own thread, so that no heartbeat waits for the disk"),
             .flag("memory", "keep nothing on disk: what this node held is lost when it ends"),
             .flag(
                 "bootstrap",
@@ -42,7 +45,8 @@ enum NodeRunCommand {
             .value(
                 "role", "voter|learner",
                 "whether this node is to vote in the management group (default: as the policy chooses)"),
-            .value("workflows-on", "QUEUE", "leave the code of workflows to that queue's workers (default: it runs here)"),
+            .value(
+                "workflows-on", "QUEUE", "leave the code of workflows to that queue's workers (default: it runs here)"),
             .value("label", "KEY=VALUE,...", "what is to be known of this node, such as zone=b"),
             .flag(
                 "programs",
@@ -118,6 +122,7 @@ enum NodeRunCommand {
         }
         configuration.labels = try labels(options)
         configuration.storage = format
+        configuration.groups.writesOnLoop = !options.has("disk-may-stall")
         configuration.codec = try PayloadOptions.coding(options)
         if let path = options.string("payload-store") { configuration.payloadStore = DirectoryPayloadStore(path) }
         if let most = try options.number("max-payload", in: 1...UInt64(WorkflowLimits.payloadBytesMax)) {

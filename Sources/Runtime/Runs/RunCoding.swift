@@ -190,7 +190,7 @@ private struct RunHeader {
         switch field {
         case 1: namespace = try reader.string()
         case 2: workflowID = try reader.string()
-        case 3: runID = RunID(bytes: try reader.bytes())
+        case 3: runID = try reader.withBytes(RunID.init(raw:))
         case 4:
             var inner = try reader.message()
             type = try WorkflowType(from: &inner)
@@ -215,7 +215,7 @@ private struct RunHeader {
         case 40: isListed = try reader.bool()
         case 71: execution = try reader.varint()
         case 72: origin = SHA256Digest(try reader.bytes())
-        case 73: checkpointID = RunID(bytes: try reader.bytes())
+        case 73: checkpointID = try reader.withBytes(RunID.init(raw:))
         case 81:
             var inner = try reader.message()
             trace = try TraceContext(from: &inner)

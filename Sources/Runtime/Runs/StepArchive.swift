@@ -135,7 +135,7 @@ extension Run {
 extension CheckpointRecord {
     /// A step as the history has it: `ArchivedStep` in workflow.proto.
     package init(_ step: Run.Step, occurrence: UInt64) {
-        var writer = ProtobufWriter()
+        var writer = ProtobufWriter(reservingCapacity: step.value.count + 24)
         writer.bytes(1, step.value)
         writer.varint(2, step.epoch)
         writer.varint(3, step.owner.rawValue)

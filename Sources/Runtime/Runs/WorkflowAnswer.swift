@@ -9,7 +9,11 @@ package enum WorkflowAnswer: Hashable, Sendable {
     /// `refusal` is nil if this binary does not know the code.
     case refused(WorkflowRefusal?, String)
 
+    /// Most commands have this answer, an empty result, which every replica would else write for each of them.
+    private static let plain = Answer(body: [0x0A, 0])
+
     package var encoded: Answer {
+        if case .applied(let results) = self, results.count == 1, results[0] == OperationResult() { return Self.plain }
         var writer = ProtobufWriter()
         switch self {
         case .applied(let results):
@@ -108,7 +112,7 @@ package struct OperationResult: Hashable, Sendable {
             case 1: wasDone = try reader.bool()
             case 2: recordedValue = try reader.bytes()
             case 3: deadline = try reader.signed()
-            case 4: runID = RunID(bytes: try reader.bytes())
+            case 4: runID = try reader.withBytes(RunID.init(raw:))
             case 5: registration = try reader.varint()
             case 6: prunedCount = try reader.varint()
             case 7: hasMore = try reader.bool()

@@ -175,9 +175,9 @@ extension WorkflowState {
     /// Takes a run out of where its status has it.
     private mutating func discount(_ run: Run) {
         counts[run.status, default: 0] -= 1
-        typeCounts[run.type]?[run.status]? -= 1
+        typeCounts[run.type, default: [:]][run.status, default: 0] -= 1
         if run.status.isRare { rareOrders[run.status]?.remove(run.sequence) }
-        if let owner = run.owner { owned[owner]?.remove(run.sequence) }
+        if run.status == .running, let owner = run.owner { owned[owner, default: []].remove(run.sequence) }
         parked.remove(run.sequence)
         setAside.remove(run.sequence)
         guard let position = FinishPosition(run) else { return }

@@ -22,9 +22,14 @@ public struct RunID: Hashable, Codable, Sendable, CustomStringConvertible {
 
     /// - Returns: nil unless there are 16 bytes.
     public init?(bytes: [UInt8]) {
+        guard let id = bytes.withUnsafeBytes(RunID.init(raw:)) else { return nil }
+        self = id
+    }
+
+    package init?(raw bytes: UnsafeRawBufferPointer) {
         guard bytes.count == 16 else { return nil }
-        high = bytes[0..<8].reduce(0) { $0 << 8 | UInt64($1) }
-        low = bytes[8..<16].reduce(0) { $0 << 8 | UInt64($1) }
+        high = UInt64(bigEndian: bytes.loadUnaligned(as: UInt64.self))
+        low = UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
     }
 
     /// - Returns: nil unless the text is what `description` gives.
@@ -39,7 +44,7 @@ public struct RunID: Hashable, Codable, Sendable, CustomStringConvertible {
 
     /// Big-endian, as RFC 9562 prints it.
     public var bytes: [UInt8] {
-        (0..<16).map { (place: UInt64) in UInt8(truncatingIfNeeded: (place < 8 ? high : low) &>> (56 - place % 8 * 8)) }
+        withUnsafeBytes(of: (high.bigEndian, low.bigEndian)) { Array($0) }
     }
 
     public var description: String { uuidText(high: high, low: low) }

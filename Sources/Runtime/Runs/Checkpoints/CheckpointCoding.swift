@@ -91,7 +91,7 @@ package struct CheckpointKeyParts {
         case 1: group = try reader.varint()
         case 2: namespace = try reader.string()
         case 3: workflowID = try reader.string()
-        case 4: runID = RunID(bytes: try reader.bytes())
+        case 4: runID = try reader.withBytes(RunID.init(raw:))
         case 5: name = try reader.string()
         default: throw reader.unknownField(in: "a checkpoint's key")
         }

@@ -96,6 +96,7 @@ extension CheckpointRun {
     /// character in an id can make two keys one.
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
+        bytes.reserveCapacity(128)
         bytes.append(bigEndian: group.rawValue)
         bytes.append(counted: run.namespace)
         bytes.append(counted: run.workflowID)
@@ -143,7 +144,7 @@ extension [UInt8] {
 
 extension CheckpointRecord {
     package var encoded: [UInt8] {
-        var writer = ProtobufWriter()
+        var writer = ProtobufWriter(reservingCapacity: value.count + 16)
         writer.bytes(1, value)
         writer.signed(2, recordedAt)
         return writer.bytes

@@ -54,12 +54,12 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
-            case 2: runID = RunID(bytes: try reader.bytes())
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
             case 3:
                 var inner = try reader.message()
                 type = try WorkflowType(from: &inner)
             case 4: input = try reader.bytes()
-            case 5: formerID = RunID(bytes: try reader.bytes())
+            case 5: formerID = try reader.withBytes(RunID.init(raw:))
             case 6:
                 var inner = try reader.message()
                 kept.append(try Self.readChild(from: &inner))

@@ -115,7 +115,7 @@ private struct OriginFields {
     mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) -> Bool {
         switch field {
         case 1: workflowID = try reader.string()
-        case 2: runID = RunID(bytes: try reader.bytes())
+        case 2: runID = try reader.withBytes(RunID.init(raw:))
         case 3: name = try reader.string()
         case 4: occurrence = try reader.varint()
         default: return false

@@ -82,7 +82,7 @@ struct RunFields {
     ) throws(WireError) {
         switch field {
         case 1: workflowID = try reader.string()
-        case 2: runID = RunID(bytes: try reader.bytes())
+        case 2: runID = try reader.withBytes(RunID.init(raw:))
         default: throw reader.unknownField(in: "\(number)")
         }
     }

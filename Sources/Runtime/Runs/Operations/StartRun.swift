@@ -95,7 +95,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
-            case 2: runID = RunID(bytes: try reader.bytes())
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
             case 40: placement = try reader.varint()
             case 41: epoch = try reader.varint()
             case 42: admitBelow = try reader.varint()

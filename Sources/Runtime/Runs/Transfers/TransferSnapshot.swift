@@ -64,7 +64,7 @@ extension Transfers {
                 sealEpoch = try reader.varint()
                 continue
             case 7:
-                guard let run = RunID(bytes: try reader.bytes()) else {
+                guard let run = try reader.withBytes(RunID.init(raw:)) else {
                     throw WireError(.invalidValue, "a run that has left has no id of 16 bytes")
                 }
                 departed.insert(run)
@@ -153,7 +153,7 @@ extension Transfers {
             switch field {
             case 1: namespace = try reader.string()
             case 2: workflowID = try reader.string()
-            case 3: runID = RunID(bytes: try reader.bytes())
+            case 3: runID = try reader.withBytes(RunID.init(raw:))
             default: throw reader.unknownField(in: "a removed run")
             }
         }
@@ -199,7 +199,7 @@ extension Transfers.Address {
             switch field {
             case 1: namespace = try reader.string()
             case 2: workflowID = try reader.string()
-            case 3: runID = RunID(bytes: try reader.bytes())
+            case 3: runID = try reader.withBytes(RunID.init(raw:))
             case 4: group = GroupID(try reader.varint())
             case 5: epoch = try reader.varint()
             default: throw reader.unknownField(in: "an address")

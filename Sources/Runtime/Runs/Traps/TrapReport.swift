@@ -59,7 +59,7 @@ extension TrapReport {
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
-            case 2: runID = RunID(bytes: try reader.bytes())
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
             case 3: epoch = try reader.varint()
             case 4: node = try reader.varint()
             case 5: part = try reader.string()

@@ -113,17 +113,23 @@ package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendabl
     @inlinable
     package func sorted() -> [(key: Key, value: Value)] {
         let members = members
+        guard members.count > 1 else { return members }
         // Their places are sorted, since the members are large.
         return members.indices.sorted { members[$0].key < members[$1].key }.map { members[$0] }
     }
 
     /// Calls `body` with every member by ascending key, and copies none.
     package func visitInOrder(_ body: (Key, Value) -> Void) where Key == StepKey {
+        guard count > 1 else { return visit(body) }
         let members = members
         // Most are of one name, so that numbers are compared and not texts.
         var places: [ByteText: [(occurrence: UInt64, place: Int)]] = [:]
-        for (place, member) in members.enumerated() {
-            places[member.key.name, default: []].append((member.key.occurrence, place))
+        var start = 0
+        while start < members.count {
+            let name = members[start].key.name
+            let end = (start..<members.count).first { members[$0].key.name != name } ?? members.count
+            places[name, default: []] += (start..<end).lazy.map { (members[$0].key.occurrence, $0) }
+            start = end
         }
         for (_, places) in places.sorted(by: { $0.key < $1.key }) {
             for (_, place) in places.sorted(by: { $0.occurrence < $1.occurrence }) {

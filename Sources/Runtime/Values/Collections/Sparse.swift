@@ -15,6 +15,7 @@ package struct Sparse<Value: Sendable>: Sendable {
     @inlinable
     package var wrappedValue: Value? {
         get { box?.value }
+        set { box = newValue.map { Boxed($0) } }
         _modify {
             // In its place: a copy held meanwhile would make a change copy all that the value holds.
             if box == nil { box = Boxed(nil) }

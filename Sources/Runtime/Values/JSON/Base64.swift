@@ -44,23 +44,30 @@ package enum Base64Text {
 /// Base64 with the alphabet for URLs, without padding (RFC 4648, 5).
 package enum Base64URL {
     package static func encode(_ bytes: [UInt8]) -> String {
-        String(
-            Data(bytes).base64EncodedString().lazy.compactMap { character -> Character? in
-                switch character {
-                case "+": "-"
-                case "/": "_"
-                case "=": nil
-                default: character
-                }
-            })
+        let digits = Data(bytes).base64EncodedString().utf8.lazy.filter { $0 != UInt8(ascii: "=") }
+        return String(decoding: Array(digits.map(otherAlphabet)), as: UTF8.self)
     }
 
     /// - Returns: nil unless the text is what `encode` gives.
-    package static func decode(_ text: some StringProtocol) -> [UInt8]? {
-        var standard = String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 })
-        standard += String(repeating: "=", count: (4 - standard.utf8.count % 4) % 4)
-        guard let bytes = Data(base64Encoded: standard).map(Array.init), encode(bytes) == text else { return nil }
+    package static func decode(_ text: some StringProtocol) -> [UInt8]? { decode(String(text).utf8) }
+
+    private static func decode(_ text: String.UTF8View) -> [UInt8]? {
+        let standard = text.map(otherAlphabet) + repeatElement(UInt8(ascii: "="), count: (4 - text.count % 4) % 4)
+        guard let bytes = Data(base64Encoded: Data(standard)).map(Array.init), encode(bytes).utf8.elementsEqual(text)
+        else {
+            return nil
+        }
         return bytes
+    }
+
+    private static func otherAlphabet(_ digit: UInt8) -> UInt8 {
+        switch Unicode.Scalar(digit) {
+        case "+": UInt8(ascii: "-")
+        case "-": UInt8(ascii: "+")
+        case "/": UInt8(ascii: "_")
+        case "_": UInt8(ascii: "/")
+        default: digit
+        }
     }
 }
 

@@ -202,16 +202,16 @@ extension WorkflowEngine {
         // Nobody can have begun a run with an id that was made for this one: there is nothing to look up.
         if let newest, isNewID { return WorkflowType(name, version: newest) }
         let found = try await namingErrors { [environment] in
-            try await environment.client.barrier()
-            return try await environment.withMachine { machine -> WorkflowType? in
+            try await environment.readMachine { machine -> WorkflowType? in
                 let state = machine.state
-                if let run = state.runs[RunKey(defaultNamespace, id)], run.type.name == name {
-                    return run.type
+                if let type = state.runs.read(RunKey(defaultNamespace, id), { $0.type }), type.name == name {
+                    return type
                 }
                 if let newest { return WorkflowType(name, version: newest) }
-                let live = state.executors.map(\.value).filter(\.isAlive).flatMap(\.capabilities)
-                return live.filter { $0.name == name }.max()
-                    ?? state.knownTypes.filter { $0.name == name }.max()
+                let known = state.knownTypes.lazy.filter { $0.name == name }.sorted(by: >)
+                return known.first { type in
+                    state.executors.contains { $0.value.isAlive && $0.value.capabilities.contains(type) }
+                } ?? known.first
             }
         }
         guard let found else {
@@ -248,9 +248,8 @@ extension WorkflowEngine {
             state.withLock { $0.remove(waiter, for: key) }
         }
         try await namingErrors { [environment] in
-            try await environment.client.barrier()
             // On the loop, where ends are told too: none can come between the look and the entry.
-            let absence = try await environment.withMachine { machine in
+            let absence = try await environment.readMachine { machine in
                 self.enter(waiter, for: key, machine) ? nil : machine.state.absence(of: key)
             }
             if let absence { throw absence }
@@ -301,8 +300,7 @@ extension WorkflowEngine {
     /// - Throws: as `describe`.
     package func recordedRun(_ key: RunKey) async throws -> Run {
         try await namingErrors { [environment] in
-            try await environment.client.barrier()
-            let found = try await environment.withMachine { machine -> Result<Run, Refused> in
+            let found = try await environment.readMachine { machine -> Result<Run, Refused> in
                 machine.state.runs[key].map { .success($0) } ?? .failure(machine.state.absence(of: key))
             }
             return try found.get()

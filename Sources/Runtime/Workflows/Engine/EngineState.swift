@@ -23,11 +23,6 @@ package struct EngineState {
         package var wakeCount = 0
         /// The body is stopped, because it only waits.
         package var rest: Rest?
-
-        package mutating func listener() -> RunExecution? {
-            if execution == nil { isOutdated = true }
-            return execution
-        }
     }
 
     package struct Rest {
@@ -166,8 +161,10 @@ package struct EngineState {
 
     /// A run is not this node's any more.
     package mutating func forget(_ key: RunKey) {
-        running[key]?.rest = nil
-        running[key]?.isOutdated = true
+        if running.keys.contains(key) {
+            running[key]?.rest = nil
+            running[key]?.isOutdated = true
+        }
         resting.remove(key)
         suspects.remove(key)
         wakeCount[key] = nil
@@ -191,7 +188,10 @@ package struct EngineState {
 
     /// Whom to tell of something that has happened to a run.
     package mutating func listener(of key: RunKey) -> RunExecution? {
-        running[key]?.listener()
+        guard let place = running.index(forKey: key) else { return nil }
+        if let execution = running.values[place].execution { return execution }
+        running.values[place].isOutdated = true
+        return nil
     }
 
     /// A run's record is read now.

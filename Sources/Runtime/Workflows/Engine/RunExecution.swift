@@ -65,6 +65,8 @@ package final class RunExecution: Sendable {
         package var activity: Activity
         /// Of the first wait that the clock ends.
         package var alarm: TimerToken?
+        /// The end of a body that never had one need not wake the loop.
+        package var hasHadAlarm = false
         /// Nothing may be recorded any more.
         package var isOver = false
         package var isTerminated = false

@@ -78,7 +78,8 @@ package final class TrapNotes: Sendable {
 
     private func mark(_ run: Run, _ address: RunAddress, epoch: UInt64, in group: GroupID) -> TrapMark {
         let text = Self.text(of: TrapReport(run: address, epoch: epoch, node: node, part: ""), in: group)
-        let name = [group.rawValue, run.sequence, epoch].flatMap(Self.bytes) + run.runID.bytes
+        let name = [group.rawValue, run.sequence, epoch, run.runID.high, run.runID.low].map(\.bigEndian).withUnsafeBytes
+        { Array($0) }
         return TrapMark(text, file: files.traps, slot: files.work?.slot(for: name))
     }
 

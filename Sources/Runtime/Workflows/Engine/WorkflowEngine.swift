@@ -197,4 +197,14 @@ extension EngineEnvironment {
         }
         return result
     }
+
+    /// The same once this node has applied everything that was committed before the call.
+    package func readMachine<Result: Sendable>(
+        _ body: @escaping @Sendable (WorkflowStateMachine) -> Result
+    ) async throws -> Result {
+        guard let result = try await client.readState({ ($0 as? WorkflowStateMachine).map(body) }) else {
+            throw WorkflowError(.unexpectedAnswer, "the group does not replicate workflows")
+        }
+        return result
+    }
 }

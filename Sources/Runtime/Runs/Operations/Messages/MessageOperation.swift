@@ -88,7 +88,7 @@ struct MessageFields {
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
-            case 2: runID = RunID(bytes: try reader.bytes())
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
             case 3: name = try reader.string()
             case 4: occurrence = try reader.varint()
             case 5, 6: content = try MessageContent(field, from: &reader)

@@ -58,7 +58,7 @@ struct RelationFields {
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
-            case 2: runID = RunID(bytes: try reader.bytes())
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
             case 3: policy = try ParentClosePolicy(reading: &reader)
             case 4:
                 var inner = try reader.message()

@@ -56,9 +56,9 @@ extension TransferOperation.Reservation: ReplicatedOperation {
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
-            case 2: runID = RunID(bytes: try reader.bytes())
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
             case 3: group = GroupID(try reader.varint())
-            case 4: replaced = RunID(bytes: try reader.bytes())
+            case 4: replaced = try reader.withBytes(RunID.init(raw:))
             case 5: replacedGroup = GroupID(try reader.varint())
             case 6: isLost = try reader.bool()
             default: throw reader.unknownField(in: "a reservation")

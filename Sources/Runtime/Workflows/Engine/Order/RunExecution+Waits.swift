@@ -15,7 +15,8 @@ extension RunExecution {
         _ due: (@Sendable () -> Void)? = nil
     ) {
         let isFirst = progress.withLock {
-            $0.journal.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due)
+            $0.hasHadAlarm = $0.hasHadAlarm || deadline != nil
+            return $0.journal.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due)
         }
         if isFirst { environment.loop.execute { [weak self] in self?.setAlarm() } }
     }
@@ -50,7 +51,7 @@ extension RunExecution {
     }
 
     package func clearAlarm() {
-        guard replay == nil else { return }
+        guard replay == nil, progress.withLock({ $0.hasHadAlarm }) else { return }
         environment.loop.execute { [self] in
             if let alarm = progress.withLock({ $0.alarm }) { environment.loop.cancel(alarm) }
         }
