@@ -5,8 +5,8 @@ import CLibuv
 ///
 /// `@unchecked Sendable`: used on the loop only, which its methods check.
 final class CurlMulti: LoopResource, @unchecked Sendable {
-    /// Connections that are kept for the next request.
-    static let keptConnectionsMax = 256
+    /// So many connections are kept for the next request, or as many as were ever in use at once.
+    static let keptConnectionsMin = 256
 
     /// Calls back on the loop with IP addresses.
     typealias LookUp =
@@ -28,6 +28,7 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
     private var transfers: [UnsafeMutableRawPointer: (transfer: CurlTransfer, phase: Phase)] = [:]
     private var polls: [curl_socket_t: UnsafeMutablePointer<uv_poll_t>] = [:]
     private var timer: TimerToken?
+    private var keptConnections = keptConnectionsMin
 
     init(loop: EventLoop, lookUp: @escaping LookUp) { (self.loop, self.lookUp) = (loop, lookUp) }
 
@@ -74,6 +75,10 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
         guard let multi = multi ?? open(), curl_multi_add_handle(multi, transfer.handle) == CURLM_OK else {
             return end(transfer, CURLE_OUT_OF_MEMORY)
         }
+        guard transfers.count > keptConnections else { return }
+        // libcurl counts those in use as well, and would close each one that an answer sets free.
+        keptConnections = transfers.count
+        flotilla_curl_multi_set_long(multi, CURLMOPT_MAXCONNECTS, keptConnections)
     }
 
     private func end(_ transfer: CurlTransfer, _ code: CURLcode) {
@@ -100,7 +105,7 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
         loop.register(self)
         let context = Unmanaged.passUnretained(self).toOpaque()
         flotilla_curl_multi_set_long(multi, CURLMOPT_PIPELINING, Int(CURLPIPE_MULTIPLEX))
-        flotilla_curl_multi_set_long(multi, CURLMOPT_MAXCONNECTS, Self.keptConnectionsMax)
+        flotilla_curl_multi_set_long(multi, CURLMOPT_MAXCONNECTS, keptConnections)
         flotilla_curl_multi_set_socket(
             multi,
             { _, socket, what, context, _ in

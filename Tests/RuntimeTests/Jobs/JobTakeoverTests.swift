@@ -63,4 +63,25 @@ struct JobTakeoverTests {
             }
         }
     }
+
+    @Test(
+        "a job that is cancelled just before it is due is not sent by an owner that was cut off and has not heard of it"
+    )
+    func cancelledBesideItsOwner() async throws {
+        try await withReceivers(seed: 1, takes: Self.takes) { simulation, receivers in
+            receivers.answer { _, _ in .status(200) }
+            var job = Job(Self.url)
+            job.time = .after(.seconds(10))
+            try await simulation.node(1).jobs.create(job, id: "a")
+            let owner = try #require(try await simulation.owner(of: JobID.workflow("a")))
+            let others = simulation.nodes.filter { $0 != owner }
+            await simulation.advance(by: .milliseconds(9_100))
+            simulation.partition([owner], from: others)
+            _ = try await simulation.node(others[0]).jobs.cancel("a")
+            await simulation.advance(by: .seconds(5))
+            simulation.heal()
+            await simulation.advance(by: .seconds(5))
+            #expect(receivers.arrivals.isEmpty)
+        }
+    }
 }

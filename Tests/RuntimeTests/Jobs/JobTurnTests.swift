@@ -1,6 +1,7 @@
 import FlotillaActors
 import FlotillaFleet
 import FlotillaIO
+import FlotillaRouting
 import FlotillaSimulation
 import Testing
 
@@ -120,6 +121,19 @@ struct JobTurnTests {
             #expect(receivers.arrivals(at: "https://up.example/").count == 30)
             receivers.answer { _, _ in .status(200) }
             for number in 0..<30 { _ = try await simulation.until("\(number)", is: .delivered, within: .seconds(300)) }
+        }
+    }
+
+    @Test("where the leader is to send and is of a version without jobs, their owners send")
+    func formerLeader() async throws {
+        try await withReceivers(configure: { $0.jobs.sender = .leader }) { simulation, receivers in
+            let leader = try #require(try await simulation.node(1).status().groups.first { $0.group == 2 }?.leader)
+            let unknown = ReplyEnvelope.failed(RemoteFailure(WorkflowError(.unexpectedAnswer, "upgrade it"))).encoded
+            try await simulation.node(Int(leader)).running().core.setRequestHandler { $0.answer(unknown) }
+            var job = Job("https://shop.example/paid")
+            job.time = .after(.seconds(3))
+            for number in 0..<6 { try await simulation.node(1).jobs.create(job, id: "\(number)") }
+            try await simulation.wait(until: "all have arrived") { receivers.arrivals.count == 6 }
         }
     }
 }

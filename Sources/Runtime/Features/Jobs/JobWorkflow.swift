@@ -15,12 +15,14 @@ package enum JobWorkflow {
             try await waitForOthers(order, context)
             let run = context.execution.recorded
             let due = JobID.time(context.workflowID) ?? order.due(of: run)
-            // The same in each life: what was slept for is on record, and the start's time stays.
-            if due > run.startedAt || run.timers.count > 0 {
+            // A life may leave the sleep out, unless it is on record: the step waits for the last moments itself.
+            let isEarly = due - start.clampedNanoseconds > desk.loop.wallNow.nanoseconds
+            if isEarly || run.timers.count > 0 {
                 try await context.sleep(until: WallTime(nanoseconds: due), name: "due")
             }
             let log = try await context.step(step, retry: JobRetries.policy) { step in
-                try await JobDelivery(order: order, due: due, context: context, desk: desk).attempt(step)
+                if due > run.startedAt, step.attempt == 1 { try await waitAsOwner(until: due, context.execution) }
+                return try await JobDelivery(order: order, due: due, context: context, desk: desk).attempt(step)
             }
             return log.attempts.last?.status ?? 0
         }
@@ -34,8 +36,26 @@ package enum JobWorkflow {
         return definition
     }
 
-    /// So long before its time a body begins: its sleep is on record when it is due.
+    /// So long before its time a body begins, so that little is left to do when it is due.
     private static let start: Duration = .seconds(1)
+
+    /// Waits without a record, which spares a job half of its commands, and then makes sure that nobody has cancelled the job.
+    private static func waitAsOwner(until due: Int64, _ execution: RunExecution) async throws {
+        let loop = execution.environment.loop
+        while case let left = due - loop.wallNow.nanoseconds, left > 0 {
+            try await loop.sleep(for: min(.nanoseconds(left), start))
+        }
+        while true {
+            let isOwned = try? await execution.environment.readMachine { machine in
+                machine.state.runs.read(execution.key) {
+                    $0.epoch == execution.epoch && $0.status == .running && $0.cancellation == nil
+                } ?? false
+            }
+            if isOwned == true { return }
+            // The engine ends this step once it has seen the same; without an answer the group is asked again.
+            try await loop.sleep(for: start)
+        }
+    }
 
     /// How they ended is recorded, so that it stays when they are removed.
     private static func waitForOthers(_ order: JobOrder, _ context: WorkflowContext) async throws {

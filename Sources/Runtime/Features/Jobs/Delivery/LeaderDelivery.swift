@@ -53,7 +53,15 @@ package struct LeaderDelivery: Sendable {
     private func offer(_ job: SendJob, in group: GroupID) async throws -> SendJob.Reply? {
         guard let leader = try? await router.core.hosted[group]?.membership().leader else { return nil }
         guard leader != router.core.node else { return SendJob.Reply(try await desk.send(job.request)) }
-        return try? await router.perform(job, on: leader)
+        do {
+            return try await router.perform(job, on: leader)
+        } catch let error as WorkflowError where error.code == .unexpectedAnswer || error.code == .inputTooLarge {
+            // A leader of an earlier version sends no jobs, and nobody is handed one of this size: waiting would not help.
+            return SendJob.Reply(try await desk.send(job.request))
+        } catch {
+            try Task.checkCancellation()
+            return nil
+        }
     }
 }
 
