@@ -16,18 +16,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import http.client
 import inspect
 import json
 import logging
 import os
 import random
+import re
 import signal
 import socket
 import ssl
 import threading
 import time
+import types
 import urllib.parse
+from queue import SimpleQueue
 from typing import Any, Callable, Mapping, Sequence, TypeVar
 
 __all__ = ["Task", "TaskCancelled", "TaskError", "Worker", "WorkerError"]
@@ -89,6 +93,51 @@ class Task:
             raise TaskCancelled()
 
 
+class _Connection:
+    """A connection to a node. `http.client` takes longer for a request than a node does for the task."""
+
+    _PLAIN_HEAD = re.compile(rb"HTTP/1\.1 ([2-5]\d\d) .*?\r\n\r\n", re.DOTALL)
+    _LENGTH = re.compile(rb"\ncontent-length: *(\d+)\r")
+
+    def __init__(self, address: str, tls: ssl.SSLContext | None, token: str | None) -> None:
+        url = urllib.parse.urlsplit(address)
+        is_secure = url.scheme == "https"
+        self.sock = socket.create_connection((url.hostname, url.port or (443 if is_secure else 80)), timeout=3)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls and is_secure:
+            self.sock = tls.wrap_socket(self.sock, server_hostname=url.hostname)
+        self._reader: Any = self.sock.makefile("rb")
+        self._prefix = url.path.rstrip("/")
+        self._headers = f"Host: {url.netloc}\r\nContent-Type: application/json\r\n"
+        if token:
+            self._headers += f"Authorization: Bearer {token.strip()}\r\n"
+
+    def post(self, path: str, content: bytes, timeout: float) -> tuple[int, bytes, bool]:
+        """Returns the answer's status and body, and whether the connection stays open."""
+        if self.sock.gettimeout() != timeout:
+            self.sock.settimeout(timeout)
+        request = f"POST {self._prefix}{path} HTTP/1.1\r\n{self._headers}Content-Length: {len(content)}\r\n\r\n"
+        self.sock.sendall(request.encode() + content)
+        head = self._PLAIN_HEAD.match(self._reader.peek())
+        lines = head[0].lower() if head else b""
+        length = self._LENGTH.search(lines)
+        if not head or b"\ntransfer-encoding:" in lines or not (length or head[1] == b"204"):
+            # A proxy may answer in ways that nodes do not.
+            source: Any = types.SimpleNamespace(makefile=lambda _: self._reader)
+            response = http.client.HTTPResponse(source)
+            response.begin()
+            return response.status, response.read(), False
+        count = head.end() + (int(length[1]) if length else 0)
+        answer = self._reader.read(count)
+        if len(answer) < count:
+            raise http.client.IncompleteRead(answer)
+        return int(head[1]), answer[head.end() :], b"\nconnection: close" not in lines
+
+    def close(self) -> None:
+        self._reader.close()
+        self.sock.close()
+
+
 class Worker:
     """A process that does tasks of a queue.
 
@@ -138,8 +187,10 @@ class Worker:
         self._ended = threading.Event()
         self._current = 0
         self._concurrency = 0
-        self._poll: http.client.HTTPConnection | None = None
-        self._idle: dict[str, list[http.client.HTTPConnection]] = {}
+        self._poll: _Connection | None = None
+        self._idle: dict[str, list[_Connection]] = {}
+        self._given: SimpleQueue[Task | None] = SimpleQueue()
+        self._thread_count = 0
 
     def task(self, name: str | None = None) -> Callable[[Handler], Handler]:
         """Has a function do the tasks of a name: `f(input)` or `f(input, task)`, also an `async` one."""
@@ -186,6 +237,8 @@ class Worker:
                 self._changed.wait_for(lambda: not self._running, patience)
                 left = list(self._running.values())
             self._ended.set()
+            for _ in range(self._thread_count):
+                self._given.put(None)
             farewell = time.monotonic() + self._FAREWELL
             for task in left:
                 task._cancelled.set()
@@ -198,7 +251,7 @@ class Worker:
         """Takes no more tasks, and has `run()` return once what runs is done. From any thread."""
         self._stopping.set()
         connection = self._poll
-        if connection is not None and connection.sock is not None:
+        if connection is not None:
             with contextlib.suppress(OSError):
                 connection.sock.shutdown(socket.SHUT_RDWR)
 
@@ -208,7 +261,7 @@ class Worker:
         with self._changed:
             running = list(self._running.values())
         resources = dict(self.resources)
-        for task in running:
+        for task in running if resources else ():
             for name, amount in task._resources.items():
                 resources[name] = resources.get(name, 0) - amount
         return {
@@ -237,7 +290,15 @@ class Worker:
                 task = Task(document)
                 with self._changed:
                     self._running[task._token] = task
-                threading.Thread(target=self._perform, args=(task,), daemon=True).start()
+                if self._thread_count < len(self._running):
+                    self._thread_count += 1
+                    threading.Thread(target=self._serve, daemon=True).start()
+                self._given.put(task)
+
+    def _serve(self) -> None:
+        while task := self._given.get():
+            # What one task sets in a context variable is not the next one's.
+            contextvars.Context().run(self._perform, task)
 
     def _perform(self, task: Task) -> None:
         outcome: dict[str, Any] | None
@@ -322,55 +383,36 @@ class Worker:
     def _send(
         self, address: str, path: str, body: Mapping[str, Any], timeout: float, is_poll: bool
     ) -> tuple[int, bytes]:
-        headers = {"Content-Type": "application/json"}
-        if self._token:
-            headers["Authorization"] = f"Bearer {self._token}"
         content = json.dumps(body).encode()
         while True:
-            connection, is_used = self._connect(address)
+            with self._changed:
+                idle = self._idle.get(address)
+                used = idle.pop() if idle else None
+            connection = used or _Connection(address, self._tls, self._token)
             try:
-                connection.sock.settimeout(timeout)
                 if is_poll:
                     self._poll = connection
                     if self._stopping.is_set():
                         raise ConnectionAbortedError("the worker ends")
-                connection.request("POST", urllib.parse.urlsplit(address).path.rstrip("/") + path, content, headers)
-                response = connection.getresponse()
-                answer = response.read()
+                status, answer, stays_open = connection.post(path, content, timeout)
             except socket.timeout:
                 connection.close()
                 raise
             except (OSError, http.client.HTTPException):
                 connection.close()
                 # The node may have closed it while nothing was sent.
-                if is_used and not self._stopping.is_set():
+                if used and not self._stopping.is_set():
                     continue
                 raise
             finally:
                 if is_poll:
                     self._poll = None
-            if response.will_close:
-                connection.close()
-            else:
+            if stays_open:
                 with self._changed:
                     self._idle.setdefault(address, []).append(connection)
-            return response.status, answer
-
-    def _connect(self, address: str) -> tuple[http.client.HTTPConnection, bool]:
-        """A connection, and whether it was used before."""
-        with self._changed:
-            idle = self._idle.get(address)
-            if idle:
-                return idle.pop(), True
-        url = urllib.parse.urlsplit(address)
-        connection: http.client.HTTPConnection
-        if url.scheme == "https":
-            connection = http.client.HTTPSConnection(url.hostname or "", url.port, timeout=3, context=self._tls)
-        else:
-            connection = http.client.HTTPConnection(url.hostname or "", url.port, timeout=3)
-        connection.connect()
-        connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return connection, False
+            else:
+                connection.close()
+            return status, answer
 
     @staticmethod
     def _problem(status: int, answer: bytes) -> str:

@@ -15,7 +15,7 @@ logging.disable()
 class Node:
     """Gives its tasks out once, and keeps what it is told."""
 
-    def __init__(self, tasks=(), refusal=None):
+    def __init__(self, tasks=(), refusal=None, is_chunked=False):
         self.tasks, self.refusal = list(tasks), refusal
         self.told, self.requests = {}, []
         self.cancelled = []
@@ -32,7 +32,11 @@ class Node:
                 status, answer = node.answer(self.path, body)
                 content = json.dumps(answer).encode()
                 self.send_response(status)
-                self.send_header("Content-Length", str(len(content)))
+                if is_chunked:
+                    self.send_header("Transfer-Encoding", "chunked")
+                    content = b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content)
+                else:
+                    self.send_header("Content-Length", str(len(content)))
                 self.end_headers()
                 self.wfile.write(content)
 
@@ -86,6 +90,13 @@ class WorkerTests(unittest.TestCase):
         thread.join(10)
         self.assertFalse(thread.is_alive())
         self.assertTrue(condition())
+
+    def test_large_answers_are_read_with_a_length_and_in_chunks(self):
+        for is_chunked in False, True:
+            with Node([task("a", "size", "x" * 100_000)], is_chunked=is_chunked) as node:
+                worker = Worker(node.address)
+                worker.task("size")(lambda text: len(text))
+                self.run_until(worker, lambda: node.told == {"a": {"output": 100_000}})
 
     def test_results_and_failures_are_told(self):
         tasks = [
