@@ -9,6 +9,14 @@ static _Thread_local uint64_t count;
 
 uint64_t callocations_count(void) { return count; }
 
+static _Atomic int counts_all;
+static _Atomic uint64_t all;
+
+uint64_t callocations_count_of_process(void) {
+  counts_all = 1;
+  return all;
+}
+
 uint64_t callocations_bytes(void) {
   struct mallinfo2 info = mallinfo2();
   return info.uordblks + info.hblkhd;
@@ -46,23 +54,28 @@ extern void *__libc_realloc(void *block, size_t size);
 extern void *__libc_memalign(size_t alignment, size_t size);
 extern void __libc_free(void *block);
 
-void *malloc(size_t size) {
+static void note(void) {
   count++;
+  if (counts_all) all++;
+}
+
+void *malloc(size_t size) {
+  note();
   return __libc_malloc(size);
 }
 
 void *calloc(size_t number, size_t size) {
-  count++;
+  note();
   return __libc_calloc(number, size);
 }
 
 void *realloc(void *block, size_t size) {
-  count++;
+  note();
   return __libc_realloc(block, size);
 }
 
 void *memalign(size_t alignment, size_t size) {
-  count++;
+  note();
   return __libc_memalign(alignment, size);
 }
 

@@ -54,6 +54,7 @@ struct Contest: Sendable {
             ("processor us/\(one)", false, { $0.usage.processorSeconds * 1e6 / $0.operations }),
             ("kilocycles/\(one)", false, { $0.usage.processorSeconds * megahertz * 1_000 / $0.operations }),
             ("calls/\(one)", false, { $0.usage.calls / $0.operations }),
+            ("wake-ups/\(one)", false, { $0.usage.wakeUps / $0.operations }),
             ("KiB to disk/\(one)", false, { $0.usage.writtenMebibytes * 1_024 / $0.operations }),
             ("resident MiB", false, { $0.usage.residentMebibytes }),
         ]

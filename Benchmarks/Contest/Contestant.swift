@@ -29,6 +29,8 @@ struct ProcessTreeUsage: Codable, Sendable {
     var writtenMebibytes = 0.0
     /// Calls that read and write, by the kernel's own count.
     var calls = 0.0
+    /// How often a thread fell asleep, and so had to be woken.
+    var wakeUps = 0.0
 
     /// - Parameter roots: processes whose descendants count as well.
     static func now(_ roots: [pid_t]) -> ProcessTreeUsage {
@@ -65,6 +67,11 @@ struct ProcessTreeUsage: Codable, Sendable {
     private mutating func add(_ pid: pid_t, _ fields: [Double]) {
         processorSeconds += (fields[11] + fields[12]) / Double(sysconf(Int32(_SC_CLK_TCK)))
         residentMebibytes += fields[21] * Double(sysconf(Int32(_SC_PAGESIZE))) / 1_048_576
+        for thread in (try? PosixFileSystem().list("/proc/\(pid)/task")) ?? [] {
+            let lines = (try? readText("/proc/\(pid)/task/\(thread)/status"))?.utf8.split(separator: UInt8(ascii: "\n"))
+            let line = lines?.last { $0.starts(with: "voluntary_ctxt_switches:".utf8) }.flatMap { String($0) }
+            wakeUps += line?.split(separator: "\t").last.flatMap { Double($0) } ?? 0
+        }
         guard let io = try? readText("/proc/\(pid)/io") else { return }
         for line in io.split(separator: "\n") {
             let words = line.split(separator: " ")
@@ -83,6 +90,8 @@ struct ProcessTreeUsage: Codable, Sendable {
         usage.processorSeconds -= earlier.processorSeconds
         usage.writtenMebibytes -= earlier.writtenMebibytes
         usage.calls -= earlier.calls
+        // A thread that has ended takes its count along.
+        usage.wakeUps = max(0, wakeUps - earlier.wakeUps)
         return usage
     }
 }

@@ -57,18 +57,8 @@ struct StepsContestant: Contestant {
             let nodes = await cluster.running()
             var roots: [pid_t] = []
             for node in cluster.nodes { if let process = await cluster.process(node) { roots.append(process.pid) } }
-            var workers: [ChildProcess] = []
-            if counted == .tasks {
-                for number in 1...2 {
-                    workers.append(
-                        try ChildProcess(
-                            path: "/usr/bin/env",
-                            arguments: ["python3", Self.worker, "\(load.callers)"]
-                                + nodes.map { "http://\($0.address)" },
-                            environment: ["PYTHONPATH": "Workers/python"], log: "\(directory)/worker-\(number).log"))
-                }
-                roots += workers.map(\.pid)
-            }
+            let workers = counted == .tasks ? try Self.startWorkers(load.callers, nodes, in: directory) : []
+            roots += workers.map(\.pid)
             defer { for worker in workers { worker.send(signal: SIGKILL) } }
             // Those that make the load count as well.
             if counted == .workflows { roots = [getpid()] }
@@ -85,6 +75,15 @@ struct StepsContestant: Contestant {
         } catch {
             await cluster.killAll()
             throw error
+        }
+    }
+
+    static func startWorkers(_ concurrency: Int, _ nodes: [NodeAPI], in directory: String) throws -> [ChildProcess] {
+        try (1...2).map { number in
+            try ChildProcess(
+                path: "/usr/bin/env",
+                arguments: ["python3", worker, "\(concurrency)"] + nodes.map { "http://\($0.address)" },
+                environment: ["PYTHONPATH": "Workers/python"], log: "\(directory)/worker-\(number).log")
         }
     }
 

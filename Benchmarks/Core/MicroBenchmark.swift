@@ -161,6 +161,7 @@ enum MicroOperation: String, CaseIterable {
     case routing = "message to a group, the node's only one"
     case routingAmongMany = "message to a group, one of 1,000"
     case step = "step of a workflow, one node in memory"
+    case workflow = "workflow of one step, one node in memory"
 
     /// Enough that what is done once disappears, and few enough for a tool that is fifty times slower.
     var count: Int {
@@ -169,7 +170,7 @@ enum MicroOperation: String, CaseIterable {
         case .proposalInBatch, .entryEncoded, .entryDecoded, .commandEncoded, .commandDecoded, .entryLogged: 64 * 100
         case .hop: 5_000
         case .routing, .routingAmongMany: 20_000
-        case .step: 100
+        case .step, .workflow: 100
         }
     }
 
@@ -192,7 +193,8 @@ enum MicroOperation: String, CaseIterable {
         case .hop: try await Self.hop(count)
         case .routing: try await Self.route(count, groups: 1)
         case .routingAmongMany: try await Self.route(count, groups: 1_000)
-        case .step: try await Self.step(count)
+        case .step: try await Self.run(1, steps: count)
+        case .workflow: try await Self.run(count, steps: 1)
         }
     }
 
@@ -240,13 +242,13 @@ enum MicroOperation: String, CaseIterable {
         await node.stop()
     }
 
-    private static func step(_ count: Int) async throws {
+    private static func run(_ runs: Int, steps count: Int) async throws {
         let steps = Workflow("steps", version: 1) { (count: Int, context: WorkflowContext) async throws in
             for number in 0..<count { _ = try await context.step("step") { _ in number } }
             return count
         }
         try await withNode(NodeConfiguration(listen: "127.0.0.1:0", data: .memory), workflows: [steps]) { node in
-            _ = try await node.start(steps, id: "steps", input: count).result()
+            for number in 0..<runs { _ = try await node.start(steps, id: "steps-\(number)", input: count).result() }
         }
     }
 }

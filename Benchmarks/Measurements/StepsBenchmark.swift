@@ -66,10 +66,15 @@ enum WorkflowsBenchmark {
 enum TasksBenchmark {
     static let command = CommandDescription(
         "flotilla-bench tasks",
-        summary: "Measures tasks per second on workers in Python, beside Celery on Redis.",
-        options: StepsBenchmark.options("tasks at a time (default: 1,16,256)", Peer.tasks))
+        summary: "Measures tasks per second on workers in Python, beside Celery on Redis and Ray.",
+        options: StepsBenchmark.options("tasks at a time (default: 1,16,256)", Peer.tasks) + [
+            .value("graph", "N", "instead: a graph of so many tasks, and a task whose worker is killed")
+        ])
 
     static func run(_ options: ParsedOptions) async throws {
+        if let count = try options.number("graph", in: 1...10_000) {
+            return try await GraphBenchmark.run(count, options)
+        }
         try await StepsBenchmark.run(
             "tasks", options, StepsContestant(counted: .tasks, executable: try HarnessOptions.executable(options)),
             levels: [1, 16, 256], Peer.tasks)

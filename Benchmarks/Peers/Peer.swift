@@ -19,9 +19,13 @@ struct Peer: Contestant {
         var takeovers = 0
         /// Where webhook jobs go, and what is done with them.
         var jobs: [String] = []
+        /// How many tasks a graph has that is measured instead of the load.
+        var graph: Int?
         var directory: String
         /// Six free ones.
         var ports: [UInt16]
+
+        var taskWords: [String] { graph.map { ["graph", "\($0)"] } ?? Array(load.words.prefix(3)) }
     }
 
     struct Program: Sendable {
@@ -105,6 +109,16 @@ struct Peer: Contestant {
         }
     }
 
+    func graph(of count: Int, in directory: String) async throws -> GraphTimes {
+        try await run(GroupLoad(), graph: count, in: directory) { processes, logs in
+            try await wait("end", processes, within: Self.patienceForJobs) { Self.hasSaid("done", logs) }
+            let line = try readText(logs[0]).split(separator: "\n").last { $0.hasPrefix("graph ") }
+            let numbers = line?.split(separator: " ").compactMap { Double($0) } ?? []
+            guard numbers.count == 2 else { throw BenchError("\(name) gave no result") }
+            return GraphTimes(graph: numbers[0], kill: numbers[1])
+        }
+    }
+
     /// How many webhook jobs it takes a second, by how they are created.
     func creations(_ jobs: [String], in directory: String) async throws -> [(setting: String, rate: Double)] {
         try await run(GroupLoad(), jobs: jobs, in: directory) { processes, logs in
@@ -138,11 +152,11 @@ struct Peer: Contestant {
 
     /// Starts the programs, and ends them whatever `body` does.
     private func run<Value>(
-        _ load: GroupLoad, takeovers: Int = 0, jobs: [String] = [], in directory: String,
+        _ load: GroupLoad, takeovers: Int = 0, jobs: [String] = [], graph: Int? = nil, in directory: String,
         _ body: ([ChildProcess], [String]) async throws -> Value
     ) async throws -> Value {
         let setting = Setting(
-            load: load, takeovers: takeovers, jobs: jobs, directory: directory, ports: try Ports.free(6))
+            load: load, takeovers: takeovers, jobs: jobs, graph: graph, directory: directory, ports: try Ports.free(6))
         var processes: [ChildProcess] = []
         do {
             for (number, program) in programs(setting).enumerated() {

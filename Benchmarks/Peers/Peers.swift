@@ -16,7 +16,7 @@ extension Peer {
     /// Those that run workflows from start to result.
     static let workflows = [dbos(.workflows)]
     /// Those that have tasks done by workers.
-    static let tasks = [celery]
+    static let tasks = [celery, ray]
     /// Those that make requests for others.
     static let jobs = [
         jobs(
@@ -158,9 +158,17 @@ extension Peer {
             [
                 Program(
                     path: "\(scripts)/celery-load",
-                    arguments: [setting.directory] + setting.load.words.prefix(3) + ["\(setting.ports[0])"])
+                    arguments: [setting.directory] + ["\(setting.ports[0])"] + setting.taskWords)
             ]
         })
+
+    static let ray = Peer(
+        name: "ray",
+        conditions:
+            "Ray on one node with 2 worker processes, which writes nothing to disk; one Python process keeps the tasks in flight",
+        packages: ["iproute2", "python3-venv", "ray of PyPI"],
+        needs: ["\(scripts)/ray-load", "\(folder)/ray/bin/python"],
+        programs: { [Program(path: "\(scripts)/ray-load", arguments: [$0.directory] + $0.taskWords)] })
 
     private static func jobs(_ name: String, _ conditions: String, packages: [String]) -> Peer {
         Peer(

@@ -29,6 +29,12 @@ enum AllocationBenchmark {
         }
         var table = TextTable(["operation", "allocations"], rightAligned: [1])
         for (name, count) in counts.sorted(by: { $0.key < $1.key }) { table.add([name, rounded(count, 3)]) }
+        // These depend a little on how threads meet, so they are shown and not held to a threshold.
+        for operation in [MicroOperation.step, .workflow] {
+            try await operation.perform(500)
+            let more = try await count(operation, 1_500) - (try await count(operation, 500))
+            table.add([operation.rawValue, rounded(more / 1_000, 0)])
+        }
         Terminal.writeLine(table.text)
         if options.has("record") {
             try writeText(AllocationThresholds(counts).text, to: path)
@@ -39,6 +45,12 @@ enum AllocationBenchmark {
             throw BenchError(complaints.joined(separator: "\n") + "\n(recorded in \(path))")
         }
         Terminal.writeLine("No more than \(path) allows.")
+    }
+
+    private static func count(_ operation: MicroOperation, _ times: Int) async throws -> Double {
+        let before = callocations_count_of_process()
+        try await operation.perform(times)
+        return Double(callocations_count_of_process() - before)
     }
 
     /// Counts of a build in which nothing is optimised mean nothing.

@@ -1,6 +1,7 @@
 """Has workers of Celery do empty tasks for a while, and writes one line of JSON.
 
 celery-load.py CALLERS WARMUP SECONDS
+celery-load.py graph SIZE
 
 Each of CALLERS threads sends a task, waits for its result, and sends the next one.
 """
@@ -10,7 +11,20 @@ import sys
 import threading
 import time
 
-from celery_tasks import empty
+from celery import chord
+from celery_tasks import count, die_once, empty
+from task_work import report_graph, report_load
+
+# The worker has begun.
+empty.delay(0).get(timeout=60)
+if sys.argv[1] == "graph":
+    size = int(sys.argv[2])
+    report_graph(
+        size,
+        lambda: chord([empty.s(number) for number in range(size)])(count.s()).get(timeout=500),
+        lambda path: die_once.delay(path).get(timeout=60),
+    )
+    sys.exit()
 
 callers, warmup, seconds = int(sys.argv[1]), float(sys.argv[2]), float(sys.argv[3])
 latencies = [[] for _ in range(callers)]
@@ -27,12 +41,6 @@ def work(caller):
         moment = done
 
 
-def at(share, values):
-    return values[max(0, math.ceil(share * len(values)) - 1)] if values else 0
-
-
-# The worker has begun.
-empty.delay(0).get(timeout=60)
 begin = time.monotonic() + warmup
 end = begin + seconds
 threads = [threading.Thread(target=work, args=(caller,)) for caller in range(callers)]
@@ -42,9 +50,4 @@ time.sleep(max(0, begin - time.monotonic()))
 print("measuring", flush=True)
 for thread in threads:
     thread.join()
-values = sorted(value for part in latencies for value in part)
-print(
-    '{"operations":%d,"seconds":%f,"p50":%.1f,"p99":%.1f,"p999":%.1f,"most":%.1f}'
-    % (len(values), seconds, at(0.5, values), at(0.99, values), at(0.999, values), at(1, values)),
-    flush=True,
-)
+report_load((value for part in latencies for value in part), seconds)
