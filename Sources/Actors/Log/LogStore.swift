@@ -1,6 +1,6 @@
 public import FlotillaRaft
 
-/// Where a node keeps the logs of all its groups. The calls block; the log writer makes those that write,
+/// The store in which a node keeps the logs of all its groups. The calls block; the log writer makes those that write,
 /// one at a time. A memory store keeps nothing beyond the process.
 public protocol LogStore: AnyObject, Sendable {
     /// Opens the store, reads and checks all that it holds, and returns everything but the entries themselves. Called

@@ -52,7 +52,7 @@ final class ReplayLoop: Loop {
     var now: MonotonicTime { MonotonicTime(nanoseconds: 0) }
     var wallNow: WallTime { WallTime(nanoseconds: 0) }
     func execute(_ work: @escaping @Sendable () -> Void) { work() }
-    /// By a task, which a simulation keeps on its thread.
+    /// The work runs in a task, which a simulation keeps on its thread.
     func executeOnPool(_ work: @escaping @Sendable () -> Void) { Task { work() } }
     func enqueue(_ job: consuming ExecutorJob) { preconditionFailure("no actor lives on a replay's loop") }
     func schedule(at deadline: MonotonicTime, _ work: @escaping @Sendable () -> Void) -> TimerToken {

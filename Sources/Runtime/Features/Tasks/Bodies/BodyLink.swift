@@ -3,7 +3,7 @@ package import FlotillaValues
 
 /// One request of a worker about a body that it runs: it brings bytes of the link, or asks for those of the owner.
 package struct BodyExchange: Codable, Sendable {
-    /// Where `bytes` stand in all that the worker has sent; without them, how many of the owner's it has.
+    /// The place of `bytes` in all that the worker has sent; without them, how many of the owner's it has.
     package var offset: Int
     package var bytes: Base64<[UInt8]>?
 

@@ -29,7 +29,7 @@ extension LinkBytes {
     }
 }
 
-/// What a worker needs to run a body as the run's owner would.
+/// The record and the limits that a worker needs to run a body as the run's owner would.
 struct BodyTerms: Codable, Sendable {
     var run: LinkBytes
     var group: GroupID
