@@ -126,7 +126,8 @@ struct JobTurnTests {
 
     @Test("where the leader is to send and is of a version without jobs, their owners send")
     func formerLeader() async throws {
-        try await withReceivers(configure: { $0.jobs.sender = .leader }) { simulation, receivers in
+        let byLeader: @Sendable (inout NodeConfiguration) -> Void = { $0.jobs.sender = .leader }
+        try await withReceivers(configure: byLeader) { simulation, receivers in
             let leader = try #require(try await simulation.node(1).status().groups.first { $0.group == 2 }?.leader)
             let unknown = ReplyEnvelope.failed(RemoteFailure(WorkflowError(.unexpectedAnswer, "upgrade it"))).encoded
             try await simulation.node(Int(leader)).running().core.setRequestHandler { $0.answer(unknown) }

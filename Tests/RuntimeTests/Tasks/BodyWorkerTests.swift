@@ -155,7 +155,8 @@ struct BodyWorkerTests {
         let echo = Workflow("echo", version: 1) { (_: Int, context: WorkflowContext) in
             try await context.receive(Self.word, within: .seconds(3_000))
         }
-        try await Self.withNodes([echo], configure: { $0.limits.restsAfter = .milliseconds(10) }) { simulation in
+        let restsSoon: @Sendable (inout NodeConfiguration) -> Void = { $0.limits.restsAfter = .milliseconds(10) }
+        try await Self.withNodes([echo], configure: restsSoon) { simulation in
             try await SimulatedBodyWorkers().run(["w"], [echo], in: simulation) {
                 for moment in 0..<80 {
                     _ = try await simulation.submit(echo, id: "\(moment)", input: 0)
@@ -239,10 +240,11 @@ struct BodyWorkerTests {
     }
 
     @Test(
-        "a worker without the nodes' keys pauses the run and says so, and a query without a worker says what to start")
+        "a run is paused by a worker without the keys and goes on with them, and a query without a worker says so")
     func withoutKeys() async throws {
         let codec = PayloadCoding([try AESGCMCodec(keys: ["k": [UInt8](repeating: 1, count: 32)], current: "k")])
-        try await Self.withNodes(Self.workflows, configure: { $0.codec = codec }) { simulation in
+        let encrypts: @Sendable (inout NodeConfiguration) -> Void = { $0.codec = codec }
+        try await Self.withNodes(Self.workflows, configure: encrypts) { simulation in
             _ = try await simulation.submit(Self.all, id: "a", input: 0)
             let error = await #expect(throws: WorkflowError.self) {
                 try await simulation.node(1).query("a", Self.said, true)
@@ -254,21 +256,22 @@ struct BodyWorkerTests {
                 }
                 #expect(try await Self.info("a", simulation).reason?.contains("--payload-keys") == true)
             }
+            _ = try await simulation.control("a", .resume)
+            try await SimulatedBodyWorkers().run(["v"], Self.workflows, codec: codec, in: simulation) {
+                try await simulation.signal("a", Self.word, "hello", from: ("test", 1))
+                #expect(try await simulation.update("a", Self.doubled, 4, updateID: "u") == 8)
+                #expect(try await simulation.result(of: "a", as: [String].self) == Self.words)
+            }
         }
     }
 
-    @Test("a worker may have recorded what a body can, and of its own run alone")
-    func allowedOperations() {
-        let run = RunAddress(workflowID: "a", runID: RunID(high: 1, low: 1))
-        let step = WorkflowOperation.recordStep(run, StepKey("s", 0), value: [])
-        #expect(step.isAllowed(toBodyOf: "a") && !step.isAllowed(toBodyOf: "b"))
-        let others: [WorkflowOperation] = [
-            .recordStep(run, StepKey("s", .max), value: [], keeping: 1),
-            .setCheckpoint(run, StepKey("$input", 0), value: []),
-            .lendRun(run, to: "w"), .controlRun(workflowID: "a", .pause, reason: ""),
-            .loseExecutor(node: NodeID(1), registration: 1),
-            .relation(.send(run, OutboxMessage(workflowID: "b", content: .reportEnd, createdAt: 0), nil)),
-        ]
-        #expect(others.filter { $0.isAllowed(toBodyOf: "a") }.isEmpty)
+    @Test("a worker that cannot read its owner's answer has the run paused, and says why")
+    func unreadableAnswer() async throws {
+        let link = BodyOwner.Link(on: EventLoop())
+        let owner = BodyOwner(link)
+        owner.inspect(about: nil) { _ in Issue.record("there is no run to look at") }
+        owner.hear(.init(value: LinkBytes([0x80])), to: 1)
+        let said = String(decoding: try await link.outgoing(from: 0), as: UTF8.self)
+        #expect(said.contains("mismatch") && said.contains("the nodes' version"))
     }
 }

@@ -27,11 +27,11 @@ final class SimulatedBodyWorkers: Sendable {
 
     /// Keeps workers running while `body` does.
     func run(
-        _ names: [String], _ workflows: [any RegisterableWorkflow], in simulation: SimulatedCluster,
-        _ body: () async throws -> Void
+        _ names: [String], _ workflows: [any RegisterableWorkflow], codec: PayloadCoding = .json,
+        in simulation: SimulatedCluster, _ body: () async throws -> Void
     ) async throws {
         let process = simulation.world.process(of: NodeID(99)) ?? simulation.world.start(NodeID(99))
-        var worker = try BodyWorker(workflows, codec: .json, loop: process.makeLoop(), logger: .silent)
+        var worker = try BodyWorker(workflows, codec: codec, loop: process.makeLoop(), logger: .silent)
         worker.random = { simulation.world.random(below: .max) }
         try await withThrowingTaskGroup(of: Void.self) { [worker] group in
             defer { group.cancelAll() }

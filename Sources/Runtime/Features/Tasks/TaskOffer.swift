@@ -56,6 +56,15 @@ package struct TaskOffer: Codable, Hashable, Sendable {
             throw WorkflowError(.invalidInput, "a task cannot take less than nothing of a resource")
         }
     }
+
+    /// - Throws: as `check()`, and `WorkflowError` with `inputTooLarge`.
+    func check(input: [UInt8], limit: Int) throws(WorkflowError) {
+        try check()
+        guard input.count <= limit else {
+            throw WorkflowError(
+                .inputTooLarge, "the input of task '\(task)' takes \(input.count) bytes, the limit is \(limit)")
+        }
+    }
 }
 
 /// A process that asks for tasks, as it describes itself with each question.

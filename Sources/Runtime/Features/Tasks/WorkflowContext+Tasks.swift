@@ -36,13 +36,8 @@ extension WorkflowContext {
     ) async throws -> Output {
         var offer = TaskOffer(name, queue: queue)
         (offer.needs, offer.priority, offer.tenant) = (needs, priority, tenant)
-        try offer.check()
         let input = try encodeValue(input, "the input of task '\(name)'")
-        let inputMax = execution.environment.limits.inputBytesMax
-        guard input.count <= inputMax else {
-            throw WorkflowError(
-                .inputTooLarge, "the input of task '\(name)' takes \(input.count) bytes, the limit is \(inputMax)")
-        }
+        try offer.check(input: input, limit: execution.environment.limits.inputBytesMax)
         var policy = retry
         policy.isCancelledWithRun = true
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }

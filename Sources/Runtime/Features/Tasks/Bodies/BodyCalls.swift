@@ -89,8 +89,7 @@ struct BodyCalls: Sendable {
 
     private func propose(_ encoded: Operation, _ number: Int, _ execution: RunExecution) {
         guard let operation = try? WorkflowOperation(encoded), operation.isAllowed(toBodyOf: key.workflowID.text) else {
-            let reason = "its worker asked for operation \(encoded.type), which its body may not ask for; "
-            end.fulfill(.mismatch(reason: reason + "run the nodes' version on workers, then resume the run"))
+            end.fulfill(.otherVersion("its worker asked for operation \(encoded.type), which its body may not ask for"))
             return
         }
         let reply: @Sendable (WorkflowAnswer) -> Void = { answer in
@@ -125,7 +124,7 @@ struct BodyCalls: Sendable {
     private func task(
         _ offer: TaskOffer, _ input: [UInt8], _ step: StepKey, _ attempt: Int, _ execution: RunExecution
     ) async throws -> BodyNews.Answer {
-        try offer.check()
+        try offer.check(input: input, limit: environment.limits.inputBytesMax)
         let last = attempts.withLock { $0[step] }
         last?.ledger.settle(isRecorded: true)
         let (heart, ledger) = (try execution.heart(of: step, attempt: attempt, after: last?.heart), TaskLedger())

@@ -105,6 +105,10 @@ enum BodyEnd: Codable, Sendable {
     case answered(query: BodyNews.Answer)
     case released
     case lost
+
+    static func otherVersion(_ sign: String) -> BodyEnd {
+        .mismatch(reason: "\(sign); run the nodes' version on workers, then resume the run")
+    }
 }
 
 extension RecordedOutcome {

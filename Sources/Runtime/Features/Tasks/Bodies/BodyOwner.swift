@@ -69,7 +69,15 @@ final class BodyOwner: DistantOwner, SpanSink {
     }
 
     func inspect(about key: StepKey?, _ body: @escaping @Sendable (Run) -> Void) {
-        send(.inspect(about: key)) { if let excerpt = try? $0.get().value?.run { body(excerpt.run) } }
+        send(.inspect(about: key)) { [self] answer in
+            // The call fails only where the body has stopped.
+            guard case .success(let answer) = answer else { return }
+            do {
+                body(try (answer.value ?? LinkBytes([])).run.run)
+            } catch {
+                say(.end(.otherVersion("its worker cannot read its record (\(error))")))
+            }
+        }
     }
 
     /// Cancellation does not end it: a branch gets what is recorded, whatever happens beside it.
