@@ -90,7 +90,9 @@ final class NodeServices: Sendable {
         tasks = TaskExchange(router, logger: configuration.logger)
         engines.tools.add(tasks)
         engines.tools.add(tasks as any BodyLender)
-        if configuration.jobs.sender == .leader { engines.tools.add(LeaderDelivery(router, desk: deliveries)) }
+        if configuration.jobs.sender == .leader {
+            engines.tools.add(LeaderDelivery(router, desk: deliveries, logger: logger))
+        }
         serviceManager = ServiceManager(
             core: core, directory: machines.directory, attention: machines.serviceAttention,
             failureTimeout: configuration.executorFailureTimeout, logger: configuration.logger)
@@ -212,7 +214,7 @@ final class NodeServices: Sendable {
             core: core, engines: engines, reports: machines.reportCollector, load: environment.load,
             machine: { await self.machine() },
             answers: tasks.answers + [
-                serviceManager.answer, keeper.answer, LeaderDelivery(router, desk: deliveries).answer,
+                serviceManager.answer, keeper.answer, LeaderDelivery(router, desk: deliveries, logger: logger).answer,
             ])
     }
 

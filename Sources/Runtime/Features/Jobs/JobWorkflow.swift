@@ -46,12 +46,17 @@ package enum JobWorkflow {
             try await loop.sleep(for: min(.nanoseconds(left), start))
         }
         while true {
-            let isOwned = try? await execution.environment.readMachine { machine in
-                machine.state.runs.read(execution.key) {
-                    $0.epoch == execution.epoch && $0.status == .running && $0.cancellation == nil
-                } ?? false
+            do {
+                let isOwned = try await execution.environment.readMachine { machine in
+                    machine.state.runs.read(execution.key) {
+                        $0.epoch == execution.epoch && $0.status == .running && $0.cancellation == nil
+                    } ?? false
+                }
+                if isOwned { return }
+            } catch {
+                execution.environment.logger.debug(
+                    "a job that is due waits for its group", ["run": "\(execution.key)", "error": "\(error)"])
             }
-            if isOwned == true { return }
             // The engine ends this step once it has seen the same; without an answer the group is asked again.
             try await loop.sleep(for: start)
         }

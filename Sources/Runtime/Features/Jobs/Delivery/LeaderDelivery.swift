@@ -1,5 +1,5 @@
 import FlotillaActors
-import FlotillaIO
+package import FlotillaIO
 import FlotillaRaft
 package import FlotillaRouting
 import FlotillaValues
@@ -11,12 +11,15 @@ import FlotillaWorkflows
 package struct LeaderDelivery: Sendable {
     private let router: WorkflowRouter
     private let desk: DeliveryDesk
+    private let logger: FlotillaLogger
 
     /// A request waits at the leader for so long and is then offered again, since no cancellation reaches it there.
     fileprivate static let turnWait: Duration = .seconds(2)
     private static let pause: Duration = .milliseconds(200)
 
-    package init(_ router: WorkflowRouter, desk: DeliveryDesk) { (self.router, self.desk) = (router, desk) }
+    package init(_ router: WorkflowRouter, desk: DeliveryDesk, logger: FlotillaLogger) {
+        (self.router, self.desk, self.logger) = (router, desk, logger)
+    }
 
     /// Every node answers, whatever its own setting is, so that the setting can change one node at a time.
     package var answer: NodeAnswer {
@@ -60,6 +63,7 @@ package struct LeaderDelivery: Sendable {
             return SendJob.Reply(try await desk.send(job.request))
         } catch {
             try Task.checkCancellation()
+            logger.debug("a leader does not answer for a job's request", ["node": "\(leader)", "error": "\(error)"])
             return nil
         }
     }
