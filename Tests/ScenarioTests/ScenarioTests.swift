@@ -19,6 +19,9 @@ import Testing
         arguments: Simulation.seeds(3))
     func registers(seed: UInt64) async { await check(.registers, seed) }
 
+    @Test("registers stay linearizable where loops write to the log themselves", arguments: Simulation.seeds(3))
+    func quickDisks(seed: UInt64) async { await check(.quickDisks, seed) }
+
     @Test(
         "whole nodes under faults: acknowledged runs complete, each recorded step ran once",
         arguments: Simulation.seeds(1))

@@ -12,6 +12,8 @@ package final class SimulatedFleet: @unchecked Sendable {
     /// What the first node founds; `group` alone unless a test asks for more.
     package var groups = [SimulatedFleet.group]
     package var settings = GroupSettings()
+    /// Loops make some of the writes themselves.
+    package var hasQuickDisks = false
     package var observer: (any GroupObserver)?
     /// Makes the logger of a node.
     package var logger: (NodeID) -> FlotillaLogger = { _ in .silent }
@@ -77,8 +79,8 @@ package final class SimulatedFleet: @unchecked Sendable {
         registry.register(.benchmark) { [makeMachine] _ in makeMachine(node) }
         var parts = NodeCore.Parts(
             identity: identity, boot: recovered.bootCounter, address: address(node), loop: loop,
-            network: process.network, store: store, logWorker: logWorker, readWorker: bulkWorker,
-            snapshots: snapshotStore,
+            network: process.network, store: hasQuickDisks ? QuickLogStore(store, in: world) : store,
+            logWorker: logWorker, readWorker: bulkWorker, snapshots: snapshotStore,
             settings: settings, registry: registry, featureLevel: FeatureLevel(), capabilities: [],
             seed: world.nextSeed(), logger: logger(node))
         parts.observer = observer

@@ -13,6 +13,13 @@ extension Scenario {
     ) { run in
         try await RegisterLoad(run).play()
     }
+
+    package static let quickDisks = Scenario(
+        name: "quick-disks", summary: "the same where loops make some of the log's writes themselves",
+        nodeCounts: registers.nodeCounts, rates: registers.rates, limits: registers.limits
+    ) { run in
+        try await RegisterLoad(run, hasQuickDisks: true).play()
+    }
 }
 
 /// Clients that read and write registers on every node while faults happen, and what is checked of their history.
@@ -33,12 +40,13 @@ private final class RegisterLoad: @unchecked Sendable {
     private var clock = 0
     private var lastValue: UInt64 = 0
 
-    init(_ run: ScenarioRun) {
+    init(_ run: ScenarioRun, hasQuickDisks: Bool = false) {
         self.run = run
         let oracle = oracle
         fleet = SimulatedFleet(run.world, nodes: run.nodeCount) { _ in
             RegisterMachine { oracle.replica(of: SimulatedFleet.group, reached: $0, at: $1) }
         }
+        fleet.hasQuickDisks = hasQuickDisks
         fleet.observer = oracle
         fleet.logger = { run.logger($0.rawValue) }
         fleet.settings.snapshotThreshold = 20 + Int(run.world.random(below: 200))
