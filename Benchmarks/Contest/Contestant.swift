@@ -65,7 +65,8 @@ struct ProcessTreeUsage: Codable, Sendable {
     }
 
     private mutating func add(_ pid: pid_t, _ fields: [Double]) {
-        processorSeconds += (fields[11] + fields[12]) / Double(sysconf(Int32(_SC_CLK_TCK)))
+        // The last two are the times of children that have ended, as PostgreSQL's do with their connections.
+        processorSeconds += fields[11...14].reduce(0, +) / Double(sysconf(Int32(_SC_CLK_TCK)))
         residentMebibytes += fields[21] * Double(sysconf(Int32(_SC_PAGESIZE))) / 1_048_576
         for thread in (try? PosixFileSystem().list("/proc/\(pid)/task")) ?? [] {
             let lines = (try? readText("/proc/\(pid)/task/\(thread)/status"))?.utf8.split(separator: UInt8(ascii: "\n"))

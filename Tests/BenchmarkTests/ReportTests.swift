@@ -119,6 +119,19 @@ struct ReportTests {
         await child.wait(limit: .seconds(5))
     }
 
+    @Test("the processor time of a child counts after it has ended")
+    func usageOfEndedChild() async throws {
+        let path = TemporaryPath.make()
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        // The kernel ends the inner shell after a second of processor time, however busy the machine is.
+        let script = "sh -c 'ulimit -t 1; while :; do :; done'; echo over; exec sleep 60"
+        let child = try ChildProcess(path: "/bin/sh", arguments: ["-c", script], environment: [:], log: path)
+        while (try? readText(path))?.contains("over") != true { try await Task.sleep(for: .milliseconds(10)) }
+        #expect(ProcessTreeUsage.now([child.pid]).processorSeconds > 0.5)
+        child.send(signal: SIGKILL)
+        await child.wait(limit: .seconds(5))
+    }
+
     private static func children(of pid: pid_t) throws -> [pid_t] {
         try readText("/proc/\(pid)/task/\(pid)/children").split(separator: " ").compactMap { pid_t($0) }
     }
