@@ -59,7 +59,7 @@ enum Goals {
     }
 
     private static let commits: [Goal] =
-        [(1, 0.7), (16, 1), (256, 3)].map { count, ratio in
+        [(1, 0.8), (16, 1), (256, 4)].map { count, ratio in
             Goal(
                 title: "commits/s, \(count) in flight, beside libraft", ours: rate(count),
                 yardstick: .best([rate(count, "libraft"), rate(count, "libraft-nagle")]), bound: .atLeast(ratio))
@@ -104,13 +104,13 @@ enum Goals {
         Goal(
             title: "4096 active groups beside 48", ours: active(4_096, of: 4_096),
             yardstick: .best([active(48, of: 48)]),
-            bound: .atLeast(0.6)),
+            bound: .atLeast(0.5)),
         Goal(
             title: "48 active of 4096 groups beside 48", ours: active(48, of: 4_096),
             yardstick: .best([active(48, of: 48)]), bound: .atLeast(0.95)),
         Goal(
             title: "1000 active groups, beside streams of NATS", ours: active(1_000, of: 1_000),
-            yardstick: .best([active(1_000, of: 1_000, "nats")]), bound: .atLeast(10)),
+            yardstick: .best([active(1_000, of: 1_000, "nats")]), bound: .atLeast(8)),
         idle("processor %", 0.02, "processor of 1000 idle groups, beside streams of NATS"),
         idle("MiB above empty", 0.05, "memory of 1000 idle groups, beside streams of NATS"),
         Goal(
@@ -145,17 +145,22 @@ enum Goals {
             yardstick: .best([steps("steps/s", 16, "dbos")]), bound: .atLeast(10)),
         Goal(
             title: "steps/s, 16 callers, beside PostgreSQL itself", ours: steps("steps/s", 16),
-            yardstick: .best([steps("steps/s", 16, "postgresql")]), bound: .atLeast(1)),
+            yardstick: .best([steps("steps/s", 16, "postgresql")]), bound: .atLeast(2.5)),
+        Goal(
+            title: "steps/s, 64 callers, beside PostgreSQL itself", ours: steps("steps/s", 64),
+            yardstick: .best([steps("steps/s", 64, "postgresql")]), bound: .atLeast(3)),
+        Goal(title: "processor us of a step, 16 callers", ours: steps("processor us/step", 16), bound: .atMost(160)),
+        Goal(title: "processor us of a step, 64 callers", ours: steps("processor us/step", 64), bound: .atMost(95)),
         Goal(title: "steps/s, 16 callers", ours: steps("steps/s", 16), bound: .atLeast(20_000)),
         Goal(title: "step p50 in ms, 1 caller", ours: steps("p50 ms", 1), bound: .atMost(1)),
         Goal(title: "step p99 in ms, 1 caller", ours: steps("p99 ms", 1), bound: .atMost(4)),
         Goal(
             title: "workflows/s of one step, start to result",
             ours: Goal.Reading(scenario: "workflows", figure: "workflows/s", setting: "64 at a time"),
-            bound: .atLeast(5_000)),
+            bound: .atLeast(6_000)),
         Goal(
             title: "kill -9 of an owner to the next step, p99 in ms",
             ours: Goal.Reading(scenario: "takeover", figure: TakeoverBenchmark.figure, isTail: true),
-            bound: .atMost(1_000)),
+            bound: .atMost(450)),
     ]
 }

@@ -1,20 +1,17 @@
-import Flotilla
-import FlotillaValues
 import Foundation
 import Testing
 
 @testable import FlotillaBenchmarks
 
-/// What was measured for this release.
 @Suite struct ResultsTests {
     private static let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
         "../.."
     )
     .standardized
 
-    @Test("the page on figures says of the goals what this release's report says, met or not")
+    @Test("the page on figures says of the goals what the stored report says, met or not")
     func readme() throws {
-        let path = Self.root.appendingPathComponent("Benchmarks/Results/\(FlotillaVersion.current).json").path
+        let path = Self.root.appendingPathComponent("Benchmarks/Results/report.json").path
         let reports = try Report.all(in: path)
         let readme = try readText(Self.root.appendingPathComponent("Benchmarks/README.md").path)
         let isSame = readme.contains(Goals.text(reports))
