@@ -63,7 +63,7 @@ package enum Mutant: String {
     case rewindsTransfer
 
     // MARK: Membership
-    /// A node that fell behind refuses a leader of management that joined since.
+    /// own: a node that fell behind refuses a leader of management that joined since
     case refusesUnknownLeaders
     /// 52: a replica that was removed from a node comes back
     case revivesRemovedReplica

@@ -60,6 +60,22 @@ import Testing
         return bytes.indices.dropLast(text.count).first { bytes[$0..<$0 + text.count].elementsEqual(text) }
     }
 
+    @Test("after a crash, damage before the last batch is refused or costs no term and no vote")
+    func votesBehindDamage() throws {
+        let contents = try written(isClosed: false) { store in
+            try store.write(LogBatch(.of(2, sampleEntries(7...7, "tail"))))
+        }
+        let whole = Holdings(try open(contents)).groups.map(\.hardState)
+        for offset in 0..<(try #require(Self.place(of: "last 10", in: contents[Self.first] ?? []))) {
+            var damaged = contents
+            damaged[Self.first]?[offset] ^= 0x10
+            guard let log = try? open(damaged) else { continue }
+            let found = Holdings(log).groups.map(\.hardState)
+            try #require(found.map(\.term) == whole.map(\.term), "byte \(offset)")
+            try #require(found.map(\.vote) == whole.map(\.vote), "byte \(offset)")
+        }
+    }
+
     @Test(
         "damaged entries in the middle cut their group's log alone, and cost no vote", arguments: [true, false])
     func middle(isClosed: Bool) throws {

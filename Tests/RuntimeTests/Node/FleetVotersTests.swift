@@ -77,6 +77,9 @@ struct FleetVotersTests {
     @Test("nodes that were away while another one joined, and came to lead, hear of it and of what it commits")
     func unknownLeader() async throws {
         try await withSimulations(seeds: 3, nodes: 5, workflows: []) { simulation in
+            // The common cluster takes no new members from here on; its leader would tell everybody of node 6.
+            try await simulation.command(.beginMigration, on: 1)
+            await simulation.advance(by: .seconds(30))
             let voters = try await simulation.voters(1).sorted()
             let away = Set(1...5).subtracting(voters).sorted()
             // The two hear each other, and later those whom they know, but not of node 6.
@@ -101,11 +104,16 @@ struct FleetVotersTests {
                 simulation.restart(leader)
                 return false
             }
+            // Known members come first, since a node that reaches none of them welcomes anybody.
+            simulation.heal()
+            simulation.partition(away, from: [6])
+            await simulation.advance(by: .milliseconds(500))
             simulation.heal()
             try await simulation.wait(until: "all know node 6") {
                 for node in 1...6 where try await simulation.fleet(node).nodes[NodeID(6)] == nil { return false }
                 return true
             }
+            #expect(try await simulation.managementReport(6).status.role == .leader, "they heard it from another")
         }
     }
 
