@@ -155,7 +155,9 @@ let package = Package(
                 "Goals/measure", "Results",
                 "README.md",
             ],
-            swiftSettings: settings + (optimizesLowerModules ? [.define("FLOTILLA_OPTIMIZED_TESTS")] : [])),
+            swiftSettings: settings + (optimizesLowerModules ? [.define("FLOTILLA_OPTIMIZED_TESTS")] : []),
+            // Debian 12's valgrind, by which `micro` counts, gives up on the debug information of this program.
+            linkerSettings: programs),
 
         // MARK: Scenarios: what simulations run, for the tests and for `flotilla-simulate`, which looks for new seeds
         .target(
