@@ -164,6 +164,7 @@ extension Node: NodeOperations, FeatureOperations {
     ) async throws -> (info: WorkflowInfo, isNew: Bool) {
         try Self.checkNamespace(namespace)
         let started = try await router.start(start, id: id)
+        if let info = try await router.localInfo(of: started) { return (info, true) }
         return (try await describe(started.workflowID).info, !started.existed)
     }
 

@@ -2,7 +2,7 @@ import FlotillaActors
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
-import FlotillaRuns
+package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
@@ -47,6 +47,17 @@ extension WorkflowRouter {
         guard let id else { return try await startGenerated(&placed) }
         try WorkflowLimits.checkID(id)
         return try await startReserved(&placed, id: id)
+    }
+
+    /// A run as this node's replica has it, which needs no word from the leader where its start has just made the run.
+    /// - Returns: nil where the run is older than its start, or not known here.
+    package func localInfo(of started: StartedRun) async -> WorkflowInfo? {
+        let (id, key) = (started.workflowID, RunKey(defaultNamespace, started.workflowID))
+        guard !started.existed,
+            let engine = try? engines.runningEngine(of: directory.namedGroup(of: id) ?? directory.home(of: id))
+        else { return nil }
+        let info = try? await engine.environment.withMachine { $0.state.runs.read(key) { WorkflowInfo($0, key: key) } }
+        return info?.runID == started.runID ? info : nil
     }
 
     /// Whether a node of the fleet has a version. One that has just started may not have been heard of.

@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaFeatures
 @testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
@@ -20,6 +21,22 @@ struct PlacedStartTests {
     private static let waiting = Workflow<Int, Int>("waiting", version: 1) { input, context in
         try await context.sleep(for: .seconds(20))
         return input
+    }
+
+    @Test("the answer to a start that has made its run needs no second word from a majority")
+    func localAnswer() async throws {
+        try await withSimulation(seed: 1, nodes: 3, workflows: [Self.waiting]) { simulation in
+            let router = try await simulation.node(2).router
+            let start = WorkflowStart("waiting", input: Array("1".utf8))
+            var first = try await router.start(start, id: "a")
+            let again = try await router.start(start, id: "a")
+            let described = try await simulation.node(2).describe("a").info
+            for node in [1, 3] { simulation.crash(node) }
+            #expect(await router.localInfo(of: first) == described)
+            #expect(await router.localInfo(of: again) == nil)
+            first.runID = RunID(high: 1, low: 1)
+            #expect(await router.localInfo(of: first) == nil)
+        }
     }
 
     @Test("any node starts a workflow: the first one makes a cluster, and all nodes find the run")

@@ -30,8 +30,8 @@ extension WorkflowRouter {
             throw WorkflowError(.invalidInput, "there is no job '\(other)' that this one could come after")
         }
         let start = WorkflowStart(
-            JobWorkflow.typeName, input: try encodeValue(order, "job '\(id)'"), attributes: try attributes(of: job),
-            trace: trace)
+            JobWorkflow.typeName, version: JobWorkflow.version, input: try encodeValue(order, "job '\(id)'"),
+            attributes: try attributes(of: job), trace: trace)
         do {
             let started = try await self.start(start, id: JobID.workflow(id))
             guard !started.existed else { return (try await self.job(id), false) }
