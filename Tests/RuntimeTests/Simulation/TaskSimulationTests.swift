@@ -209,6 +209,20 @@ import Testing
         }
     }
 
+    @Test("a busy worker that is silent is listed as suspect, as active once it speaks, and at last no more")
+    func statuses() async throws {
+        try await withSimulation(seed: 1, nodes: 3, workflows: []) { simulation in
+            var worker = TaskWorker(id: "w", queue: "numbers", tasks: ["double"], slots: 0)
+            worker.running = 1
+            for (silence, statuses) in [(1, ["active"]), (31, ["suspect"]), (1, ["active"]), (62, [])] {
+                _ = try await simulation.node(1).workerGoesOn(worker, [])
+                await simulation.advance(by: .seconds(silence))
+                let listed = try await simulation.node(2).taskQueues().workers
+                #expect(listed.compactMap { TaskJSON.value($0)["status"]?.text } == statuses)
+            }
+        }
+    }
+
     @Test("a worker hears that nobody waits for its task any more, and one that ends gives it to the next")
     func cancellation() async throws {
         try await withSimulation(seed: 1, nodes: 3, workflows: [Self.double]) { simulation in
