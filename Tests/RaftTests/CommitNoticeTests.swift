@@ -96,6 +96,22 @@ import Testing
         #expect(!emptyAppends(answered).contains { $0.isNotice } && answers(answered) == 4)
     }
 
+    @Test("a member catches up although its answers to a whole window were lost")
+    func lostAnswers() {
+        let cluster = settled { $0.sparesAnswersToNotices = true }
+        cluster.isLost = { $0.from == replica(3) }
+        let texts = (1...10).map { "\($0)" }
+        for text in texts {
+            cluster.propose(1, text)
+            cluster.settle()
+        }
+        #expect(cluster.texts(2) == texts && cluster.texts(3) != texts)
+        cluster.heal()
+        cluster.tickAll(2)
+        cluster.settle()
+        #expect(cluster.texts(3) == texts)
+    }
+
     @Test("a notice to a member that lacks what precedes it is refused, and the member gets it")
     func refusedNotice() {
         let cluster = settled { $0.sparesAnswersToNotices = true }

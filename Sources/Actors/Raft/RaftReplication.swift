@@ -135,10 +135,10 @@ extension Raft {
         }
         let bytes = entries.reduce(0) { $0 + $1.payload.count }
         let count = entries.count
-        // Anyone else has to answer: what it holds is not known.
+        // Anyone else has to answer: what it holds is not known, or the answers to its whole window may be lost.
         let isNotice =
             options.sparesAnswersToNotices && entries.isEmpty && progress[member].state == .replicate
-            && !progress[member].isRecovering
+            && !progress[member].isRecovering && !progress[member].inflights.isFull
         send(
             .append(
                 Message.Append(
