@@ -31,7 +31,8 @@ struct BodyOperationTests {
     @Test("with any names and numbers, in any order, they leave a state that can be described, stored and restored")
     func extremes() throws {
         var applied: Set<UInt32> = []
-        for seed in Simulation.seeds(1_500) {
+        let seeds = Simulation.seeds(1_500)
+        for seed in seeds {
             var (bench, random) = (Bench(), SeededGenerator(seed: seed))
             try bench.apply([Bench.register(1), Bench.start("a")])
             for kind in [WorkflowMessageKind.signal, .update] {
@@ -58,6 +59,8 @@ struct BodyOperationTests {
             }
             try #require(restored.stateHash == bench.machine.stateHash && restored.state.check() == nil, "seed \(seed)")
         }
+        // One seed that is replayed does not reach every kind of operation.
+        guard seeds.count > 1 else { return }
         #expect(applied.isSuperset(of: [2, 3, 4, 5, 6, 12, 65, 66, 67, 68, 70, 71, 72, 73, 80]))
     }
 
