@@ -66,12 +66,11 @@ import Testing
             try? await Task.sleep(for: .seconds(3600))
             return HTTPResponse(status: 200)
         }
-        let address = Collector<String>()
         try await withServer(handler: handler) { server in
-            address.append(server.address)
             let url = "http://\(server.address)/"
             #expect(await code(url, timeout: .milliseconds(50)) == .timedOut)
+            // The server's port at another address, since another test may take a port that was given back.
+            #expect(await code(url.replacing("127.0.0.1", with: "127.0.0.2")) == .connectFailed)
         }
-        #expect(await code("http://\(address.values[0])/") == .connectFailed)
     }
 }
