@@ -22,8 +22,11 @@ let settings = baseSettings + [.enableUpcomingFeature("MemberImportVisibility")]
 // Set by the Makefile: simulated fleets spend most of their time in the lower modules, so those are optimised for the
 // tests. Their assertions stay.
 let optimizesLowerModules = Context.environment["FLOTILLA_OPTIMIZED_TESTS"] == "1"
-let optimization: [SwiftSetting] =
+let testOptimization: [SwiftSetting] =
     optimizesLowerModules ? [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))] : []
+// Checks of exclusive access at run time take a twentieth of a busy node's time, so they are left to debug builds, in
+// which the tests run. Preconditions, bounds and overflows are checked in all builds.
+let optimization = testOptimization + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 let lowerSettings = settings + optimization
 
 let lower: [Target.Dependency] = ["FlotillaIO", "FlotillaRaft", "FlotillaActors"]

@@ -83,6 +83,9 @@ public struct Raft: ~Copyable, Sendable {
     var livenessEpoch: UInt64 = 0
 
     var outbox: Outbox
+    /// A weak reference makes the compiler pass this struct by address; else it copies all of it for each `status` or
+    /// `hasEffects` that is not inlined.
+    private weak var addressOnly: (any AnyObject & Sendable)?
     /// What `takeEvents()` hands out next.
     var events: [RaftEvent] = []
 
