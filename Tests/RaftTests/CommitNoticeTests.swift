@@ -112,6 +112,31 @@ import Testing
         #expect(cluster.texts(3) == texts)
     }
 
+    @Test("an entry is committed although its acknowledgements were lost and no other entry follows")
+    func lostAcknowledgements() {
+        let cluster = settled { $0.sparesAnswersToNotices = true }
+        cluster.isLost = { $0.to == replica(1) }
+        cluster.propose(1, "a")
+        cluster.settle()
+        #expect(cluster.texts(1).isEmpty)
+        cluster.heal()
+        cluster.tickAll(1)
+        cluster.settle()
+        #expect(cluster.texts(1) == ["a"])
+    }
+
+    @Test("rounds of reads between two ticks send no appends to members whose answers are outstanding")
+    func readsBesideAppends() {
+        let cluster = settled { $0.sparesAnswersToNotices = true }
+        cluster.isLost = { if case .appendResponse = $0.body { true } else { false } }
+        cluster.propose(1, "a")
+        for context in UInt64(1)...3 {
+            cluster[1].raft.readIndex(context: context)
+            cluster.settle()
+        }
+        #expect(cluster.replicas[replica(1)]!.readStates.count == 3 && emptyAppends(cluster).isEmpty)
+    }
+
     @Test("a notice to a member that lacks what precedes it is refused, and the member gets it")
     func refusedNotice() {
         let cluster = settled { $0.sparesAnswersToNotices = true }

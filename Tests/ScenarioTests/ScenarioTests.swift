@@ -22,6 +22,9 @@ import Testing
     @Test("registers stay linearizable where loops write to the log themselves", arguments: Simulation.seeds(3))
     func quickDisks(seed: UInt64) async { await check(.quickDisks, seed) }
 
+    @Test("registers stay linearizable where leaders gather commands", arguments: Simulation.seeds(3))
+    func bursts(seed: UInt64) async { await check(.bursts, seed) }
+
     @Test(
         "whole nodes under faults: acknowledged runs complete, each recorded step ran once",
         arguments: Simulation.seeds(1))

@@ -16,7 +16,7 @@ package struct Scenario: Sendable {
     package static let usual: [Scenario] = [workflows, registers, bodies]
     /// Tens of nodes in two tiers, which take more time.
     package static let fleets: [Scenario] = [growth, shrinkage, rebalancing, tiers]
-    package static let all: [Scenario] = usual + [quickDisks, compositions] + fleets
+    package static let all: [Scenario] = usual + [quickDisks, bursts, compositions] + fleets
 
     package static func named(_ name: String) -> Scenario? { all.first { $0.name == name } }
 
@@ -88,6 +88,7 @@ package struct ScenarioRun: Sendable {
 
     /// Lets the schedule happen to nodes until `end`, then heals them.
     func inject(into target: any FaultTarget, until end: MonotonicTime) async throws {
-        try await FaultInjector(target, log: { text in log(text) }).run(schedule, until: end)
+        try await FaultInjector(target, conditions: world.links.conditions, log: { text in log(text) }).run(
+            schedule, until: end)
     }
 }

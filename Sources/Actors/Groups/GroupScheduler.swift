@@ -20,7 +20,6 @@ public actor GroupScheduler: LoopConfined {
     var logWriter: LogWriter
     private var logReader: LogReader
     private var transport: Transport?
-    private var tickTimer: TimerToken?
     /// Groups that a peer said it does not host, and until when nothing is sent to it for them.
     var backoffs: [UnknownGroupKey: UnknownGroupBackoff] = [:]
     var isFenced = false
@@ -73,10 +72,7 @@ public actor GroupScheduler: LoopConfined {
 
     // MARK: Life
 
-    func start(transport: Transport) {
-        self.transport = transport
-        armTick()
-    }
+    func start(transport: Transport) { self.transport = transport }
 
     func add(_ group: RaftGroup) {
         let id = group.identity.group
@@ -101,8 +97,6 @@ public actor GroupScheduler: LoopConfined {
     /// Ends every group and all timers. What the disk has taken is finished by its worker.
     func stop(_ reason: GroupError) {
         stopReason = stopReason ?? reason
-        if let tickTimer { loop.cancel(tickTimer) }
-        tickTimer = nil
         stopServing()
         logReader.stop()
         for group in groupsInOrder { group.assumeOnLoop { $0.end(reason) } }
@@ -152,19 +146,17 @@ public actor GroupScheduler: LoopConfined {
 
     // MARK: Ticks
 
-    private func armTick() {
-        let due = loop.now.advanced(by: settings.tickInterval)
-        tickTimer = loop.schedule(at: due) { [weak self] in self?.assumeOnLoop { $0.tick(due: due) } }
-    }
-
+    /// The transport calls this before its heartbeats, so that both take one wake-up.
+    ///
     /// However late it comes, it counts as one tick: time in which this loop stood still is not the leader's silence.
     ///
     /// One that is late is put off, since more than a turn of the loop can do has arrived, and may be what the groups wait
     /// for: where thousands begin at once, ticks that come between would make elections of it, and more to do.
-    private func tick(due: MonotonicTime) {
+    func tick(due: MonotonicTime) {
+        guard stopReason == nil else { return }
         if due.advanced(by: settings.tickInterval) < loop.now, delayedTicks < Self.delayedTicksMax {
             delayedTicks += 1
-            return armTick()
+            return
         }
         delayedTicks = 0
         wakes.refill()
@@ -172,11 +164,12 @@ public actor GroupScheduler: LoopConfined {
         retryUnknownGroups()
         let epoch = livenessEpoch
         for (_, group) in active.sorted(by: { $0.key < $1.key }) {
-            group.assumeOnLoop { group in
+            let needsPass = group.assumeOnLoop { group in
                 group.core.setLivenessEpoch(epoch)
                 group.tick()
+                return group.needsPass
             }
-            markDirty(group)
+            if needsPass { markDirty(group) }
             showLife()
         }
         hasTickedEarly = false
@@ -186,7 +179,6 @@ public actor GroupScheduler: LoopConfined {
             logWriter.endStall()
             startWriting()
         }
-        armTick()
     }
 
     /// A group is led here in place of a dead node, whose runs need not wait for the next tick; once between two ticks.
@@ -215,7 +207,7 @@ public actor GroupScheduler: LoopConfined {
         isInPass = true
         metrics.passes += 1
         var rounds = 0
-        while !dirty.isEmpty, rounds < Self.roundsPerPass {
+        repeat {
             rounds += 1
             var stepping: [RaftGroup] = []
             swap(&stepping, &dirty)
@@ -245,7 +237,7 @@ public actor GroupScheduler: LoopConfined {
                 showLife()
             }
             for group in stepping { watchTicks(of: group) }
-        }
+        } while !dirty.isEmpty && rounds < Self.roundsPerPass
         isInPass = false
         if !dirty.isEmpty { schedulePass() }
     }
@@ -302,8 +294,8 @@ public actor GroupScheduler: LoopConfined {
             for send in sends { post(send, of: group) }
             if needsPass { markDirty(group) }
         }
-        flushOutbox()
-        startWriting()
+        // Acknowledgements share their frame with what tasks have asked for during the write.
+        schedulePass()
     }
 
     private func startReading() {

@@ -45,7 +45,7 @@ struct LogWriter {
             batch.writes.append(write.record)
         }
         if writesOnLoop, store.isQuick(batch) {
-            // The loop sends what waits before it comes to this, so that followers write at the same time.
+            // The pass applies what is committed first, so that those who waited for it work during the write.
             return loop.execute { [store, batch, shortage, taken] in
                 completion(taken, Self.write(batch, to: store, shortage))
             }

@@ -39,6 +39,8 @@ struct PendingProposals {
         return begin + Int(sequence - first)
     }
 
+    func contains(_ sequence: UInt64) -> Bool { place(of: sequence).map { items[$0] != nil } ?? false }
+
     subscript(sequence: UInt64) -> Item? { place(of: sequence).flatMap { items[$0] } }
 
     /// Changes one that waits, in its place.

@@ -16,6 +16,9 @@ public actor RaftGroup: LoopConfined {
     /// The group's time: the maximum of the stamps of all commands applied so far.
     var time: Int64 = 0
     var pending = PendingProposals()
+    var gathered = GatheredCommands()
+    /// The last entry that this replica appended for a follower.
+    var lastForwarded = LogIndex.zero
     /// Kept while commands wait.
     var standstill: Standstill?
     var reads: PendingReads
@@ -134,6 +137,8 @@ public actor RaftGroup: LoopConfined {
 
     func tick() {
         guard stopReason == nil, withdrawal == nil else { return }
+        // The round that gathered commands wait for may have been lost.
+        proposeGathered()
         core.tick(1)
         campaignAgain()
         reconcileMembership()
@@ -153,6 +158,7 @@ public actor RaftGroup: LoopConfined {
         {
             return
         }
+        if case .forwardedProposal(let entries) = message.body, gather(forwarded: entries) { return }
         // Before the answer itself, which makes the core send what it then thinks is next.
         if largeMessages.received(message) { core.reportUnreachable(message.from) }
         core.step(message)
@@ -163,7 +169,7 @@ public actor RaftGroup: LoopConfined {
     var needsPass: Bool {
         core.hasEffects || hasRequests || !unapplied.isEmpty || !recordsToWrite.isEmpty || !bulkItems.isEmpty
             || snapshots.transfers != nil || hasNewMembers || seesTicks != needsTicks
-            || reads.isReady(at: core.appliedIndex)
+            || reads.isReady(at: core.appliedIndex) || hasGatheredEnough
     }
 
     /// Takes what tasks asked for since the last pass.
@@ -191,6 +197,7 @@ public actor RaftGroup: LoopConfined {
     /// What the core wants done. Committed entries stay here until `applyCommitted`.
     func collect() -> GroupOutput {
         guard stopReason == nil else { return GroupOutput() }
+        if hasGatheredEnough { proposeGathered() }
         var effects = core.takeEffects()
         if withdrawal == nil {
             context.observer?.replica(identity, boot: client.boot, stepped: core, into: effects)
@@ -260,6 +267,7 @@ public actor RaftGroup: LoopConfined {
         stopReason = reason
         core.storageFailed()
         unapplied = []
+        gathered = GatheredCommands()
         refuse(inbox.refuse(reason), reason)
         for completion in pending.removeAll() { completion.finish(.failure(reason)) }
         for completion in reads.removeAll() { completion.finish(.failure(reason)) }
@@ -320,6 +328,7 @@ public actor RaftGroup: LoopConfined {
         let configuration = core.configuration
         strangers = strangers.filter { configuration.node(of: $0.key) == nil }
         hasNewMembers = true
+        quorumTimer.membersDidChange()
     }
 
     // MARK: Helpers
@@ -363,13 +372,25 @@ struct GroupOutput: Sendable {
         var message: Message
         var offer: SnapshotOffer?
     }
-    struct Write: Sendable {
-        var record: LogBatch.Write
-        var receipt: Persist.Receipt?
-        var messagesWhenDurable: [Send] = []
+    /// A class, since it is large and goes through several lists on its way to the disk and back.
+    final class Write: Sendable {
+        let record: LogBatch.Write
+        let receipt: Persist.Receipt?
+        let messagesWhenDurable: [Send]
         /// Of a record that belongs to no group that steps.
-        var recordNumber: UInt64?
+        let recordNumber: UInt64?
+
+        init(
+            record: LogBatch.Write, receipt: Persist.Receipt? = nil, messagesWhenDurable: [Send] = [],
+            recordNumber: UInt64? = nil
+        ) {
+            self.record = record
+            self.receipt = receipt
+            self.messagesWhenDurable = messagesWhenDurable
+            self.recordNumber = recordNumber
+        }
     }
+
     var messages: [Send] = []
     var writes: [Write] = []
     var reads: [LogRead] = []

@@ -84,7 +84,7 @@ extension RaftGroup {
                 proposal.completion.finish(.failure(error))
             }
         }
-        send(sequences, now: now)
+        if !gather(own: sequences) { send(sequences, now: now) }
     }
 
     private func enqueue(
@@ -147,7 +147,8 @@ extension RaftGroup {
     }
 
     /// In portions: the core takes a list as a whole or not at all, and passes it on in one message.
-    private func send(_ sequences: [UInt64], now: MonotonicTime) {
+    func send(_ sequences: [UInt64], now: MonotonicTime) {
+        if sequences.count == 1 { return sendPortion(sequences, now: now) }
         var portion: [UInt64] = []
         var bytes = 0
         for sequence in sequences {
@@ -240,6 +241,7 @@ extension RaftGroup {
     }
 
     func retryReads(now: MonotonicTime) {
+        guard !reads.isEmpty else { return }
         askAgain(now: now) { $0.retryAt <= now }
     }
 

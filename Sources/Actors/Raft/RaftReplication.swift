@@ -107,7 +107,7 @@ extension Raft {
     /// any more are asked for.
     /// - Returns: whether something was sent.
     @discardableResult
-    mutating func sendAppend(to member: Int, evenIfEmpty: Bool) -> Bool {
+    mutating func sendAppend(to member: Int, evenIfEmpty: Bool, wantsAnswer: Bool = false) -> Bool {
         if progress[member].isThrottled { return false }
         let next = progress[member].next
         if log.term(at: next.previous) == nil { return sendSnapshot(to: member) }
@@ -123,22 +123,25 @@ extension Raft {
             entries = log.slice(from: next, through: log.lastIndex, bytesMax: bytesMax)
         }
         if entries.isEmpty && !evenIfEmpty { return false }
-        sendAppend(entries, to: member)
+        sendAppend(entries, to: member, wantsAnswer: wantsAnswer)
         return true
     }
 
+    /// Anyone else has to answer: what it holds is not known, or the answers to its whole window may be lost.
+    private func takesNotices(_ member: Int) -> Bool {
+        options.sparesAnswersToNotices && progress[member].state == .replicate && !progress[member].isRecovering
+            && !progress[member].inflights.isFull
+    }
+
     /// - Parameter entries: what the member lacks next.
-    mutating func sendAppend(_ entries: [Entry], to member: Int) {
+    mutating func sendAppend(_ entries: [Entry], to member: Int, wantsAnswer: Bool = false) {
         let previous = progress[member].next.previous
         guard let previousTerm = log.term(at: previous) else {
             preconditionFailure("entry \(previous) is compacted, and entries behind it are sent: \(summary)")
         }
         let bytes = entries.reduce(0) { $0 + $1.payload.count }
         let count = entries.count
-        // Anyone else has to answer: what it holds is not known, or the answers to its whole window may be lost.
-        let isNotice =
-            options.sparesAnswersToNotices && entries.isEmpty && progress[member].state == .replicate
-            && !progress[member].isRecovering && !progress[member].inflights.isFull
+        let isNotice = entries.isEmpty && !wantsAnswer && takesNotices(member)
         send(
             .append(
                 Message.Append(
@@ -237,13 +240,15 @@ extension Raft {
             note { _ in .ignoredStranger(replica) }
             return
         }
+        let wasSilent = progress[member].heardAtTick != leaderTick
         noteActive(member)
         progress[member].isPaused = false
         // A member in the probe state, or one that claims to be recovering, has to answer an append to leave it.
         if progress[member].match < log.lastIndex || progress[member].state == .probe
             || progress[member].isRecovering
         {
-            sendAppend(to: member, evenIfEmpty: true)
+            // An answer may have been lost, which is asked for once in a tick, however many rounds of reads there are.
+            sendAppend(to: member, evenIfEmpty: wasSilent || !takesNotices(member), wantsAnswer: true)
         }
         let round = mutated(.confirmsReadsByEarlierRounds) ? reads.startedRound : response.readRound
         if round <= reads.startedRound {

@@ -195,6 +195,8 @@ public actor Transport: LoopConfined {
         metrics.framesOut += 1
         metrics.bytesOut += UInt64(payload.count)
         metrics.largestFrameOut = max(metrics.largestFrameOut, UInt64(payload.count))
+        // The peer works on it while this node applies what is committed.
+        defer { link.connection.flush() }
         return link.connection.send(payload)
     }
 
@@ -244,6 +246,8 @@ public actor Transport: LoopConfined {
     }
 
     private func beat() {
+        let due = lastBeat.advanced(by: heartbeatInterval)
+        scheduler?.assumeOnLoop { $0.tick(due: due) }
         let now = loop.now
         noteSign(now)
         // After a long silence our peers may have given us up without our knowing: whoever trusted us must look again.

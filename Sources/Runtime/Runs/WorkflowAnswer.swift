@@ -68,6 +68,8 @@ package struct OperationResult: Hashable, Sendable {
     package var group: GroupID?
     /// The epoch in which that group is the id's home.
     package var slotEpoch: UInt64 = 0
+    /// The version of a run whose start left it open.
+    package var version: UInt32 = 0
     /// Of an operation on messages.
     package var messages: MessageResult?
 
@@ -83,6 +85,7 @@ package struct OperationResult: Hashable, Sendable {
         writer.varint(33, UInt64(turnedDown?.rawValue ?? 0))
         if let group { writer.varintAlways(34, group.rawValue) }
         writer.varint(35, slotEpoch)
+        writer.varint(36, UInt64(version))
         if let messages { writer.message(64) { messages.write(to: &$0) } }
     }
 
@@ -120,6 +123,7 @@ package struct OperationResult: Hashable, Sendable {
             case 33: turnedDown = WorkflowRefusal(rawValue: try reader.uint32())
             case 34: group = GroupID(try reader.varint())
             case 35: slotEpoch = try reader.varint()
+            case 36: version = try reader.uint32()
             case 64:
                 var inner = try reader.message()
                 messages = try MessageResult(from: &inner)

@@ -1,6 +1,6 @@
 import FlotillaActors
 import FlotillaRaft
-import FlotillaValues
+package import FlotillaValues
 
 extension WorkflowState {
     /// How many runs of a type, whatever its version, have not ended.
@@ -26,5 +26,24 @@ extension WorkflowState {
                 "\(count) workflows '\(start.type.name)' of this cluster have not ended, and there may be "
                     + "\(start.typeLimit); try again when some have")
         }
+    }
+
+    /// The version for a start that names none: that of the id's run, else `newest`, else the highest that a live node
+    /// has, else the highest that one ever had.
+    package func type(named name: String, for key: RunKey, newest: UInt32? = nil) throws(Refused) -> WorkflowType {
+        let bytes = ByteText(name)
+        if let type = runs.read(key, { $0.type }), ByteText(type.name) == bytes { return type }
+        if let newest { return WorkflowType(name, version: newest) }
+        let known = knownTypes.lazy.filter { ByteText($0.name) == bytes }.sorted(by: >)
+        if known.count == 1 { return known[0] }
+        let live = known.first { type in
+            executors.contains { $0.value.isAlive && $0.value.capabilities.contains(type) }
+        }
+        guard let type = live ?? known.first else {
+            throw Refused(
+                .unknownWorkflow,
+                "no node ever registered a workflow '\(name)'; check the name, or start a node that has it")
+        }
+        return type
     }
 }

@@ -1,6 +1,7 @@
 import FlotillaActors
 import FlotillaIO
 import FlotillaRaft
+import FlotillaRouting
 import FlotillaSimulation
 import Testing
 
@@ -142,6 +143,10 @@ import Testing
                     try await $0.start(Self.slow, id: "s", input: "x").started
                 }
                 #expect(again.existed && again.runID == run.runID, "seed \(seed)")
+                let open = try await simulation.ask {
+                    try await $0.router.start(WorkflowStart("slow", version: nil, input: Array(#""x""#.utf8)), id: "s")
+                }
+                #expect(open == again, "seed \(seed)")
                 let other = await #expect(throws: WorkflowError.self) {
                     try await simulation.ask { _ = try await $0.start(Self.slow, id: "s", input: "y") }
                 }

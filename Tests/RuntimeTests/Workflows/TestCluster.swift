@@ -160,8 +160,10 @@ final class TestCluster: Sendable {
 }
 
 /// Runs a test on a cluster and leaves nothing behind.
-func withCluster<Result>(_ body: (TestCluster) async throws -> Result) async throws -> Result {
-    let cluster = TestCluster()
+func withCluster<Result>(featureLevel: UInt32 = FeatureLevel.newest, _ body: (TestCluster) async throws -> Result)
+    async throws -> Result
+{
+    let cluster = TestCluster(featureLevel: featureLevel)
     do {
         let result = try await body(cluster)
         await cluster.shutDown()

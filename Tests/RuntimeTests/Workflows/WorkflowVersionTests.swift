@@ -9,9 +9,11 @@ import Testing
 
 @Suite("Versions side by side", .timeLimit(.minutes(5)))
 struct WorkflowVersionTests {
-    @Test("a run of version 1 finishes on version 1 after version 2 was registered")
-    func versions() async throws {
-        try await withCluster { cluster in
+    @Test(
+        "a run of version 1 finishes on version 1 after version 2 was registered, whoever chooses the version",
+        arguments: [FeatureLevel.openVersions - 1, FeatureLevel.openVersions])
+    func versions(level: UInt32) async throws {
+        try await withCluster(featureLevel: level) { cluster in
             let one = Workflow("v", version: 1) {
                 (_: Int, context: WorkflowContext) async throws -> String in
                 try await context.sleep(for: .seconds(10))
@@ -39,6 +41,18 @@ struct WorkflowVersionTests {
             let again = try await second.engine.start(
                 type: "v", version: nil, id: "old", input: Array("0".utf8))
             #expect(again.existed && again.type.version == 1)
+            let conflict = await #expect(throws: WorkflowError.self) {
+                try await second.engine.start(type: "v", version: nil, id: "old", input: Array("1".utf8))
+            }
+            let unknown = await #expect(throws: WorkflowError.self) {
+                try await second.engine.start(type: "w", version: nil, id: "other", input: Array("0".utf8))
+            }
+            #expect(conflict?.code == .conflict && unknown?.code == .unknownWorkflow)
+            // Members of an earlier level would stop at an open version.
+            let areOpen = try cluster.log.flatMap(\.command.operations).compactMap { operation -> Bool? in
+                if case .startRun(let start) = try WorkflowOperation(operation) { start.isVersionOpen } else { nil }
+            }
+            #expect(areOpen == [false] + Array(repeating: level == FeatureLevel.openVersions, count: 3))
         }
     }
 
@@ -77,6 +91,17 @@ struct WorkflowVersionTests {
             cluster.clock.advance(by: .seconds(11))
             #expect(try await third.engine.result(of: "old", as: String.self) == "one")
             #expect(try await third.engine.result(of: "late", as: String.self) == "one")
+        }
+    }
+
+    @Test("a start without a version finds a name that Unicode spells in another way")
+    func spelling() async throws {
+        try await withCluster { cluster in
+            let workflow = Workflow("caf\u{E9}", version: 3) { (_: Int, _: WorkflowContext) async throws -> Int in 0 }
+            let node = try cluster.start(1, [workflow])
+            try await node.until { !$0.executors.isEmpty }
+            let run = try await node.engine.start(type: "cafe\u{301}", version: nil, id: "a", input: Array("0".utf8))
+            #expect(run.type == workflow.type)
         }
     }
 }

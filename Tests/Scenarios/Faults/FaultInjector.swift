@@ -27,13 +27,14 @@ package final class FaultInjector: @unchecked Sendable {
     private var active: [FaultSchedule.Item] = []
     /// In percent; 100 where there is none.
     private var clockRates: [NodeID: UInt64] = [:]
+    /// What each disk took before any fault.
+    private var usualLatencies: [NodeID: ClosedRange<Duration>] = [:]
     private var world: SimulationWorld { target.world }
 
     /// How often a node that should run and does not is looked for.
     private static let watchInterval: Duration = .milliseconds(500)
     /// Without faults every node starts within this time.
     private static let healingLimit: Duration = .seconds(10)
-    private static let usualLatency: ClosedRange<Duration> = .microseconds(100)...(.milliseconds(2))
 
     /// - Parameters:
     ///   - conditions: of the links, without faults.
@@ -152,7 +153,9 @@ package final class FaultInjector: @unchecked Sendable {
         }
         for node in target.nodes {
             let disk = world.disk(of: node)
-            disk.latency = latencies[node].map { .microseconds(100)...(.milliseconds($0)) } ?? Self.usualLatency
+            let usual = usualLatencies[node] ?? disk.latency
+            usualLatencies[node] = usual
+            disk.latency = latencies[node].map { .microseconds(100)...(.milliseconds($0)) } ?? usual
             disk.completionDelay = .zero ... .milliseconds(completionDelays[node] ?? 0)
             setClockRate(of: node, percent: rates[node] ?? 100)
             if paused.contains(node) { world.process(of: node)?.pause() } else { world.process(of: node)?.resume() }

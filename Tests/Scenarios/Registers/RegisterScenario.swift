@@ -20,6 +20,14 @@ extension Scenario {
     ) { run in
         try await RegisterLoad(run, hasQuickDisks: true).play()
     }
+
+    package static let bursts = Scenario(
+        name: "bursts",
+        summary: "the same where members are near and clients ask together, so that leaders gather commands",
+        nodeCounts: registers.nodeCounts, rates: registers.rates, limits: registers.limits
+    ) { run in
+        try await RegisterLoad(run, hasBursts: true).play()
+    }
 }
 
 /// Clients that read and write registers on every node while faults happen, and what is checked of their history.
@@ -31,6 +39,7 @@ private final class RegisterLoad: @unchecked Sendable {
     private static let recoveryLimit: Duration = .seconds(30)
 
     private let run: ScenarioRun
+    private let hasBursts: Bool
     private let oracle = GroupOracle()
     private let fleet: SimulatedFleet
     private var world: SimulationWorld { run.world }
@@ -40,7 +49,8 @@ private final class RegisterLoad: @unchecked Sendable {
     private var clock = 0
     private var lastValue: UInt64 = 0
 
-    init(_ run: ScenarioRun, hasQuickDisks: Bool = false) {
+    init(_ run: ScenarioRun, hasQuickDisks: Bool = false, hasBursts: Bool = false) {
+        self.hasBursts = hasBursts
         self.run = run
         let oracle = oracle
         fleet = SimulatedFleet(run.world, nodes: run.nodeCount) { _ in
@@ -53,6 +63,10 @@ private final class RegisterLoad: @unchecked Sendable {
         fleet.settings.entriesKeptBehindSnapshot = 1 + Int(run.world.random(below: 50))
         fleet.settings.logWindowBytes = run.drawLogWindow()
         fleet.settings.requestTimeLimit = .seconds(5)
+        guard hasBursts else { return }
+        let short = Duration.microseconds(20)...(.microseconds(300))
+        run.world.links.conditions.delay = short
+        for node in fleet.nodes { run.world.disk(of: node).latency = short }
     }
 
     func play() async throws {
@@ -88,11 +102,17 @@ private final class RegisterLoad: @unchecked Sendable {
         return clock
     }
 
+    private func drawPause() -> Duration {
+        guard hasBursts else { return .milliseconds(Int64(world.random(below: 250)) + 1) }
+        let period: UInt64 = 125_000_000
+        return .nanoseconds(period - world.now.nanoseconds % period + world.random(below: 500_000))
+    }
+
     private func ask(until end: MonotonicTime) async throws {
         var seen: UInt64 = 0
         while world.now < end {
             try oracle.check()
-            try await world.sleep(for: .milliseconds(Int64(world.random(below: 250)) + 1))
+            try await world.sleep(for: drawPause())
             let running = fleet.nodes.filter { fleet.cores[$0]?.hosted[SimulatedFleet.group] != nil }
             guard !running.isEmpty else { continue }
             let node = running[Int(world.random(below: UInt64(running.count)))]

@@ -1,5 +1,11 @@
+package import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
+
+extension FeatureLevel {
+    /// A start may leave its version to the group from this level on.
+    package static let openVersions: UInt32 = 6
+}
 
 extension WorkflowOperation {
     /// Begins a run, unless the id's run is there already.
@@ -20,6 +26,8 @@ extension WorkflowOperation {
         package var parent: RunRelations.Parent?
         /// The trace that the start was asked for in.
         package var trace: TraceContext?
+        /// The group chooses the version, and names it in its answer; that of `type` does not count.
+        package var isVersionOpen = false
 
         /// How it is known that no other run has the id.
         package enum Placement: Hashable, Sendable {
@@ -79,6 +87,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         writer.varint(80, runLimit)
         writer.varint(81, typeLimit)
         if let trace { writer.message(82) { trace.write(to: &$0) } }
+        writer.bool(83, isVersionOpen)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -92,6 +101,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         var parent: RunRelations.Parent?
         var (runLimit, typeLimit) = (UInt64(0), UInt64(0))
         var trace: TraceContext?
+        var isVersionOpen = false
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -110,6 +120,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             case 82:
                 var inner = try reader.message()
                 trace = try TraceContext(from: &inner)
+            case 83: isVersionOpen = try reader.bool()
             case 3:
                 var inner = try reader.message()
                 type = try WorkflowType(from: &inner)
@@ -125,10 +136,22 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             workflowID: workflowID, runID: runID, type: type, input: input, contentType: contentType,
             placement: try Placement(placement, epoch: epoch), admitBelow: admitBelow, runLimit: runLimit,
             typeLimit: typeLimit, attributes: attributes, parent: parent, trace: trace)
+        self.isVersionOpen = isVersionOpen
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
+        guard isVersionOpen else { return try begin(key, in: &state, context) }
+        var start = self
+        start.type = try state.type(named: type.name, for: key)
+        var result = try start.begin(key, in: &state, context)
+        result.version = start.type.version
+        return result
+    }
+
+    private func begin(
+        _ key: RunKey, in state: inout WorkflowState, _ context: ApplyContext
+    ) throws(Refused) -> OperationResult {
         if let run = state.runs[key] {
             guard run.matches(self) else {
                 let difference = run.type == type ? "with another input, or of another parent" : "of \(run.type)"

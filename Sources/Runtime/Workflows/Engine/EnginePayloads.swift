@@ -29,10 +29,13 @@ extension WorkflowEngine {
     package func repetition(of start: WorkflowOperation.StartRun) async throws -> OperationResult? {
         let key = RunKey(defaultNamespace, start.workflowID)
         let found = try await environment.withMachine { $0.state.runs[key] }
-        guard let run = found, run.origin == nil, run.type == start.type, run.contentType == start.contentType,
+        guard let run = found, run.origin == nil, run.contentType == start.contentType,
+            run.type == (start.isVersionOpen ? WorkflowType(start.type.name, version: run.type.version) : start.type),
             run.relations?.parent == start.parent, says(try await withContent(run, key).input, as: start.input)
         else { return nil }
-        return OperationResult(wasDone: true, runID: run.runID)
+        var result = OperationResult(wasDone: true, runID: run.runID)
+        result.version = run.type.version
+        return result
     }
 
     /// Behind a conflict.

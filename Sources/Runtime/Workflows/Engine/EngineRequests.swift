@@ -129,12 +129,12 @@ extension WorkflowEngine {
         let id = request.id
         try WorkflowLimits.checkID(id)
         let input = try payload(request.start.input, limit: environment.limits.inputBytesMax, "the input")
-        let type = try await resolve(
-            request.start.type, version: request.start.version, newest: request.newest, id: id,
-            isNewID: request.placement == .generated)
-        if request.newest != nil { try await untilKnown(type) }
+        let chosen = try await chosenType(of: request)
+        if let chosen, request.newest != nil { try await untilKnown(chosen) }
         var start = WorkflowOperation.StartRun(
-            workflowID: id, runID: request.runID, type: type, input: input, contentType: "application/json")
+            workflowID: id, runID: request.runID, type: chosen ?? WorkflowType(request.start.type, version: 0),
+            input: input, contentType: "application/json")
+        start.isVersionOpen = chosen == nil
         start.placement = request.placement.operation
         start.admitBelow = request.admitBelow
         start.attributes = try RunAttributes(checking: request.start.attributes)
@@ -158,7 +158,7 @@ extension WorkflowEngine {
         let runID = result.runID ?? start.runID
         // A start whose first try was applied unseen finds its own run: that is not an earlier one.
         return StartedRun(
-            workflowID: id, runID: runID, type: type,
+            workflowID: id, runID: runID, type: chosen ?? WorkflowType(request.start.type, version: result.version),
             existed: result.wasDone && runID != start.runID)
     }
 
@@ -195,32 +195,25 @@ extension WorkflowEngine {
             random: (environment.random(), environment.random()))
     }
 
-    private func resolve(
-        _ name: String, version: UInt32?, newest: UInt32?, id: String, isNewID: Bool
-    ) async throws -> WorkflowType {
-        if let version { return WorkflowType(name, version: version) }
+    /// - Returns: nil where the group chooses the version as it applies the start, which spares a read from a majority.
+    private func chosenType(of request: StartRunRequest) async throws -> WorkflowType? {
+        let (name, newest, key) = (request.start.type, request.newest, RunKey(defaultNamespace, request.id))
+        if let version = request.start.version { return WorkflowType(name, version: version) }
         // Nobody can have begun a run with an id that was made for this one: there is nothing to look up.
-        if let newest, isNewID { return WorkflowType(name, version: newest) }
-        let found = try await namingErrors { [environment] in
-            try await environment.readMachine { machine -> WorkflowType? in
-                let state = machine.state
-                if let type = state.runs.read(RunKey(defaultNamespace, id), { $0.type }), type.name == name {
-                    return type
-                }
-                if let newest { return WorkflowType(name, version: newest) }
-                let known = state.knownTypes.lazy.filter { $0.name == name }.sorted(by: >)
-                return known.first { type in
-                    state.executors.contains { $0.value.isAlive && $0.value.capabilities.contains(type) }
-                } ?? known.first
-            }
+        if let newest, request.placement == .generated { return WorkflowType(name, version: newest) }
+        // A name that this node has is no mistake, which would only fill the log.
+        if newest == nil, environment.context.featureLevel.agreed >= FeatureLevel.openVersions,
+            definitions.keys.contains(where: { ByteText($0.name) == ByteText(name) })
+        {
+            return nil
         }
-        guard let found else {
-            throw WorkflowError(
-                .unknownWorkflow,
-                "no node ever registered a workflow '\(name)'; check the name, or start a node that has it"
-            )
+        return try await namingErrors { [environment] in
+            try await environment.readMachine { machine in
+                // Unicode may spell the name in another way, which only this node's tables can tell.
+                let known = machine.state.knownTypes.filter { $0.name == name }.max()?.name ?? name
+                return Result { try machine.state.type(named: known, for: key, newest: newest) }
+            }.get()
         }
-        return found
     }
 
     // MARK: Result
