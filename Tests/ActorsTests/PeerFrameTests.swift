@@ -81,7 +81,7 @@ import Testing
     func messagesRoundTrip() throws {
         var writer = PeerFrameWriter()
         for (body, _) in Self.bodies { writer.add(.message(Self.routed(body))) }
-        let decoded = try items(writer.take()).compactMap { item in
+        let decoded = try items(writer.payload).compactMap { item in
             if case .message(let message) = item { message } else { nil }
         }
         #expect(decoded.map(\.message) == Self.bodies.map { Self.routed($0.0).message })
@@ -111,7 +111,7 @@ import Testing
         ]
         writer.add(.request(question))
         for answer in answers { writer.add(.answer(answer)) }
-        let decoded = try items(writer.take())
+        let decoded = try items(writer.payload)
         guard case .hello(let h) = decoded[0], case .refusal(let r) = decoded[1],
             case .joinResponse(let j) = decoded[2], case .snapshotRequest(let s) = decoded[3],
             case .snapshotChunk(let c) = decoded[4], case .request(let q) = decoded[5]
@@ -126,7 +126,7 @@ import Testing
         var writer = PeerFrameWriter()
         writer.add(.heartbeat(NodeHeartbeat(boot: 4, livenessEpoch: 1, lastWrite: 5)))
         for (body, _) in Self.bodies { writer.add(.message(Self.routed(body))) }
-        let text = try Protoc.decode(writer.take(), as: "flotilla.v1.PeerFrame", in: "flotilla/v1/peer.proto")
+        let text = try Protoc.decode(writer.payload, as: "flotilla.v1.PeerFrame", in: "flotilla/v1/peer.proto")
         for (_, expected) in Self.bodies { #expect(text.contains(expected), "\(expected) is missing from:\n\(text)") }
         // protoc shows a field that the .proto file does not know by its number alone.
         let unknown = text.split(separator: "\n").filter { $0.drop { $0 == " " }.first?.isNumber == true }
@@ -179,7 +179,7 @@ import Testing
         var generator = SeededGenerator(seed: seed)
         var writer = PeerFrameWriter()
         for (body, _) in Self.bodies { writer.add(.message(Self.routed(body))) }
-        let good = writer.take()
+        let good = writer.payload
         for cut in 0..<good.count { _ = try? items(Array(good[0..<cut])) }
         for _ in 0..<5_000 {
             var bad = good

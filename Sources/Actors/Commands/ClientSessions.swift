@@ -79,6 +79,7 @@ struct ClientSessions: Sendable {
     /// last is that they are there.
     mutating func shrink() {
         for position in sessions.indices {
+            sessions[position].answers.shrink()
             for earlier in sessions[..<position] { sessions[position].answers.share(with: earlier.answers) }
         }
     }
@@ -189,12 +190,14 @@ private struct KeptAnswers: Sendable {
         case .many(var answers):
             storage = .none
             answers.forget(below: sequence)
-            if answers.count > 1 {
-                storage = .many(answers)
-            } else if let (last, answer) = answers.items.first {
-                storage = .one(last, answer)
-            }
+            // It stays a list, whose room a busy client soon needs again.
+            storage = .many(answers)
         }
+    }
+
+    mutating func shrink() {
+        guard case .many(let answers) = storage, answers.count <= 1 else { return }
+        storage = answers.items.first.map { .one($0.sequence, $0.answer) } ?? .none
     }
 
     /// Where both hold one answer, and the same, they hold it once.
@@ -254,7 +257,7 @@ private struct AnswerList: Sendable {
             all[begin].answer = Answer()
             begin += 1
         }
-        if begin >= 64, begin > all.count / 2 {
+        if begin == all.count || begin >= 64 && begin > all.count / 2 {
             all.removeFirst(begin)
             begin = 0
         }

@@ -16,10 +16,13 @@ public actor GroupScheduler: LoopConfined {
     var dirty: [RaftGroup] = []
     private var isPassScheduled = false
     private var isInPass = false
-    private var outbox: [NodeID: PeerFrameWriter] = [:]
+    /// Lists of the pass, which keep their room from one to the next.
+    private var stepping: [RaftGroup] = []
+    private var output = GroupOutput()
+    var outbox = PeerOutbox()
     var logWriter: LogWriter
     private var logReader: LogReader
-    private var transport: Transport?
+    private(set) var transport: Transport?
     /// Groups that a peer said it does not host, and until when nothing is sent to it for them.
     var backoffs: [UnknownGroupKey: UnknownGroupBackoff] = [:]
     var isFenced = false
@@ -52,6 +55,8 @@ public actor GroupScheduler: LoopConfined {
 
     /// What must not happen twice in a row without the loop looking at its sockets.
     static let roundsPerPass = 8
+    /// So many groups are stepped and applied before the next ones are, while their memory is in the processor's cache.
+    static let portion = 64
     /// A frame is sent before it grows beyond this; with the largest message it stays below the network's limit.
     static let frameTarget = 1 << 20
 
@@ -141,7 +146,10 @@ public actor GroupScheduler: LoopConfined {
             }
             return group.needsPass
         }
-        if needsPass { markDirty(group) }
+        guard needsPass else { return }
+        markDirty(group)
+        // Their messages and writes wait for the pass all the same.
+        if dirty.count >= Self.portion, !isInPass { stepDirty(isLast: false) }
     }
 
     // MARK: Ticks
@@ -204,42 +212,56 @@ public actor GroupScheduler: LoopConfined {
 
     private func pass() {
         isPassScheduled = false
-        isInPass = true
         metrics.passes += 1
         var rounds = 0
         repeat {
             rounds += 1
-            var stepping: [RaftGroup] = []
-            swap(&stepping, &dirty)
-            var applying: [RaftGroup] = []
-            for group in stepping {
-                let (output, hasNewMembers) = group.assumeOnLoop { group in
-                    group.isDirty = false
-                    group.drainInbox()
-                    return (group.collect(), group.hasNewMembers)
-                }
-                if hasNewMembers { membersDidChange(of: group) }
-                for send in output.messages { post(send, of: group) }
-                for (node, item) in output.bulkItems { _ = sendBulk(item, to: node) }
-                logWriter.add(output.writes)
-                logReader.add(output.reads, of: group.identity)
-                if mutated(.sendsPromisesWithTheWrite) {
-                    for send in output.writes.flatMap(\.messagesWhenDurable) { post(send, of: group) }
-                }
-                if output.hasCommitted { applying.append(group) }
-                showLife()
-            }
-            flushOutbox()
-            startWriting()
-            startReading()
-            for group in applying {
-                apply(group)
-                showLife()
-            }
-            for group in stepping { watchTicks(of: group) }
+            stepDirty(isLast: true)
         } while !dirty.isEmpty && rounds < Self.roundsPerPass
-        isInPass = false
         if !dirty.isEmpty { schedulePass() }
+    }
+
+    /// - Parameter isLast: whether frames and writes leave, which they do before the last portion is applied.
+    private func stepDirty(isLast: Bool) {
+        isInPass = true
+        defer { isInPass = false }
+        var groups = exchange(&dirty, with: exchange(&stepping, with: []))
+        var first = 0
+        repeat {
+            let portion = first..<min(first + Self.portion, groups.count)
+            first = portion.upperBound
+            for place in portion { step(groups[place]) }
+            if isLast, first == groups.count {
+                flushOutbox()
+                startWriting()
+                startReading()
+            }
+            for place in portion { apply(groups[place]) }
+            for place in portion { watchTicks(of: groups[place]) }
+        } while first < groups.count
+        groups.removeAll(keepingCapacity: groups.count <= Self.portion)
+        stepping = groups
+    }
+
+    private func step(_ group: RaftGroup) {
+        var output = exchange(&self.output, with: GroupOutput())
+        let hasNewMembers = group.assumeOnLoop { group in
+            group.isDirty = false
+            group.drainInbox()
+            group.collect(into: &output)
+            return group.hasNewMembers
+        }
+        if hasNewMembers { membersDidChange(of: group) }
+        for send in output.messages { post(send, of: group) }
+        for (node, item) in output.bulkItems { _ = sendBulk(item, to: node) }
+        logWriter.add(output.writes)
+        if !output.reads.isEmpty { logReader.add(output.reads, of: group.identity) }
+        if mutated(.sendsPromisesWithTheWrite) {
+            for send in output.writes.flatMap(\.messagesWhenDurable) { post(send, of: group) }
+        }
+        output.removeAll()
+        self.output = output
+        showLife()
     }
 
     /// Whoever only looked at a quiet group has not woken it.
@@ -259,12 +281,14 @@ public actor GroupScheduler: LoopConfined {
     }
 
     private func apply(_ group: RaftGroup) {
+        guard group.assumeOnLoop({ $0.hasCommitted }) else { return }
         let (hasMore, hasNewMembers) = group.assumeOnLoop { group in
             group.applyCommitted()
             return (group.core.hasEffects, group.hasNewMembers)
         }
         if hasNewMembers { membersDidChange(of: group) }
         if hasMore { markDirty(group) }
+        showLife()
     }
 
     func startWriting() {
@@ -338,53 +362,6 @@ public actor GroupScheduler: LoopConfined {
         // and its workflows stay with it.
         transport?.assumeOnLoop { $0.stop() }
         failRecords(reason)
-    }
-
-    // MARK: Output
-
-    func isConnected(to node: NodeID) -> Bool { transport?.assumeOnLoop { $0.isConnected(to: node) } ?? false }
-
-    private func post(_ send: GroupOutput.Send, of group: RaftGroup) {
-        guard isConnected(to: send.node) else { return }
-        let identity = group.identity
-        guard !isBackingOff(identity.group, send.node) else { return }
-        let way = group.assumeOnLoop { $0.largeMessages.way(of: send.message, now: loop.now) }
-        guard way != .none else { return }
-        metrics.messagesOut += 1
-        let routed = RoutedMessage(
-            group: identity.group, incarnation: identity.incarnation, kind: identity.kind, message: send.message,
-            snapshot: send.offer)
-        guard way == .consensus else {
-            if !sendBulk(.message(routed), to: send.node) {
-                group.assumeOnLoop { _ = $0.largeMessages.lost(send.message.to) }
-            }
-            return
-        }
-        let count = outbox[send.node, default: PeerFrameWriter()].add(routed)
-        if count >= Self.frameTarget { transmit(&outbox[send.node]!, to: send.node) }
-    }
-
-    func post(_ item: PeerFrameItem, to node: NodeID) {
-        outbox[node, default: PeerFrameWriter()].add(item)
-    }
-
-    func flushOutbox() {
-        for node in outbox.keys.sorted() where !outbox[node]!.isEmpty {
-            var writer = outbox.removeValue(forKey: node)!
-            transmit(&writer, to: node)
-            outbox[node] = writer
-        }
-    }
-
-    private func transmit(_ writer: inout PeerFrameWriter, to node: NodeID) {
-        let payload = writer.take()
-        guard let transport else { return }
-        if !transport.assumeOnLoop({ $0.send(payload, to: node) }) { metrics.framesDropped += 1 }
-    }
-
-    /// - Returns: false if it was not taken, and may be later.
-    func sendBulk(_ item: PeerFrameItem, to node: NodeID) -> Bool {
-        transport?.assumeOnLoop { $0.sendBulk(item, to: node) } ?? true
     }
 
     func countUnknownGroupAnswer() { metrics.unknownGroupAnswers += 1 }

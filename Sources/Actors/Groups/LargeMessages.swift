@@ -31,18 +31,18 @@ struct LargeMessages {
     /// - Parameter limit: bytes of entries that a message may have on the consensus connection.
     init(limit: Int) { self.limit = limit }
 
-    mutating func way(of message: Message, now: MonotonicTime) -> Way {
+    mutating func way(of message: Message, now: @autoclosure () -> MonotonicTime) -> Way {
         switch message.body {
         case .append(let append):
             if let flight = flights[message.to], flight.term == message.term, append.previousIndex >= flight.previous,
-                now < flight.expires
+                now() < flight.expires
             {
                 return .none
             }
             guard isLarge(append.entries) else { return .consensus }
             flights[message.to] = Flight(
                 term: message.term, previous: append.previousIndex, last: append.previousIndex + append.entries.count,
-                expires: now.advanced(by: Self.timeLimit))
+                expires: now().advanced(by: Self.timeLimit))
             return .bulk
         case .forwardedProposal(let entries): return isLarge(entries) ? .bulk : .consensus
         case .preVote, .preVoteResponse, .vote, .voteResponse, .appendResponse, .heartbeat, .heartbeatResponse,

@@ -66,8 +66,7 @@ struct PendingProposals {
     mutating func shrink() { if isEmpty { clear() } }
 
     mutating func remove(_ sequence: UInt64) -> Item? {
-        guard let place = place(of: sequence), let item = items[place] else { return nil }
-        items[place] = nil
+        guard let place = place(of: sequence), let item = items[place].take() else { return nil }
         count -= 1
         while begin < items.count, items[begin] == nil { (begin, first) = (begin + 1, first + 1) }
         if begin == items.count {

@@ -195,8 +195,8 @@ public actor RaftGroup: LoopConfined {
     }
 
     /// What the core wants done. Committed entries stay here until `applyCommitted`.
-    func collect() -> GroupOutput {
-        guard stopReason == nil else { return GroupOutput() }
+    func collect(into output: inout GroupOutput) {
+        guard stopReason == nil else { return }
         if hasGatheredEnough { proposeGathered() }
         var effects = core.takeEffects()
         if withdrawal == nil {
@@ -205,8 +205,7 @@ public actor RaftGroup: LoopConfined {
             effects.messages = []
             effects.persist = nil
         }
-        var output = GroupOutput()
-        output.messages = route(effects.messages)
+        route(effects.messages, into: &output.messages)
         if let transfers = snapshots.transfers {
             output.messages += transfers.announcements
             transfers.announcements = []
@@ -233,9 +232,11 @@ public actor RaftGroup: LoopConfined {
         let status = core.status
         quorumTimer.observe(
             isLeader: status.role == .leader, term: status.term, last: core.lastIndex, commit: core.commitIndex, loop)
-        let hasReads = reads.isReady(at: core.appliedIndex) && !mutated(.forgetsConfirmedReads)
-        output.hasCommitted = !unapplied.isEmpty && !appliesLater || hasReads
-        return output
+    }
+
+    /// Whether `applyCommitted` has something to do.
+    var hasCommitted: Bool {
+        !unapplied.isEmpty && !appliesLater || reads.isReady(at: core.appliedIndex) && !mutated(.forgetsConfirmedReads)
     }
 
     /// A write is durable: the core counts it, and what waited for it may leave.
@@ -333,14 +334,14 @@ public actor RaftGroup: LoopConfined {
 
     // MARK: Helpers
 
-    private func route(_ messages: [Message]) -> [GroupOutput.Send] {
-        messages.compactMap { message in
-            guard let node = self.node(of: message.to) else { return nil }
-            guard case .snapshot(let metadata) = message.body else {
-                return GroupOutput.Send(node: node, message: message)
+    private func route(_ messages: [Message], into sends: inout [GroupOutput.Send]) {
+        for message in messages {
+            guard let node = node(of: message.to) else { continue }
+            if case .snapshot(let metadata) = message.body {
+                announce(message, metadata, to: node)
+            } else {
+                sends.append(GroupOutput.Send(node: node, message: message))
             }
-            announce(message, metadata, to: node)
-            return nil
         }
     }
 
@@ -349,8 +350,9 @@ public actor RaftGroup: LoopConfined {
             group: identity.group, incarnation: identity.incarnation, created: isRecorded ? nil : identity,
             hardState: persist.hardState, entries: persist.entries, snapshot: persist.snapshot)
         isRecorded = true
-        return GroupOutput.Write(
-            record: record, receipt: persist.receipt, messagesWhenDurable: route(persist.messagesWhenDurable))
+        var sends: [GroupOutput.Send] = []
+        route(persist.messagesWhenDurable, into: &sends)
+        return GroupOutput.Write(record: record, receipt: persist.receipt, messagesWhenDurable: sends)
     }
 
     private func statusDidChange(_ status: Status) {
@@ -363,37 +365,4 @@ public actor RaftGroup: LoopConfined {
         if status.role == .leader, !silentNodes.isEmpty { context.scheduler?.assumeOnLoop { $0.didTakeOver() } }
         if status.leader != nil { leaderDidChange(term: status.term) }
     }
-}
-
-/// What one group adds to a pass of the scheduler.
-struct GroupOutput: Sendable {
-    struct Send: Sendable {
-        var node: NodeID
-        var message: Message
-        var offer: SnapshotOffer?
-    }
-    /// A class, since it is large and goes through several lists on its way to the disk and back.
-    final class Write: Sendable {
-        let record: LogBatch.Write
-        let receipt: Persist.Receipt?
-        let messagesWhenDurable: [Send]
-        /// Of a record that belongs to no group that steps.
-        let recordNumber: UInt64?
-
-        init(
-            record: LogBatch.Write, receipt: Persist.Receipt? = nil, messagesWhenDurable: [Send] = [],
-            recordNumber: UInt64? = nil
-        ) {
-            self.record = record
-            self.receipt = receipt
-            self.messagesWhenDurable = messagesWhenDurable
-            self.recordNumber = recordNumber
-        }
-    }
-
-    var messages: [Send] = []
-    var writes: [Write] = []
-    var reads: [LogRead] = []
-    var bulkItems: [(NodeID, PeerFrameItem)] = []
-    var hasCommitted = false
 }

@@ -207,8 +207,8 @@ extension RaftGroup {
         }
         let term = core.status.term
         var due: [UInt64] = []
-        for sequence in pending.sequences {
-            let item = pending[sequence]!
+        for sequence in pending.next.acknowledgedBelow..<pending.next.sequence {
+            guard let item = pending[sequence] else { continue }
             if item.completion.isFinished {
                 _ = pending.remove(sequence)
             } else if item.deadline <= now {

@@ -16,6 +16,9 @@ struct LogReplicas {
         set { replicas[key] = newValue.map { Boxed($0) } }
     }
 
+    /// A replica for the price of one reference; a change while that is held copies the replica.
+    func shared(_ key: LogKey) -> Boxed<LogTable.Replica>? { replicas[key] }
+
     /// Changes a replica in its place, which is looked up once.
     /// - Parameter space: given to `body`, which may change both.
     /// - Returns: false if it is not here.

@@ -129,10 +129,13 @@ extension LogTable {
     }
 
     /// Why a write must not be applied: nil if it may. For a caller it is a broken precondition, for a reader damage.
-    func problem(with head: LogHeads.Write) -> String? { problem(with: head, to: replicas[head.key]) }
-
-    /// - Parameter known: the write's replica, where there is one.
-    private func problem(with head: LogHeads.Write, to known: Replica?) -> String? {
+    func problem(with head: LogHeads.Write) -> String? {
+        let known = replicas.shared(head.key).map {
+            (
+                identity: $0.value.identity, base: $0.value.base, snapshotIndex: $0.value.snapshotIndex,
+                last: $0.value.last
+            )
+        }
         let write = head.write
         let key = head.key
         if let created = write.created {

@@ -6,6 +6,13 @@ struct LogSpace {
     struct Usage: Hashable {
         var entries = 0
         var bytes = 0
+
+        /// - Returns: how many entries there are then.
+        fileprivate mutating func add(entries: Int, bytes: Int) -> Int {
+            self.entries += entries
+            self.bytes += bytes
+            return self.entries
+        }
     }
 
     private(set) var usage: [UInt64: Usage] = [:]
@@ -51,11 +58,9 @@ struct LogSpace {
     }
 
     mutating func account(entries: Int, bytes: Int, in segment: UInt64) {
-        var known = usage[segment] ?? Usage()
-        known.entries += entries
-        known.bytes += bytes
-        precondition(known.entries >= 0, "segment \(segment) would hold \(known.entries) live entries")
-        usage[segment] = known.entries == 0 ? nil : known
+        let left = usage[segment, default: Usage()].add(entries: entries, bytes: bytes)
+        precondition(left >= 0, "segment \(segment) would hold \(left) live entries")
+        if left == 0 { usage[segment] = nil }
     }
 }
 

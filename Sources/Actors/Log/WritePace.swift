@@ -12,13 +12,13 @@ struct WritePace {
     static let distrust: Duration = .seconds(600)
 
     /// A disk has to show that it is fast.
-    private var mean = meanMax * 4
+    private var meanNanoseconds = nanoseconds(meanMax * 4)
     private var stalledAt: ContinuousClock.Instant?
     /// How many bytes the log takes before it has to grow, or to look at the disk.
     var room = 0
 
     mutating func note(from start: ContinuousClock.Instant, to end: ContinuousClock.Instant) {
-        mean = (mean * 15 + (end - start)) / 16
+        meanNanoseconds += (Self.nanoseconds(end - start) - meanNanoseconds) / 16
         if end - start >= Self.stall { stalledAt = end }
         if let time = stalledAt, end - time >= Self.distrust { stalledAt = nil }
     }
@@ -33,7 +33,13 @@ struct WritePace {
         return true
     }
 
-    var isFast: Bool { stalledAt == nil && mean <= Self.meanMax }
+    var isFast: Bool { stalledAt == nil && meanNanoseconds <= Self.nanoseconds(Self.meanMax) }
+
+    /// A `Duration` multiplies and divides by generic code, which would take a hundredth of a lonely commit's time.
+    private static func nanoseconds(_ duration: Duration) -> Double {
+        let (seconds, attoseconds) = duration.components
+        return Double(seconds) * 1e9 + Double(attoseconds) / 1e9
+    }
 }
 
 extension DiskLog {

@@ -21,7 +21,7 @@ extension Transport {
         guard let link = links[id] else { return true }
         var writer = PeerFrameWriter(reservingCapacity: item.sizeHint)
         writer.add(item)
-        let payload = writer.take()
+        let payload = writer.payload
         guard link.connection.send(payload) else { return false }
         metrics.framesOut += 1
         metrics.bytesOut += UInt64(payload.count)

@@ -10,12 +10,12 @@ struct PeerFrameWriter {
     var isEmpty: Bool { writer.bytes.isEmpty }
     var count: Int { writer.bytes.count }
 
-    /// The frame's payload; the writer starts anew.
-    mutating func take() -> [UInt8] {
-        let bytes = writer.bytes
-        writer = ProtobufWriter(reservingCapacity: min(bytes.count, 64 << 10))
-        return bytes
-    }
+    var payload: [UInt8] { writer.bytes }
+
+    /// The room of a frame of up to so many bytes is kept for the next one.
+    private static let keptBytesMax = 64 << 10
+
+    mutating func removeAll() { writer.removeAll(keepingCapacity: count <= Self.keptBytesMax) }
 
     mutating func add(_ item: PeerFrameItem) {
         switch item {

@@ -14,6 +14,9 @@ public struct ProtobufWriter: Sendable {
         content.reserveCapacity(capacity)
     }
 
+    /// Begins anew.
+    package mutating func removeAll(keepingCapacity: Bool) { content.removeAll(keepingCapacity: keepingCapacity) }
+
     @inlinable
     public mutating func varint(_ field: Int, _ value: UInt64) {
         guard value != 0 else { return }
@@ -55,6 +58,12 @@ public struct ProtobufWriter: Sendable {
         appendVarint(UInt64(field) << 3 | 2)
         appendVarint(UInt64(value.count))
         content.append(contentsOf: value)
+    }
+
+    /// The same for bytes that are in no array.
+    package mutating func bytesAlways(_ field: Int, raw value: UnsafeRawBufferPointer) {
+        beginMessage(field, byteCount: value.count)
+        value.withMemoryRebound(to: UInt8.self) { content.append(contentsOf: $0) }
     }
 
     @inlinable

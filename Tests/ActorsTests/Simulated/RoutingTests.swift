@@ -32,6 +32,39 @@ import Testing
         }
     }
 
+    @Test("more groups than are stepped at a time share the log's writes all the same, and each applies its own")
+    func portions() async throws {
+        let groups = (0..<UInt64(3 * GroupScheduler.portion + 1)).map { GroupID(11 + $0) }
+        try await withFleets(nodes: 3, seeds: 2, groups: groups) { fleet in
+            var replicas: [RaftGroup] = []
+            for id in groups {
+                let group = try await fleet.cores[NodeID(2)]!.hosted.group(id)
+                try await group.barrier()
+                replicas.append(group)
+            }
+            try await fleet.world.sleep(for: .seconds(5))
+            var before: [UInt64] = []
+            for node in fleet.nodes { before.append(await fleet.cores[node]!.counters().scheduler.logBatches) }
+            let answers = groups.map { _ in Completion<Answer>() }
+            for (group, answer) in zip(replicas, answers) {
+                group.propose([Journal.operation(group.identity.group.rawValue)], ownerEpoch: 0) { answer.finish($0) }
+            }
+            for answer in answers { _ = try await answer.wait() }
+            for (node, batches) in zip(fleet.nodes, before) {
+                let count = await fleet.cores[node]!.counters().scheduler.logBatches - batches
+                #expect(count < groups.count / 10, "\(node), FLOTILLA_SEED=\(fleet.world.seed)")
+            }
+            for id in groups {
+                for node in fleet.nodes {
+                    let group = try await fleet.cores[node]!.hosted.group(id)
+                    try await group.barrier()
+                    let numbers = try await group.withState { ($0 as? Journal)?.numbers ?? [] }
+                    #expect(numbers == [id.rawValue], "\(id) on \(node), FLOTILLA_SEED=\(fleet.world.seed)")
+                }
+            }
+        }
+    }
+
     @Test(
         "a message for a group that is not hosted is answered, counted, and closes nothing; the sender backs off"
     )
@@ -50,7 +83,7 @@ import Testing
                             body: .vote(.init(lastIndex: .zero, lastTerm: .zero, isTransfer: false))))
                     var writer = PeerFrameWriter()
                     writer.add(.message(message))
-                    let payload = writer.take()
+                    let payload = writer.payload
                     _ = first.transport.assumeIsolated { $0.send(payload, to: NodeID(2)) }
                 }
             }

@@ -248,7 +248,7 @@ private final class Impostor: FrameConnectionDelegate {
                 Hello(
                     cluster: 0, node: node, instance: 1, boot: 1, featureLevel: 1, address: "", purpose: .join,
                     capabilities: [])))
-        _ = connection.send(writer.take())
+        _ = connection.send(writer.payload)
     }
 
     func connection(_ connection: any FrameConnection, didReceive payload: [UInt8]) {
