@@ -1,58 +1,100 @@
 import Dispatch
 import Glibc
-import Synchronization
 
 /// The threads that tasks without an executor of their own run on, for work that is no task.
+///
+/// Work waits in one queue, and threads are called one at a time: each calls the next before it begins with something that
+/// leaves more behind. So a burst of short work costs few wake-ups, and nothing waits behind work that takes long. The queue
+/// has no limit of its own, since it holds at most one item for each task that can go on.
 public enum Pool {
-    /// Work that a thread goes on with.
-    private final class Successor {
-        var isAwaited = false
-        var work: (@Sendable () -> Void)?
+    /// A closure in a struct, since a list or a lock would wrap a bare one in an allocation each time that it passes.
+    private struct Item {
+        let work: @Sendable () -> Void
     }
 
-    private static let successor: pthread_key_t = {
+    private struct Queue {
+        private var waiting: [Item] = []
+        /// Older than all of `waiting`, in reverse order.
+        private var next: [Item] = []
+        /// A thread is on its way, and has not taken anything yet.
+        var isThreadCalled = false
+
+        mutating func append(_ item: Item) { waiting.append(item) }
+
+        mutating func popFirst() -> Item? {
+            if next.isEmpty {
+                swap(&next, &waiting)
+                next.reverse()
+            }
+            return next.popLast()
+        }
+
+        /// - Returns: whether the caller has to call a thread.
+        mutating func claimCall() -> Bool {
+            guard !isThreadCalled, !next.isEmpty || !waiting.isEmpty else { return false }
+            isThreadCalled = true
+            return true
+        }
+    }
+
+    /// A thread while it serves the queue.
+    private final class Server {
+        /// Its work ends with the next that it hands out.
+        var isAboutToReturn = false
+    }
+
+    /// A thread takes no more work after so long, so that tasks, which need the same threads, have their turn.
+    private static let turn = DispatchTimeInterval.milliseconds(1)
+
+    private static let queue = Lock(Queue())
+
+    private static let serverKey: pthread_key_t = {
         var key = pthread_key_t()
         let code = pthread_key_create(&key, nil)
         precondition(code == 0, "this process has no thread-specific key left: \(code)")
         return key
     }()
 
-    /// How much work has not ended.
-    private static let openCount = Atomic<Int>(0)
+    private static var server: Server? {
+        pthread_getspecific(serverKey).map { Unmanaged<Server>.fromOpaque($0).takeUnretainedValue() }
+    }
 
     /// Runs `work` on one of them.
     public static func execute(_ work: @escaping @Sendable () -> Void) {
-        openCount.add(1, ordering: .relaxed)
-        DispatchQueue.global().async {
-            SignalStack.prepare()
-            let here = Successor()
-            pthread_setspecific(successor, Unmanaged.passUnretained(here).toOpaque())
-            work()
-            while let next = here.work {
-                (here.work, here.isAwaited) = (nil, false)
-                next()
+        let returns = server.map { exchange(&$0.isAboutToReturn, with: false) } ?? false
+        let calls = queue.withLock { queue in
+            queue.append(Item(work: work))
+            return !returns && queue.claimCall()
+        }
+        if calls { callThread() }
+    }
+
+    /// Says that the task on the calling thread leaves it with the next work that it hands out, or that it does not. No other
+    /// thread is woken for that work, which would cost more than most steps take.
+    public static func awaitSuccessor(_ isAwaited: Bool = true) { server?.isAboutToReturn = isAwaited }
+
+    private static let threads = DispatchQueue.global()
+
+    private static func callThread() { threads.async { serve() } }
+
+    private static func serve() {
+        SignalStack.prepare()
+        let server = Server()
+        pthread_setspecific(serverKey, Unmanaged.passUnretained(server).toOpaque())
+        defer { pthread_setspecific(serverKey, nil) }
+        let end = DispatchTime.now() + turn
+        var isFirst = true
+        while true {
+            let mayTake = isFirst || DispatchTime.now() < end
+            let (item, calls) = queue.withLock { queue in
+                if isFirst { queue.isThreadCalled = false }
+                return (mayTake ? queue.popFirst() : nil, queue.claimCall())
             }
-            pthread_setspecific(successor, nil)
-            openCount.subtract(1, ordering: .relaxed)
+            if calls { callThread() }
+            guard let item else { return }
+            item.work()
+            (isFirst, server.isAboutToReturn) = (false, false)
         }
-    }
-
-    private static var here: Successor? {
-        pthread_getspecific(successor).map { Unmanaged<Successor>.fromOpaque($0).takeUnretainedValue() }
-    }
-
-    /// Says that the task on the calling thread leaves it with the next work that it hands out, or that it does not.
-    public static func awaitSuccessor(_ isAwaited: Bool = true) { here?.isAwaited = isAwaited }
-
-    /// Leaves work to the calling thread: to wake another one costs more than most steps take.
-    /// - Returns: false where the thread may be busy for long, or where others are awake: what many runs do side by
-    ///   side is told to the log together.
-    public static func succeed(_ work: @escaping @Sendable () -> Void) -> Bool {
-        guard let here, here.isAwaited, here.work == nil, openCount.load(ordering: .relaxed) == 1 else {
-            return false
-        }
-        (here.work, here.isAwaited) = (work, false)
-        return true
     }
 }
 
@@ -65,7 +107,6 @@ public final class PoolExecutor: TaskExecutor {
 
     public func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
-        let work: @Sendable () -> Void = { [self] in job.runSynchronously(on: asUnownedTaskExecutor()) }
-        if !Pool.succeed(work) { loop.executeOnPool(work) }
+        loop.executeOnPool { [self] in job.runSynchronously(on: asUnownedTaskExecutor()) }
     }
 }

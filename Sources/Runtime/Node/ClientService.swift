@@ -15,63 +15,70 @@ final class ClientService: Sendable {
     /// Where it listens, with the port that was chosen.
     let address: String
     private let server: ClientServer
-    private let calls: AsyncStream<ClientCall>
-    private let inbox: AsyncStream<ClientCall>.Continuation
-    private let open: Lock<Int>
+    private let inbox: Lock<Inbox>
+    private let bell: Bell
 
-    private init(
-        _ started: (server: ClientServer, address: String), calls: AsyncStream<ClientCall>,
-        inbox: AsyncStream<ClientCall>.Continuation, open: Lock<Int>
-    ) {
+    private struct Inbox {
+        /// Calls that have no task yet; they count as open.
+        var calls: [ClientCall] = []
+        var open = 0
+        var isClosed = false
+    }
+
+    private init(_ started: (server: ClientServer, address: String), inbox: Lock<Inbox>, bell: Bell) {
         (server, address) = started
-        (self.calls, self.inbox, self.open) = (calls, inbox, open)
+        (self.inbox, self.bell) = (inbox, bell)
     }
 
     /// Listens. Requests are answered while `run` runs.
     static func start(
         on address: String, _ identity: NodeIdentity, loop: any Loop, network: any Network
     ) async throws(NetworkError) -> ClientService {
-        // No bound of its own: what is in it counts as open.
-        let (calls, inbox) = AsyncStream<ClientCall>.makeStream()
-        let open = Lock(0)
+        let (inbox, bell) = (Lock(Inbox()), Bell())
         let started = try await ClientServer.start(
             on: address, loop: loop, network: network, node: identity.node, cluster: identity.cluster
         ) { call in
-            let isAdmitted = open.withLock { open in
-                guard open < openLimit else { return false }
-                open += 1
-                return true
-            }
-            guard isAdmitted else {
-                return call.answer(
-                    .failure(
-                        WorkflowError(.overloaded, "\(openLimit) requests of clients wait on this node already")))
-            }
-            guard case .enqueued = inbox.yield(call) else {
-                open.withLock { $0 -= 1 }
-                return call.answer(.failure(Self.stopping))
+            do {
+                let isFirst = try inbox.withLock { inbox in
+                    guard !inbox.isClosed else { throw stopping }
+                    guard inbox.open < openLimit else {
+                        throw WorkflowError(.overloaded, "\(openLimit) requests of clients wait on this node already")
+                    }
+                    inbox.open += 1
+                    inbox.calls.append(call)
+                    return inbox.calls.count == 1
+                }
+                if isFirst { bell.ring() }
+            } catch {
+                call.answer(.failure(error))
             }
         }
-        return ClientService(started, calls: calls, inbox: inbox, open: open)
+        return ClientService(started, inbox: inbox, bell: bell)
     }
 
     private static let stopping = WorkflowError(.stopped, "this node stops; ask another one")
 
-    /// Until the task is cancelled: that ends the stream, and what it still holds is refused.
+    /// Until the task is cancelled; what has no task by then is refused.
     func run(_ router: WorkflowRouter, _ access: AccessControl) async {
         await withDiscardingTaskGroup { group in
-            for await call in calls {
-                let isTaken = group.addTaskUnlessCancelled {
-                    self.finish(call, await Self.answer(call, router, access))
+            for await _ in bell.rings {
+                for call in takeCalls() {
+                    let isTaken = group.addTaskUnlessCancelled {
+                        self.finish(call, await Self.answer(call, router, access))
+                    }
+                    if !isTaken { finish(call, .failure(Self.stopping)) }
                 }
-                if !isTaken { finish(call, .failure(Self.stopping)) }
             }
+            inbox.withLock { $0.isClosed = true }
+            for call in takeCalls() { finish(call, .failure(Self.stopping)) }
         }
         await server.stop()
     }
 
+    private func takeCalls() -> [ClientCall] { inbox.withLock { exchange(&$0.calls, with: []) } }
+
     private func finish(_ call: ClientCall, _ result: Result<[UInt8], any Error>) {
-        open.withLock { $0 -= 1 }
+        inbox.withLock { $0.open -= 1 }
         call.answer(result)
     }
 

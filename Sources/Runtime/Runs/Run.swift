@@ -50,6 +50,9 @@ public enum WorkflowStatus: UInt8, Codable, Sendable, CaseIterable, CustomString
         }
     }
 
+    /// Whether the body has ended so by itself.
+    package var isEndOfBody: Bool { self == .completed || self == .failed || self == .cancelled }
+
     /// Whether runs stand so for an exception. Parked ones are left out, since they have an index of their own.
     var isRare: Bool {
         switch self {

@@ -1,4 +1,4 @@
-import FlotillaActors
+package import FlotillaActors
 package import FlotillaValues
 
 /// A group's runs. Each has storage of its own: a table has more places than members, and a run takes some hundred bytes.
@@ -14,8 +14,12 @@ package struct RunMap: Sendable {
 
     /// Lends a run to `body`, which costs less than a copy of its many parts.
     package func read<Result>(_ key: RunKey, _ body: (borrowing Run) -> Result) -> Result? {
-        runs[key].map { body($0.value) }
+        guard let run = runs[key] else { return nil }
+        return body(run.value)
     }
+
+    /// A run for the price of one reference; a change while that is held copies the run.
+    package func shared(_ key: RunKey) -> Boxed<Run>? { runs[key] }
 
     /// Adds or replaces.
     package mutating func insert(_ run: Run, for key: RunKey) { runs.insert(Boxed(run), for: key) }

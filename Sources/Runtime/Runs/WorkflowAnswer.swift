@@ -10,10 +10,17 @@ package enum WorkflowAnswer: Hashable, Sendable {
     case refused(WorkflowRefusal?, String)
 
     /// Most commands have this answer, an empty result, which every replica would else write for each of them.
-    private static let plain = Answer(body: [0x0A, 0])
+    package static let plain = Answer(body: [0x0A, 0])
+
+    /// The answer to a command of one operation.
+    static func encoded(_ result: OperationResult) -> Answer {
+        guard result != OperationResult() else { return plain }
+        var writer = ProtobufWriter(reservingCapacity: 24)
+        writer.message(1) { result.write(to: &$0) }
+        return Answer(body: writer.bytes)
+    }
 
     package var encoded: Answer {
-        if case .applied(let results) = self, results.count == 1, results[0] == OperationResult() { return Self.plain }
         var writer = ProtobufWriter()
         switch self {
         case .applied(let results):
@@ -77,7 +84,7 @@ package struct OperationResult: Hashable, Sendable {
         writer.bool(1, wasDone)
         if let recordedValue { writer.bytesAlways(2, recordedValue) }
         writer.signed(3, deadline)
-        if let runID { writer.bytes(4, runID.bytes) }
+        if let runID { writer.write(4, runID) }
         writer.varint(5, registration)
         writer.varint(6, prunedCount)
         writer.bool(7, hasMore)

@@ -34,8 +34,9 @@ extension WorkflowState {
         let bytes = ByteText(name)
         if let type = runs.read(key, { $0.type }), ByteText(type.name) == bytes { return type }
         if let newest { return WorkflowType(name, version: newest) }
-        let known = knownTypes.lazy.filter { ByteText($0.name) == bytes }.sorted(by: >)
-        if known.count == 1 { return known[0] }
+        let versions = knownTypes.lazy.filter { ByteText($0.name) == bytes }
+        if versions.count == 1, let only = versions.first { return only }
+        let known = versions.sorted(by: >)
         let live = known.first { type in
             executors.contains { $0.value.isAlive && $0.value.capabilities.contains(type) }
         }

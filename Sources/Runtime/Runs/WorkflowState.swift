@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaRaft
 package import FlotillaValues
 
@@ -191,16 +192,14 @@ extension WorkflowState {
 
     /// Changes a run's status, and what belongs to it.
     package mutating func transition(_ key: RunKey, _ change: (inout Run) -> Void) {
-        guard let run = runs[key] else { preconditionFailure("run \(key) is gone") }
-        discount(run)
-        let changed = update(key) { run in
+        if let run = runs.shared(key) { discount(run.value) }
+        update(key) { run in
             let epoch = run.epoch
             change(&run)
             if run.status != .running || run.epoch != epoch { run.worker = nil }
-            return run
         }
-        guard let changed else { preconditionFailure("run \(key) is gone") }
-        count(changed, key)
+        guard let changed = runs.shared(key) else { preconditionFailure("run \(key) is gone") }
+        count(changed.value, key)
         changes.runs.append(key)
     }
 

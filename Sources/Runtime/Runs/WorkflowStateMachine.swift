@@ -67,14 +67,16 @@ public final class WorkflowStateMachine: StateMachine {
             throw ApplyError(
                 .unknownCommand, "a command for a \(command.kind) group at index \(index)")
         }
-        var operations: [WorkflowOperation] = []
-        operations.reserveCapacity(command.operations.count)
-        for operation in command.operations { operations.append(try WorkflowOperation(operation)) }
+        // Nearly every command has one operation, which needs no list.
+        let first = try command.operations.first.map { operation throws(ApplyError) in try WorkflowOperation(operation)
+        }
+        var others: [WorkflowOperation] = []
+        for operation in command.operations.dropFirst() { others.append(try WorkflowOperation(operation)) }
         var context = ApplyContext(
             group: group, namespace: command.namespace, ownerEpoch: command.ownerEpoch, time: time,
             featureLevel: command.featureLevel,
             principal: command.featureLevel >= FeatureLevel.deeds ? command.principal : "")
-        if case .transfer(.importRun(let part))? = operations.first { context.arrived = try state.arrival(of: part) }
+        if case .transfer(.importRun(let part))? = first { context.arrived = try state.arrival(of: part) }
         let (changesBefore, departuresBefore) = (state.changes.runs.count, state.changes.departures.count)
         defer {
             for key in state.changes.runs[changesBefore...] { activity.note(key, at: index) }
@@ -83,15 +85,25 @@ public final class WorkflowStateMachine: StateMachine {
             }
         }
         do throws(Refused) {
-            let results = try applyAll(operations, context)
-            for (operation, result) in zip(operations, results) where operation.isCheckpoint && !result.wasDone {
-                recordedCheckpoints += 1
-                if isLeader { ledCheckpoints += 1 }
+            guard let first else { return WorkflowAnswer.applied([]).encoded }
+            if others.isEmpty {
+                let result = try state.apply(first, context)
+                count(first, result)
+                return WorkflowAnswer.encoded(result)
             }
+            let operations = [first] + others
+            let results = try applyAll(operations, context)
+            for (operation, result) in zip(operations, results) { count(operation, result) }
             return WorkflowAnswer.applied(results).encoded
         } catch {
             return WorkflowAnswer.refused(error.code, error.message).encoded
         }
+    }
+
+    private func count(_ operation: WorkflowOperation, _ result: OperationResult) {
+        guard operation.isCheckpoint, !result.wasDone else { return }
+        recordedCheckpoints += 1
+        if isLeader { ledCheckpoints += 1 }
     }
 
     public func didApplyBatch() {
@@ -162,12 +174,11 @@ public final class WorkflowStateMachine: StateMachine {
         }
     }
 
-    /// The operations together or none of them. A single one checks before it changes; a list is tried on an excerpt
+    /// Several operations together or none of them. Each checks before it changes, but they are tried on an excerpt
     /// first, because a later one is checked against what the earlier ones made.
     private func applyAll(
         _ operations: [WorkflowOperation], _ context: ApplyContext
     ) throws(Refused) -> [OperationResult] {
-        if operations.count == 1 { return [try state.apply(operations[0], context)] }
         for case .transfer(let operation) in operations where operation.standsAlone {
             throw Refused(.wrongState, "an operation that stands alone in its command came with others")
         }

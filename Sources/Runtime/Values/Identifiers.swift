@@ -34,17 +34,28 @@ public struct RunID: Hashable, Codable, Sendable, CustomStringConvertible {
 
     /// - Returns: nil unless the text is what `description` gives.
     public init?(_ text: String) {
-        let digits = text.utf8.filter { $0 != UInt8(ascii: "-") }
-        guard digits.count == 32, let high = UInt64(String(decoding: digits[..<16], as: UTF8.self), radix: 16),
-            let low = UInt64(String(decoding: digits[16...], as: UTF8.self), radix: 16)
-        else { return nil }
+        guard text.utf8.count == 36 else { return nil }
+        var (high, low) = (UInt64(0), UInt64(0))
+        for (place, byte) in text.utf8.enumerated() {
+            let isHyphenDue = place == 8 || place == 13 || place == 18 || place == 23
+            let digit: UInt8
+            switch (byte, isHyphenDue) {
+            case (UInt8(ascii: "-"), true): continue
+            case (UInt8(ascii: "0")...UInt8(ascii: "9"), false): digit = byte - UInt8(ascii: "0")
+            case (UInt8(ascii: "a")...UInt8(ascii: "f"), false): digit = byte - UInt8(ascii: "a") + 10
+            default: return nil
+            }
+            (high, low) = (high << 4 | low >> 60, low << 4 | UInt64(digit))
+        }
         self.init(high: high, low: low)
-        guard description == text else { return nil }
     }
 
     /// Big-endian, as RFC 9562 prints it.
-    public var bytes: [UInt8] {
-        withUnsafeBytes(of: (high.bigEndian, low.bigEndian)) { Array($0) }
+    public var bytes: [UInt8] { withUnsafeBytes(of: (high.bigEndian, low.bigEndian)) { Array($0) } }
+
+    /// Lends `bytes` without an array.
+    package func withBytes(_ body: (UnsafeRawBufferPointer) -> Void) {
+        withUnsafeBytes(of: (high.bigEndian, low.bigEndian), body)
     }
 
     public var description: String { uuidText(high: high, low: low) }

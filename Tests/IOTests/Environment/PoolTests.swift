@@ -1,49 +1,65 @@
-import Glibc
+import Dispatch
 import Testing
 
 @testable import FlotillaIO
 
-/// - Returns: what `body` gives to `done`, on a thread of the pool.
-private func onPool<Value: Sendable>(
-    _ body: @escaping @Sendable (_ done: @escaping @Sendable (Value) -> Void) -> Void
-) async -> Value {
-    await withCheckedContinuation { waiter in Pool.execute { body { waiter.resume(returning: $0) } } }
-}
-
-/// Serialized: each looks whether the pool has other work.
-@Suite("The pool", .serialized) struct PoolTests {
-    @Test("a thread that nobody has to wait for goes on with what is left to it, after its own work")
-    func succession() async {
-        // In a process of its own: other tests use the pool all the time.
+/// Each test has a process of its own, since other tests use the pool all the time.
+@Suite("The pool") struct PoolTests {
+    @Test("all work is done once, also what work hands out as its last act")
+    func everything() async {
         await #expect(processExitsWith: .success) {
-            for _ in 0..<10_000 {
-                let order = Lock([String]())
-                let isSame: Bool? = await onPool { done in
-                    let thread = pthread_self()
+            let count = 20_000
+            let runs = Lock((times: [Int](repeating: 0, count: count), left: count))
+            let isOver = Latch()
+            for number in 0..<count {
+                Pool.execute {
                     Pool.awaitSuccessor()
-                    let isTaken = Pool.succeed {
-                        order.withLock { $0.append("second") }
-                        done(pthread_self() == thread)
+                    Pool.execute {
+                        let isLast = runs.withLock { runs in
+                            runs.times[number] += 1
+                            runs.left -= 1
+                            return runs.left == 0
+                        }
+                        if isLast { isOver.open() }
                     }
-                    order.withLock { $0.append("first") }
-                    if !isTaken { done(nil) }
                 }
-                guard let isSame else { continue }
-                #expect(isSame && order.withLock { $0 } == ["first", "second"])
-                return
             }
-            Issue.record("the pool was never free")
+            await isOver.wait()
+            #expect(runs.withLock { $0.times.allSatisfy { $0 == 1 } })
         }
     }
 
-    @Test("a thread that does not say so is left nothing, nor is one that is not the pool's")
-    func busy() async {
-        #expect(!Pool.succeed {})
-        let isTaken = await onPool { done in
-            Pool.awaitSuccessor()
-            Pool.awaitSuccessor(false)
-            done(Pool.succeed {})
+    @Test("work does not wait behind other work that holds its thread", arguments: [false, true])
+    func besideBlockedWork(isHandedOutByIt: Bool) async {
+        await #expect(processExitsWith: .success) { [isHandedOutByIt = isHandedOutByIt as Bool] in
+            let other = DispatchSemaphore(value: 0)
+            let isReleased: Bool = await withCheckedContinuation { waiter in
+                Pool.execute {
+                    Pool.awaitSuccessor()
+                    Pool.awaitSuccessor(false)
+                    if isHandedOutByIt { Pool.execute { other.signal() } }
+                    waiter.resume(returning: other.wait(timeout: .now() + 60) == .success)
+                }
+                if !isHandedOutByIt { Pool.execute { other.signal() } }
+            }
+            #expect(isReleased)
         }
-        #expect(!isTaken)
+    }
+
+    @Test("work that always hands out more leaves tasks their turn")
+    func tasksHaveTheirTurn() async {
+        await #expect(processExitsWith: .success) {
+            let hasTaskRun = Lock(false)
+            let giveUp = DispatchTime.now() + 60
+            @Sendable func spin() {
+                guard !hasTaskRun.withLock({ $0 }), DispatchTime.now() < giveUp else { return }
+                Pool.awaitSuccessor()
+                Pool.execute(spin)
+            }
+            for _ in 0..<1_000 { Pool.execute(spin) }
+            for _ in 0..<100 { await Task.yield() }
+            hasTaskRun.withLock { $0 = true }
+            #expect(DispatchTime.now() < giveUp)
+        }
     }
 }

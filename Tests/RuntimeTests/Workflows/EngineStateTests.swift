@@ -23,6 +23,29 @@ struct EngineStateTests {
         #expect(assignments.isEmpty && mustReadAll && !state.mustReadAll)
     }
 
+    @Test("a new run begins with the record that came with it, unless anything has happened to it since")
+    func firstRecord() {
+        let assignment = Assignment(key: RunKey("default", "new"), epoch: 1)
+        let run = Run(
+            sequence: 1, runID: RunID(high: 1, low: 2), type: WorkflowType("new", version: 1), contentType: "",
+            input: [], startedAt: 0, status: .running, owner: NodeID(1), epoch: 1)
+        func record(after event: (inout EngineState) -> Void) -> RunID? {
+            var state = EngineState()
+            state.receive(assignment)
+            state.keepFirstRecord(Boxed(run), of: assignment.key)
+            #expect(state.hasListeners)
+            event(&state)
+            _ = state.takeInbox()
+            _ = state.begin(assignment)
+            return state.takeFirstRecord(of: assignment)?.value.runID
+        }
+        #expect(record { _ in } == run.runID)
+        #expect(record { _ = $0.listener(of: RunKey("default", "other")) } == run.runID)
+        #expect(record { _ = $0.listener(of: assignment.key) } == nil)
+        #expect(record { $0.forget(assignment.key) } == nil)
+        #expect(record { $0.mustReadAll = true } == nil)
+    }
+
     @Test(
         "of runs that come with many others those wait for which there is no room; a new run does not, nor one that is told"
     )

@@ -280,6 +280,17 @@ struct WorkflowStateTests {
         #expect(RunID(high: 1, low: 2).description == "00000000-0000-0001-0000-000000000002")
     }
 
+    @Test("a run id comes back from its text, and from no other spelling")
+    func runIDText() {
+        let text = "01234567-89ab-7cde-bf01-23456789abcd"
+        #expect(RunID(text) == RunID(high: 0x0123_4567_89AB_7CDE, low: 0xBF01_2345_6789_ABCD))
+        let others = [
+            "", text.uppercased(), text + "0", String(text.dropLast()), "0123456-789ab-7cde-bf01-23456789abcd",
+            "+" + text.dropFirst(), text.dropLast() + "g", text.dropLast() + "-", String(repeating: "0", count: 36),
+        ]
+        for other in others { #expect(RunID(other) == nil, "\(other)") }
+    }
+
     @Test("a bucketed map grows, changes in place, and leaves its copies alone")
     func bucketedMap() {
         var map = BucketedMap<Int, Int>(minimumBuckets: 64)

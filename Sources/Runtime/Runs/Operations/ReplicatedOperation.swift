@@ -59,9 +59,11 @@ package struct RunAddress: Hashable, Sendable {
 // MARK: Fields that operations share
 
 extension ProtobufWriter {
+    package mutating func write(_ field: Int, _ id: RunID) { id.withBytes { bytesAlways(field, raw: $0) } }
+
     package mutating func write(_ run: RunAddress) {
         string(1, run.workflowID)
-        bytes(2, run.runID.bytes)
+        write(2, run.runID)
     }
 
     package mutating func write(_ run: RunAddress, _ key: StepKey) {

@@ -69,7 +69,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
 
     func write(to writer: inout ProtobufWriter) {
         writer.string(1, workflowID)
-        writer.bytes(2, runID.bytes)
+        writer.write(2, runID)
         writer.message(3) { type.write(to: &$0) }
         writer.bytes(4, input)
         writer.string(5, contentType)

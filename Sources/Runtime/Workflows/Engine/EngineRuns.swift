@@ -24,25 +24,28 @@ extension WorkflowEngine: WorkflowObserver {
             if changes.everything {
                 state.mustReadAll = true
                 state.resting.removeAll()
+                state.forgetFirstRecords()
             }
             for key in keys {
-                let run = machine.state.runs[key]
-                if let run, isRegistered, run.status == .running, run.owner == node {
-                    let assignment = Assignment(key: key, epoch: run.epoch)
-                    guard !state.holdBack(assignment, run.traps, environment.loop.now) else { continue }
+                let run = machine.state.runs.shared(key)
+                if let run, isRegistered, run.value.status == .running, run.value.owner == node {
+                    let assignment = Assignment(key: key, epoch: run.value.epoch)
+                    guard !state.holdBack(assignment, run.value.traps, environment.loop.now) else { continue }
                     // A run that was assigned once is new: what limits those is admission.
-                    state.receive(assignment, waitsForRoom: run.epoch > 1)
+                    state.receive(assignment, waitsForRoom: assignment.epoch > 1)
                     state.listener(of: key)?.touch()
-                    if run.cancellation != nil, let here = state.running[key] { cancels.append(here) }
-                } else if let here = state.running[key] {
-                    let wasEnded = run.map { $0.status == .terminated } ?? !moved.contains(key)
-                    stops.append((here.stop, wasEnded ? .terminated : .lost))
-                    state.forget(key)
+                    state.keepFirstRecord(run, of: key)
+                    if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
                 } else {
+                    if let here = state.running[key], !(run.map { here.hasEndedItself($0.value) } ?? false) {
+                        let wasEnded = run.map { $0.value.status == .terminated } ?? !moved.contains(key)
+                        stops.append((here.stop, wasEnded ? .terminated : .lost))
+                    }
                     state.forget(key)
                 }
+                guard state.hasWaiters(for: key) else { continue }
                 let absence: Ending = moved.contains(key) ? .moved : .removed
-                guard let ending = run.map(Ending.init) ?? absence else { continue }
+                guard let ending = run.map({ Ending($0.value) }) ?? absence else { continue }
                 for waiter in state.takeWaiters(for: key) { endings.append((waiter, ending)) }
             }
             for key in told { state.touch(key, epoch: machine.state.runs.read(key) { $0.epoch }) }
@@ -76,14 +79,13 @@ extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands, before `workflowsDidChange`.
     package func runsDidRecord(_ records: [(run: RunKey, record: RecordKey)], in machine: WorkflowStateMachine) {
         let executions = state.withLock { state in
-            state.running.isEmpty ? [] : records.map { state.listener(of: $0.run) }
+            state.hasListeners ? records.map { state.listener(of: $0.run) } : []
         }
         for (number, execution) in executions.enumerated() {
             let (key, record) = records[number]
             guard let execution else { continue }
-            let epoch = execution.epoch
-            let outcome = machine.state.runs.read(key) { $0.epoch == epoch ? $0.outcome(of: record) : nil }
-            if let outcome = outcome ?? nil { execution.learn(record, outcome) }
+            guard let run = machine.state.runs.shared(key), run.value.epoch == execution.epoch else { continue }
+            if let outcome = run.value.outcome(of: record) { execution.learn(record, outcome) }
         }
     }
 
@@ -198,17 +200,9 @@ extension WorkflowEngine: WorkflowObserver {
         _ assignment: Assignment, stop: Promise<RunExecution.Stop>, cancel: CancelRequest
     ) async -> RunExecution? {
         do {
-            let (node, environment, state) = (node, environment, state)
             while true {
-                let run = try await environment.withMachine { machine -> Run? in
-                    guard let run = machine.state.runs[assignment.key], run.status == .running, run.owner == node,
-                        run.epoch == assignment.epoch
-                    else { return nil }
-                    if run.cancellation != nil { cancel.make() }
-                    state.withLock { $0.noteReading(of: assignment.key) }
-                    return run
-                }
-                guard let run else { return nil }
+                guard let run = try await record(of: assignment)?.value else { return nil }
+                if run.cancellation != nil { cancel.make() }
                 // Not on the loop, whose memory has the state: what is free between its parts is not given back.
                 let execution = RunExecution(
                     key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel,
@@ -220,6 +214,17 @@ extension WorkflowEngine: WorkflowObserver {
         } catch {
             stopRunning(because: "\(error)")
             return nil
+        }
+    }
+
+    private func record(of assignment: Assignment) async throws -> Boxed<Run>? {
+        if let run = state.withLock({ $0.takeFirstRecord(of: assignment) }) { return run }
+        return try await environment.withMachine { [node, state] machine in
+            guard let run = machine.state.runs.shared(assignment.key), run.value.status == .running,
+                run.value.owner == node, run.value.epoch == assignment.epoch
+            else { return nil }
+            state.withLock { $0.noteReading(of: assignment.key) }
+            return run
         }
     }
 

@@ -1,4 +1,4 @@
-import FlotillaActors
+package import FlotillaActors
 package import FlotillaIO
 package import FlotillaRuns
 package import FlotillaValues
@@ -23,6 +23,11 @@ package struct EngineState {
         package var wakeCount = 0
         /// The body is stopped, because it only waits.
         package var rest: Rest?
+
+        /// Whether the run has the end that this body waits to hear of, so that the body needs no stopping.
+        func hasEndedItself(_ run: Run) -> Bool {
+            run.epoch == epoch && run.status.isEndOfBody && execution?.isFinishing == true
+        }
     }
 
     package struct Rest {
@@ -46,6 +51,8 @@ package struct EngineState {
 
     /// What the supervisor has not seen yet; at most `WorkflowLimits.assignmentInboxMax`.
     package private(set) var inbox: [RunKey: UInt64] = [:]
+    /// Records of new runs that have not begun here, until anything happens to them: they spare a trip to the loop.
+    private var firstRecords: [RunKey: Boxed<Run>] = [:]
     /// The latest assignment of each run that has a task here.
     package private(set) var running: [RunKey: Running] = [:]
     /// Stopped, past their grace period, and not ended. By an id that `markUnresponsive` gives.
@@ -144,6 +151,8 @@ package struct EngineState {
 
     package mutating func takeInbox() -> (assignments: [Assignment], mustReadAll: Bool) {
         defer { (inbox, mustReadAll) = ([:], false) }
+        // Some of their runs may be put off now.
+        if mustReadAll { forgetFirstRecords() }
         return (
             inbox.map { Assignment(key: $0.key, epoch: $0.value) }.sorted { $0.key < $1.key },
             mustReadAll
@@ -165,6 +174,7 @@ package struct EngineState {
             running[key]?.rest = nil
             running[key]?.isOutdated = true
         }
+        firstRecords[key] = nil
         resting.remove(key)
         suspects.remove(key)
         wakeCount[key] = nil
@@ -188,10 +198,30 @@ package struct EngineState {
 
     /// Whom to tell of something that has happened to a run.
     package mutating func listener(of key: RunKey) -> RunExecution? {
+        if !firstRecords.isEmpty { firstRecords[key] = nil }
         guard let place = running.index(forKey: key) else { return nil }
         if let execution = running.values[place].execution { return execution }
         running.values[place].isOutdated = true
         return nil
+    }
+
+    /// Whether `listener(of:)` has to be asked at all.
+    package var hasListeners: Bool { !running.isEmpty || !firstRecords.isEmpty }
+
+    /// Keeps the record of a new run that is about to begin.
+    package mutating func keepFirstRecord(_ run: Boxed<Run>, of key: RunKey) {
+        if run.value.epoch == 1, inbox[key] == 1, running[key] == nil { firstRecords[key] = run }
+    }
+
+    package mutating func forgetFirstRecords() { firstRecords = [:] }
+
+    /// - Returns: the run's record, which counts as read now; nil where it has to be read from the state.
+    package mutating func takeFirstRecord(of assignment: Assignment) -> Boxed<Run>? {
+        guard let run = firstRecords.removeValue(forKey: assignment.key), run.value.epoch == assignment.epoch else {
+            return nil
+        }
+        noteReading(of: assignment.key)
+        return run
     }
 
     /// A run's record is read now.
@@ -255,6 +285,8 @@ package struct EngineState {
         waiters[key]?.remove(waiter)
         if waiters[key]?.isEmpty == true { waiters[key] = nil }
     }
+
+    package func hasWaiters(for key: RunKey) -> Bool { waiters.keys.contains(key) }
 
     package mutating func takeWaiters(for key: RunKey) -> [Promise<Ending>] {
         waiters.removeValue(forKey: key)?.values ?? []

@@ -71,6 +71,7 @@ extension EngineEnvironment {
 
     /// The one result of a command with one operation.
     package func result(of answer: Answer) throws -> OperationResult {
+        guard answer != WorkflowAnswer.plain else { return OperationResult() }
         switch try? WorkflowAnswer(answer) {
         case .applied(let results) where results.count == 1: return results[0]
         case .refused(let refusal?, let message): throw Refused(refusal, message)

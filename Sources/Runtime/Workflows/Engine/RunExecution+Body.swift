@@ -43,7 +43,7 @@ extension RunExecution {
         return await Task { [environment] in
             let hasEnded = try? await environment.withMachine { machine in
                 machine.state.runs[key].map { run in
-                    run.epoch == epoch && [.completed, .failed, .cancelled].contains(run.status)
+                    run.epoch == epoch && run.status.isEndOfBody
                 }
             }
             return (hasEnded ?? nil) ?? false

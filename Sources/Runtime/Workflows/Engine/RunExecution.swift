@@ -70,6 +70,8 @@ package final class RunExecution: Sendable {
         /// Nothing may be recorded any more.
         package var isOver = false
         package var isTerminated = false
+        /// The body has returned, and waits until that is recorded.
+        package var isFinishing = false
         package var bodyHasEnded = false
         /// Calls of the context since the run has stopped here.
         package var lateCalls = 0
@@ -143,6 +145,7 @@ package final class RunExecution: Sendable {
     /// The steps and sleeps that run now.
     package var runningNames: [String] { progress.withLock { $0.running.map(\.description) }.sorted() }
     package var isOver: Bool { progress.withLock { $0.isOver } }
+    package var isFinishing: Bool { progress.withLock { $0.isFinishing } }
     package var bodyHasEnded: Bool { progress.withLock { $0.bodyHasEnded } }
     package var isTerminated: Bool { progress.withLock { $0.isTerminated } }
     /// The body has heard that it is to end.
@@ -176,6 +179,8 @@ package final class RunExecution: Sendable {
 
     /// Records how the body ended.
     package func finish(with result: RunResult) async throws {
+        progress.withLock { $0.isFinishing = true }
+        defer { progress.withLock { $0.isFinishing = false } }
         _ = try await propose(.finishRun(address, result))
     }
 

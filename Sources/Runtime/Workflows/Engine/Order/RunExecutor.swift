@@ -70,10 +70,7 @@ package final class RunExecutor: TaskExecutor {
     /// So many jobs run before others on the pool have their turn.
     private static let jobsPerTurn = 256
 
-    private func take(_ turn: UInt64) {
-        let work: @Sendable () -> Void = { [self] in run(turn) }
-        if !Pool.succeed(work) { loop.executeOnPool(work) }
-    }
+    private func take(_ turn: UInt64) { loop.executeOnPool { [self] in run(turn) } }
 
     private func run(_ turn: UInt64) {
         let me = pthread_self()
