@@ -46,6 +46,8 @@ package enum Mutant: String {
     case restsBesideSteps
     /// own: what happens to a run between its being put to rest and its body's end is not heard
     case missesWakes
+    /// own: a new run is taken for the removed one of its id whose body is still there, and never begins
+    case confusesRunsOfOneID
 
     /// own: a body that waits for several recorded outcomes is told of the last one first
     case tellsOutOfOrder

@@ -387,6 +387,8 @@ final class Gate: Sendable {
     /// Whether the task that waits was cancelled; it goes on waiting.
     var wasCancelled: Bool { cancelled.withLock { $0 } }
 
+    var isOpen: Bool { state.withLock { $0.isOpen } }
+
     func open() {
         let waiter = state.withLock { state in
             state.isOpen = true

@@ -165,6 +165,41 @@ struct WorkflowControlTests {
         }
     }
 
+    @Test(
+        "a run begins although the body of a removed one with its id goes on, and outlives that",
+        arguments: [false, true])
+    func namesake(isSeenAtOnce: Bool) async throws {
+        let (gates, beginnings) = ([Gate(), Gate()], [Promise<Void>(), Promise<Void>()])
+        let workflow = Workflow("deaf", version: 1) { (number: Int, context: WorkflowContext) async throws -> Int in
+            try await context.step("deaf") { _ in
+                beginnings[number].fulfill(())
+                await gates[number].wait()
+                return number
+            }
+        }
+        try await withCluster { cluster in
+            defer { for gate in gates where !gate.isOpen { gate.open() } }
+            let (owner, other) = (try cluster.start(1, [workflow]), try cluster.start(2, []))
+            try await other.until { $0.executors.count == 2 }
+            try await other.engine.start(workflow, id: "a", input: 0)
+            try await beginnings[0].wait()
+            let execution = { owner.engine.state.withLock { $0.running[RunKey("default", "a")]?.execution } }
+            let former = try #require(execution())
+            if isSeenAtOnce { cluster.cutOff(owner) }
+            try await other.engine.control("a", .terminate)
+            try await other.engine.prune("a")
+            let run = try await other.engine.start(workflow, id: "a", input: 1)
+            if isSeenAtOnce { try await cluster.reconnectBySnapshot(owner, from: other) }
+            try await owner.until { $0.run("a")?.runID == run.runID }
+            try #require(execution() !== former)
+            try await beginnings[1].wait()
+            gates[0].open()
+            await former.departure.wait()
+            gates[1].open()
+            #expect(try await run.result() == 1)
+        }
+    }
+
     @Test("a checkpoint that is on its way when its run is terminated does not count")
     func pendingCheckpoint() async throws {
         let saw = Promise<Bool>()

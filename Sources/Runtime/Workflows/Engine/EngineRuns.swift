@@ -30,6 +30,9 @@ extension WorkflowEngine: WorkflowObserver {
                 let run = machine.state.runs.shared(key)
                 if let run, isRegistered, run.value.status == .running, run.value.owner == node {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
+                    if let stop = state.evictNamesake(of: assignment, run.value.runID) {
+                        stops.append((stop, .terminated))
+                    }
                     guard !state.holdBack(assignment, run.value.traps, environment.loop.now) else { continue }
                     // A run that was assigned once is new: what limits those is admission.
                     state.receive(assignment, waitsForRoom: assignment.epoch > 1)
@@ -131,7 +134,8 @@ extension WorkflowEngine: WorkflowObserver {
         let isAdded = group.addTaskUnlessCancelled {
             await self.execute(assignment, stop: stop, cancel: cancel)
             let (rests, isLast, wakes) = self.state.withLock { state in
-                (state.end(assignment), state.running.isEmpty, !state.inbox.isEmpty)
+                let rests = state.holds(stop, for: assignment.key) && state.end(assignment)
+                return (rests, state.running.isEmpty, !state.inbox.isEmpty)
             }
             if rests {
                 self.watchRests()
@@ -201,7 +205,7 @@ extension WorkflowEngine: WorkflowObserver {
     ) async -> RunExecution? {
         do {
             while true {
-                guard let run = try await record(of: assignment)?.value else { return nil }
+                guard let run = try await record(of: assignment, stop)?.value else { return nil }
                 if run.cancellation != nil { cancel.make() }
                 // Not on the loop, whose memory has the state: what is free between its parts is not given back.
                 let execution = RunExecution(
@@ -217,14 +221,21 @@ extension WorkflowEngine: WorkflowObserver {
         }
     }
 
-    private func record(of assignment: Assignment) async throws -> Boxed<Run>? {
-        if let run = state.withLock({ $0.takeFirstRecord(of: assignment) }) { return run }
-        return try await environment.withMachine { [node, state] machine in
-            guard let run = machine.state.runs.shared(assignment.key), run.value.status == .running,
-                run.value.owner == node, run.value.epoch == assignment.epoch
-            else { return nil }
-            state.withLock { $0.noteReading(of: assignment.key) }
+    /// - Returns: nil where the run is not this task's any more.
+    private func record(of assignment: Assignment, _ stop: Promise<RunExecution.Stop>) async throws -> Boxed<Run>? {
+        let key = assignment.key
+        if let run = state.withLock({ $0.holds(stop, for: key) ? $0.takeFirstRecord(of: assignment) : nil }) {
             return run
+        }
+        return try await environment.withMachine { [node, state] machine in
+            guard let run = machine.state.runs.shared(key), run.value.status == .running, run.value.owner == node,
+                run.value.epoch == assignment.epoch
+            else { return nil }
+            return state.withLock { state in
+                guard state.holds(stop, for: key) else { return nil }
+                state.noteReading(of: key)
+                return run
+            }
         }
     }
 

@@ -23,6 +23,8 @@ package struct EngineState {
         package var wakeCount = 0
         /// The body is stopped, because it only waits.
         package var rest: Rest?
+        /// The run has ended, or is not this node's any more.
+        var isFormer = false
 
         /// Whether the run has the end that this body waits to hear of, so that the body needs no stopping.
         func hasEndedItself(_ run: Run) -> Bool {
@@ -170,15 +172,30 @@ package struct EngineState {
 
     /// A run is not this node's any more.
     package mutating func forget(_ key: RunKey) {
-        if running.keys.contains(key) {
-            running[key]?.rest = nil
-            running[key]?.isOutdated = true
+        if let place = running.index(forKey: key) {
+            running.values[place].rest = nil
+            running.values[place].isOutdated = true
+            running.values[place].isFormer = true
         }
         firstRecords[key] = nil
         resting.remove(key)
         suspects.remove(key)
         wakeCount[key] = nil
     }
+
+    /// Makes room for a run whose id a removed one had, whose task is still here: epochs begin anew with each run, so the
+    /// new one would pass for what runs already.
+    /// - Returns: what stops that task.
+    package mutating func evictNamesake(of assignment: Assignment, _ runID: RunID) -> Promise<RunExecution.Stop>? {
+        guard let here = running[assignment.key], here.epoch >= assignment.epoch, !mutated(.confusesRunsOfOneID),
+            here.isFormer || here.execution.map({ $0.runID != runID }) ?? false
+        else { return nil }
+        running[assignment.key] = nil
+        return here.stop
+    }
+
+    /// Whether the task with this stop is the latest of its run.
+    package func holds(_ stop: Promise<RunExecution.Stop>, for key: RunKey) -> Bool { running[key]?.stop.id == stop.id }
 
     /// Enters an assignment that gets a task now.
     /// - Returns: what stops it, what asks it to end, and what stops the one before; nil if there is nothing to begin.
@@ -230,7 +247,7 @@ package struct EngineState {
     /// The run's body begins.
     /// - Returns: false where the record has to be read again.
     package mutating func enter(_ execution: RunExecution) -> Bool {
-        guard let here = running[execution.key], here.epoch == execution.epoch else { return true }
+        guard let here = running[execution.key], here.stop.id == execution.stop.id else { return true }
         guard !here.isOutdated else { return false }
         running[execution.key]?.execution = execution
         return true
