@@ -1,6 +1,6 @@
 import FlotillaRaft
 
-/// What one group adds to a pass of the scheduler.
+/// The messages, writes and reads that one group adds to a pass of the scheduler.
 struct GroupOutput: Sendable {
     struct Send: Sendable {
         var node: NodeID
@@ -12,7 +12,7 @@ struct GroupOutput: Sendable {
         let record: LogBatch.Write
         let receipt: Persist.Receipt?
         let messagesWhenDurable: [Send]
-        /// Of a record that belongs to no group that steps.
+        /// The number of a record that belongs to no group that steps.
         let recordNumber: UInt64?
 
         init(
