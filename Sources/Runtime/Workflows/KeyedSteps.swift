@@ -19,7 +19,7 @@ extension WorkflowContext {
         try await step(StepCall(name: name, key: try BranchScope.text(ofKey: key), policy: retry, runs: runs), body)
     }
 
-    /// The same for a step without a result.
+    /// Runs a keyed step that returns no result.
     public func step(
         _ name: String, key: some Encodable, retry: RetryPolicy? = nil, runs: StepRuns = .atLeastOnce,
         _ body: (StepContext) async throws -> Void

@@ -1,6 +1,6 @@
-/// What a workflow returns that returns nothing: `null` in JSON.
+/// The output of a workflow that returns nothing. It is `null` in JSON.
 public struct NoOutput: Codable, Hashable, Sendable {
-    /// The only value.
+    /// Creates the only value of this type.
     public init() {}
 
     public init(from decoder: any Decoder) throws {}
@@ -12,10 +12,10 @@ public struct NoOutput: Codable, Hashable, Sendable {
 }
 
 extension Workflow where Output == NoOutput {
-    /// A workflow that returns nothing.
+    /// Creates a workflow that returns nothing.
     /// - Parameters:
-    ///   - name: as of others.
-    ///   - version: as of others.
+    ///   - name: the workflow's name, 1 to `WorkflowLimits.nameBytesMax` bytes.
+    ///   - version: the workflow's version, starting at 1.
     public init(
         _ name: String, version: Int,
         body: @escaping @Sendable (_ input: Input, _ context: WorkflowContext) async throws -> Void

@@ -1,9 +1,11 @@
 package import FlotillaIO
 
-/// A node's monotonic clock. Virtual time drives it in a simulation, so code that takes `some Clock<Duration>` and is
-/// given this one can be simulated.
+/// A node's monotonic clock.
+///
+/// In a simulation, the clock runs on virtual time. Pass it to code that takes `some Clock<Duration>` to simulate that
+/// code.
 public struct NodeClock: Clock, Sendable {
-    /// A moment of one clock; moments of two machines mean nothing to each other.
+    /// An instant of one node's clock. Instants from different machines are not comparable.
     public struct Instant: InstantProtocol, Sendable {
         package let time: MonotonicTime
 
@@ -19,7 +21,8 @@ public struct NodeClock: Clock, Sendable {
     public var now: Instant { Instant(time: loop.now) }
     public var minimumResolution: Duration { .nanoseconds(1) }
 
-    /// - Parameter tolerance: not used; the clock wakes as early as it can.
+    /// Suspends the task until the deadline.
+    /// - Parameter tolerance: ignored. The clock wakes the task as early as it can.
     /// - Throws: `CancellationError` as soon as the task is cancelled.
     public func sleep(until deadline: Instant, tolerance: Duration?) async throws {
         try await loop.sleep(until: deadline.time)

@@ -1,32 +1,41 @@
 import FlotillaValues
 
-/// How often a step is tried, and how long. The attempts are counted in the cluster, over all owners of the run: a failed
-/// one is recorded before the next one is waited for, so a takeover neither forgets nor repeats any that had failed.
+/// The retry count, backoff and timeouts of a step.
+///
+/// Attempts are counted across all owners of the run. Each failure is recorded before its backoff starts, so a failover
+/// neither forgets nor repeats a failed attempt.
 public struct RetryPolicy: Sendable {
-    /// In all; nil tries for ever.
+    /// The maximum number of attempts, including the first. Nil retries forever.
     public var attempts: Int?
-    /// The pause before the second attempt. Each later one is `factor` times as long, up to `delayMax`.
+    /// The backoff delay before the second attempt. Each later delay is `factor` times longer, up to `delayMax`.
     public var delay: Duration = .milliseconds(100)
-    /// By how much a pause is longer than the one before.
+    /// The multiplier of the exponential backoff.
     public var factor: Double = 2
-    /// The longest pause, before chance has its part.
+    /// The maximum backoff delay, before jitter is applied.
     public var delayMax: Duration = .seconds(60)
-    /// Which part of each pause is left to chance, from 0 to 1: so that those that failed together do not come back
-    /// together.
+    /// The largest fraction by which a delay is randomly shortened, from 0 to 1. Jitter keeps steps that failed
+    /// together from retrying together.
     public var jitter: Double = 0.2
-    /// An attempt that takes longer is cancelled, and has failed with `stepTimedOut` unless it returns a value all the
-    /// same. Nil for no limit.
+    /// The timeout of one attempt, or nil for no timeout.
+    ///
+    /// An attempt that takes longer is cancelled. It fails with `stepTimedOut`, unless it still returns a value.
     public var attemptTimeout: Duration?
-    /// An attempt that says for so long nothing by `StepContext.heartbeat` is cancelled, and has failed as one that takes
-    /// too long. Nil for no limit.
+    /// The maximum time between calls to `StepContext.heartbeat`, or nil for no limit.
+    ///
+    /// An attempt that misses a heartbeat is cancelled, and fails as if it had exceeded `attemptTimeout`.
     public var heartbeatTimeout: Duration?
-    /// From the beginning of the first attempt on, whoever made it: no attempt begins later, and each is cancelled then. That
-    /// beginning is recorded, one commit more before the first attempt. Nil for no limit.
+    /// The total timeout of all attempts, or nil for no timeout.
+    ///
+    /// It counts from the start of the first attempt, across all owners. At the deadline, the running attempt is
+    /// cancelled and no new attempt starts. The start time is recorded, which costs one extra commit before the first
+    /// attempt.
     public var timeLimit: Duration?
-    /// Whether an attempt is cancelled when the run is to end, as its task would be. Else the body hears of it behind the
-    /// step, unless it asks (`StepContext.isCancelled`).
+    /// Whether cancelling the run also cancels the task of a running attempt.
+    ///
+    /// If false, the workflow function gets the cancellation after the step. The step's closure can still check
+    /// `StepContext.isCancelled`.
     public var isCancelledWithRun = false
-    /// Whether another attempt can help. An error for which this is false fails the step at once.
+    /// Returns whether an error is retryable. A non-retryable error fails the step immediately.
     public var isRetryable: @Sendable (_ error: any Error) -> Bool
     /// What an error makes of the pause behind its attempt, such as a server that says when to come again; nil leaves it.
     package var pauseFor: (@Sendable (_ error: any Error, _ usual: Duration) -> Duration)?
@@ -35,8 +44,9 @@ public struct RetryPolicy: Sendable {
     /// False if the caller gets the last error itself instead of `stepFailed`.
     package var wrapsLastError = true
 
+    /// Creates a retry policy with the default backoff.
     /// - Parameters:
-    ///   - attempts: at least 1; nil tries for ever.
+    ///   - attempts: the maximum number of attempts, at least 1. Nil retries forever.
     public init(attempts: Int?, isRetryable: @escaping @Sendable (_ error: any Error) -> Bool = { _ in true }) {
         precondition(attempts.map { $0 > 0 } ?? true, "\(attempts ?? 0) attempts are none")
         self.attempts = attempts

@@ -1,8 +1,10 @@
 public import FlotillaIO
 
 extension WorkflowContext {
-    /// The node's log, for the body: what is said while the body does again what it did before is left out, so that a
-    /// line stands there once. Only what was said just before its owner was lost may come again.
+    /// A replay-aware logger that writes to the node's log.
+    ///
+    /// Messages are suppressed during replay, so each line appears once. Only a line that was logged just before a
+    /// failover can appear again.
     public var logger: FlotillaLogger {
         let (logger, execution) = (execution.environment.logger, execution)
         return FlotillaLogger(level: logger.level) { level, message, metadata in

@@ -1,14 +1,16 @@
 public import FlotillaValues
 
 extension StepContext {
-    /// Keeps bytes in the node's `PayloadStore`, compressed and encrypted as `NodeConfiguration.codec` says.
+    /// Writes bytes to the node's `PayloadStore`, compressed and encrypted according to `NodeConfiguration.codec`.
     ///
-    /// - Returns: what the step may return: any step of this and other workflows loads them by it.
-    /// - Throws: what the store throws; `WorkflowError` with `payloadUnavailable` where the node has none.
+    /// - Returns: a reference that the step can return. Any step of any workflow can use it to load the bytes.
+    /// - Throws: the store's errors; `WorkflowError` with `payloadUnavailable` if the node has no store.
     public func store(_ bytes: [UInt8]) async throws -> StoredPayload { try await payloads.write(bytes) }
 
-    /// What was stored. Only in a step: what the store refuses today, a `RetryPolicy` asks for again.
-    /// - Throws: what the store throws; `WorkflowError` with `payloadUnavailable` where the store does not have it, or has
-    ///   something else.
+    /// Reads bytes from the node's `PayloadStore`.
+    ///
+    /// Only a step can load a payload, so that its `RetryPolicy` can retry a temporary failure of the store.
+    /// - Throws: the store's errors; `WorkflowError` with `payloadUnavailable` if the payload is missing or does not
+    ///   match its hash.
     public func load(_ stored: StoredPayload) async throws -> [UInt8] { try await payloads.read(stored) }
 }

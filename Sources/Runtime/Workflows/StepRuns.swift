@@ -1,16 +1,16 @@
 import FlotillaValues
 
-/// How often a step's body may run.
+/// The execution guarantee of a step's closure.
 public enum StepRuns: Sendable {
-    /// Again where its owner was lost before the result was recorded.
+    /// The closure runs again if its owner was lost before the result was recorded.
     case atLeastOnce
-    /// Never again: where its owner was lost in between, nobody knows what it has done, and the step has failed with
-    /// `outcomeUnknown`. Its beginning is recorded, which costs one commit more.
+    /// The closure does not run again if its owner was lost before the result was recorded. The step fails with
+    /// `outcomeUnknown` instead. The start of the step is recorded, which costs one extra commit.
     case atMostOnce
 }
 
 extension WorkflowContext {
-    /// A step whose body runs as often as `runs` allows.
+    /// Runs a step at least once or at most once, as `runs` specifies.
     ///
     /// ```swift
     /// do {
@@ -19,14 +19,14 @@ extension WorkflowContext {
     ///     try await context.step("ask a clerk") { _ in try await desk.open(order) }
     /// }
     /// ```
-    /// - Throws: as `step(_:_:)`, and `WorkflowError` with `outcomeUnknown`, in each life of the body.
+    /// - Throws: the errors of `step(_:_:)`; `WorkflowError` with `outcomeUnknown`, which every replay throws again.
     public func step<Result: Codable & Sendable>(
         _ name: String, runs: StepRuns, _ body: (StepContext) async throws -> Result
     ) async throws -> Result {
         try await step(StepCall(name: name, runs: runs), body)
     }
 
-    /// A step without a result whose body runs as often as `runs` allows.
+    /// Runs a step that returns no result, at least once or at most once.
     public func step(_ name: String, runs: StepRuns, _ body: (StepContext) async throws -> Void) async throws {
         _ = try await step(name, runs: runs) { step in
             try await body(step)
@@ -34,7 +34,7 @@ extension WorkflowContext {
         }
     }
 
-    /// A step with both a retry policy and a limit on how often it runs.
+    /// Runs a step with both a retry policy and an execution guarantee.
     ///
     /// An at-most-once step is retried only after a definite failure, which is an error that its closure threw and that
     /// the policy accepts. If its owner is lost or an attempt times out, it fails with `outcomeUnknown`.
@@ -44,7 +44,7 @@ extension WorkflowContext {
         try await step(StepCall(name: name, policy: retry, runs: runs), body)
     }
 
-    /// The same for a step without a result.
+    /// Runs a step that returns no result, with both a retry policy and an execution guarantee.
     public func step(
         _ name: String, retry: RetryPolicy, runs: StepRuns, _ body: (StepContext) async throws -> Void
     ) async throws {

@@ -1,7 +1,7 @@
 package import FlotillaRuns
 public import FlotillaValues
 
-/// An ordinary `async` function whose steps are recorded, so that it outlives the node that runs it.
+/// An ordinary `async` function whose steps are recorded, so that it survives the failure of its node.
 ///
 /// ```swift
 /// let orderProcessing = Workflow("order_processing", version: 1) {
@@ -12,21 +12,22 @@ public import FlotillaValues
 /// }
 /// ```
 ///
-/// After a takeover the body runs again from its beginning, and what was recorded is handed to it: between the calls
-/// of the context it must do the same each time it is given the same.
+/// After a failover or an eviction, the function is replayed from the start and gets its recorded results. It must
+/// therefore be deterministic: given the same results, it makes the same calls to the context.
 public struct Workflow<Input: Codable & Sendable, Output: Codable & Sendable>: RegisterableWorkflow {
-    /// What a workflow does, from its beginning. It runs on one node at a time, on Swift's pool.
+    /// The workflow function. It runs on one node at a time, on Swift's cooperative thread pool.
     public typealias Body =
         @Sendable (_ input: Input, _ context: WorkflowContext) async throws -> Output
 
-    /// Name and version.
+    /// The workflow's name and version.
     public let type: WorkflowType
     private let body: Body
 
+    /// Creates a workflow.
     /// - Parameters:
-    ///   - name: 1 to `WorkflowLimits.nameBytesMax` bytes.
-    ///   - version: from 1. A run keeps the version it was started with; raise it when a running workflow would
-    ///     misread its record with the new body.
+    ///   - name: the workflow's name, 1 to `WorkflowLimits.nameBytesMax` bytes.
+    ///   - version: the workflow's version, starting at 1. A run keeps the version that it started with. Increase the
+    ///     version if the new code cannot replay the histories of open runs.
     public init(_ name: String, version: Int, body: @escaping Body) {
         precondition(
             !name.isEmpty && name.utf8.count <= WorkflowLimits.nameBytesMax,
@@ -55,23 +56,25 @@ public struct Workflow<Input: Codable & Sendable, Output: Codable & Sendable>: R
     }
 }
 
-/// What a node can be given to run: `[any RegisterableWorkflow]` holds workflows of different inputs and outputs.
+/// A workflow that you can register with a node.
+///
+/// An array of `any RegisterableWorkflow` can hold workflows with different input and output types.
 public protocol RegisterableWorkflow: Sendable {
-    /// The workflow as the node runs it.
+    /// The type-erased definition that the node executes.
     var definition: WorkflowDefinition { get }
 }
 
-/// A workflow without its Swift types: bytes in, bytes out. Bindings to other languages use this one.
+/// A type-erased workflow, whose input and output are bytes. Bindings for other languages use this type.
 public struct WorkflowDefinition: RegisterableWorkflow {
-    /// What the workflow does with its input's bytes; it returns its output's.
+    /// A workflow function that takes an encoded input and returns an encoded output.
     public typealias Run =
         @Sendable (_ input: [UInt8], _ context: WorkflowContext) async throws -> [UInt8]
 
-    /// Name and version.
+    /// The workflow's name and version.
     public let type: WorkflowType
-    /// What the bytes are.
+    /// The media type of the input and the output.
     public let contentType: String
-    /// What the workflow does.
+    /// The workflow function.
     public let run: Run
     /// The queue whose workers run the code; nil where the node does.
     package var queue: String?
@@ -79,8 +82,8 @@ public struct WorkflowDefinition: RegisterableWorkflow {
     /// once. It is not begun before, so that a million of them take no more than their records.
     package var beginsAt: (@Sendable (_ run: FlotillaRuns.Run, _ input: [UInt8]) -> Int64?)?
 
-    /// A workflow of bytes.
-    /// - Parameter contentType: what the bytes are.
+    /// Creates a workflow whose input and output are bytes.
+    /// - Parameter contentType: the media type of the input and the output.
     public init(type: WorkflowType, contentType: String = "application/json", run: @escaping Run) {
         self.type = type
         self.contentType = contentType

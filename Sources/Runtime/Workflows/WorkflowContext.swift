@@ -3,21 +3,24 @@ import FlotillaRuns
 public import FlotillaValues
 public import FoundationEssentials
 
-/// A running workflow's way to everything that must be recorded. Safe to use from child tasks of the body.
+/// The durable operations of a running workflow, such as steps, timers and messages.
 ///
-/// A body may have several lives: it runs again where its node was lost, and where it had only waited for a while
-/// (`WorkflowLimits.restsAfter`) and something happens. Each life is told the same results, errors, messages and ends of
-/// time limits, in the order in which they were recorded, one at a time. So a race has the same winner, and a branch that
-/// was cancelled ends where it did. That holds for `async let` and task groups; it does not for what waits for something
-/// else than the context, outside of a step: when that comes back is not on record.
+/// You can use the context from child tasks of the workflow function.
 ///
-/// All of it is counted by name: the second use of a name is its second occurrence, whatever ran in between. Where
-/// branches run in parallel, give each branch names of its own, or let `map` do so.
+/// The function is replayed from the start after a failover, and when an evicted run wakes up
+/// (`WorkflowLimits.restsAfter`). Each replay gets the same results, errors, messages and timeouts, one at a time and
+/// in their recorded order. A race therefore has the same winner, and a cancelled branch stops at the same point. This
+/// holds for `async let` and task groups. It does not hold if you await anything other than the context outside a step,
+/// because the timing of that wait is not recorded.
+///
+/// Calls are identified by name and occurrence: the second use of a name is its second occurrence, regardless of what
+/// ran in between. Give concurrent branches different names, or let `map` do so.
 ///
 /// Inside a step's closure, `step`, `now`, `uuid`, `random` and `sleep` are plain calls that record nothing. `emit`,
 /// `checkpoint` and attributes work, and are repeated if the step is. Calls that wait for or talk to another run throw.
 ///
-/// When a life is over its task is cancelled, and the calls throw `CancellationError`: let it pass.
+/// When the function must stop on this node, its task is cancelled and calls throw `CancellationError`. Let that error
+/// propagate.
 public struct WorkflowContext: Sendable {
     package let execution: RunExecution
     /// Comes between the steps and their bodies, where a simulation lets steps fail.
@@ -28,36 +31,40 @@ public struct WorkflowContext: Sendable {
     /// This life of the body is over: what it does has no effect any more.
     package var hasStopped: Bool { execution.isOver }
 
-    /// The user's name for the work.
+    /// The run's workflow ID.
     public var workflowID: String { execution.key.workflowID.text }
-    /// This execution of it.
+    /// The run's unique ID.
     public var runID: RunID { execution.runID }
 
-    /// Runs `body` and records its result, or the error that it throws; once that is recorded it never runs again.
+    /// Runs `body` as a step, and records its result or its error.
     ///
-    /// The body runs at least once, and again only if this node crashed or lost the run before the end was recorded:
-    /// with the same idempotency key and a higher fencing token.
-    /// - Throws: what `body` throws, the same in each life of the workflow's body: an error that is `Codable`, of a type
-    ///   that is not private, as itself, any other as `WorkflowError` with `stepFailed` and its type and text. Besides,
-    ///   `WorkflowError` with `duplicateStep`, `resultTooLarge`, `invalidName`, `unencodable` or `undecodableResult`, and
-    ///   once with `cancelled`, before `body` begins, when the run is to end.
+    /// The closure runs at least once. It runs again if this node crashes or loses the run before the outcome is
+    /// recorded. It then gets the same idempotency key and a higher fencing token. After the outcome is recorded, the
+    /// closure runs again only if an operator retries the failure.
+    /// - Throws: the error of `body`, which every replay throws again. A `Codable` error of a non-private type is
+    ///   thrown as itself. Any other error becomes a `WorkflowError` with `stepFailed` and the error's type and
+    ///   message. Also `WorkflowError` with `duplicateStep`, `resultTooLarge`, `invalidName`, `unencodable` or
+    ///   `undecodableResult`. If the run is cancelled, `WorkflowError` with `cancelled` is thrown once, before `body`
+    ///   starts.
     public func step<Result: Codable & Sendable>(
         _ name: String, _ body: (StepContext) async throws -> Result
     ) async throws -> Result {
         try await step(StepCall(name: name), body)
     }
 
-    /// The same for a step that is tried again where it fails, as `retry` says. Failed attempts are recorded, so the
-    /// next owner goes on with the count. When no attempt is left, that is recorded as well.
-    /// - Throws: as `step(_:_:)`, but not what `body` throws: `WorkflowError` with `stepFailed` and the last failure
-    ///   instead, whichever owner finds it. `WorkflowError.cause(as:)` returns the last error as its own type.
+    /// Runs a step, and retries it according to a retry policy.
+    ///
+    /// Failed attempts are recorded, so the attempt count survives a failover. The final failure is recorded too.
+    /// - Throws: the errors of `step(_:_:)`, except that an error of `body` always becomes a `WorkflowError` with
+    ///   `stepFailed` and the last failure, on every owner. `WorkflowError.cause(as:)` returns the last error as its
+    ///   own type.
     public func step<Result: Codable & Sendable>(
         _ name: String, retry: RetryPolicy, _ body: (StepContext) async throws -> Result
     ) async throws -> Result {
         try await step(StepCall(name: name, policy: retry), body)
     }
 
-    /// A step without a result that is tried again where it fails.
+    /// Runs a step that returns no result, and retries it according to a retry policy.
     public func step(
         _ name: String, retry: RetryPolicy, _ body: (StepContext) async throws -> Void
     ) async throws {
@@ -67,7 +74,7 @@ public struct WorkflowContext: Sendable {
         }
     }
 
-    /// A step without a result: that it is done is recorded.
+    /// Runs a step that returns no result, and records its completion.
     public func step(_ name: String, _ body: (StepContext) async throws -> Void) async throws {
         _ = try await step(name) { step in
             try await body(step)
@@ -75,37 +82,38 @@ public struct WorkflowContext: Sendable {
         }
     }
 
-    /// Sleeps, across changes of the owner, until the group's time is `duration` after the first call. Throws
-    /// `WorkflowError.Code.cancelled`, once, when the run is to end.
-    /// - Parameter name: sleeps that run at the same time need different ones.
+    /// Sleeps for `duration`, measured by the group's clock from the first call. The timer survives a failover.
+    ///
+    /// If the run is cancelled, this method throws `WorkflowError.Code.cancelled` once.
+    /// - Parameter name: the timer's name. Concurrent sleeps need different names.
     public func sleep(for duration: Duration, name: String = "sleep") async throws {
         try await execution.sleep(.after(max(0, duration.clampedNanoseconds)), name: name)
     }
 
-    /// Sleeps, across changes of the owner, until the group's time reaches `moment`.
-    /// - Parameter name: sleeps that run at the same time need different ones.
+    /// Sleeps until the group's clock reaches `moment`. The timer survives a failover.
+    /// - Parameter name: the timer's name. Concurrent sleeps need different names.
     public func sleep(until moment: WallTime, name: String = "sleep") async throws {
         try await execution.sleep(.at(moment.nanoseconds), name: name)
     }
 
-    /// Sleeps, across changes of the owner, until a date.
-    /// - Parameter name: sleeps that run at the same time need different ones.
+    /// Sleeps until a date. The timer survives a failover.
+    /// - Parameter name: the timer's name. Concurrent sleeps need different names.
     public func sleep(until date: Date, name: String = "sleep") async throws {
         try await sleep(until: WallTime(date), name: name)
     }
 
-    /// The wall clock when this was first called. Recorded.
+    /// Returns the wall-clock time, and records it so that a replay gets the same value.
     public func now(_ name: String = "") async throws -> WallTime {
         WallTime(
             nanoseconds: try await execution.value("$now", name) { $0.loop.wallNow.nanoseconds })
     }
 
-    /// A random number. Recorded.
+    /// Returns a random number, and records it so that a replay gets the same value.
     public func random(_ name: String = "") async throws -> UInt64 {
         try await execution.value("$random", name) { $0.random() }
     }
 
-    /// A random UUID (version 4), in lower case. Recorded.
+    /// Returns a random lowercase UUID (version 4), and records it so that a replay gets the same value.
     public func uuid(_ name: String = "") async throws -> String {
         try await execution.value("$uuid", name) { environment in
             let high = environment.random() & 0xFFFF_FFFF_FFFF_0FFF | 0x4000
@@ -114,25 +122,29 @@ public struct WorkflowContext: Sendable {
         }
     }
 
-    /// Whether the run was ended from outside. The body's task is cancelled as well; nothing that it records counts.
+    /// Whether the run was terminated. If so, the function's task is cancelled too, and nothing more is recorded.
     public var isTerminated: Bool { execution.isTerminated }
 
-    /// Whether the run is to end, as `WorkflowAction.cancel` asks: for a body that goes long without a step or a
-    /// sleep, which would throw. Recorded once it is true.
-    /// - Parameter name: branches that run in parallel look under names of their own.
+    /// Returns whether the run was cancelled with `WorkflowAction.cancel`.
+    ///
+    /// Use this method in code that runs for a long time without a step or a sleep, which would throw the cancellation.
+    /// A replay sees the cancellation at the same call.
+    /// - Parameter name: identifies the call. Concurrent branches must use different names.
     public func isCancelled(_ name: String = "") async throws -> Bool {
         try await execution.lookForCancellation(name)
     }
 
-    /// Records a value by key, beside the steps and with its history; anyone can read it from any node.
-    /// - Throws: as `step`; `duplicateStep` also where two of one key are recorded at the same time.
+    /// Records a value under a key, separately from the steps.
+    ///
+    /// Clients can read the value, and the key's earlier values, from any node.
+    /// - Throws: the errors of `step`; also `duplicateStep` if two values of one key are recorded concurrently.
     public func checkpoint<Value: Codable & Sendable>(_ key: String, _ value: Value) async throws {
         try await execution.setCheckpoint(key, value)
     }
 
-    /// The value that this body has recorded last under `key`; nil before the first.
+    /// Returns the last value that this workflow function recorded under `key`, or nil if there is none yet.
     ///
-    /// After a takeover the body sees, at each point, what it saw there the first time.
+    /// At each point of a replay, the function gets the value that it originally got there.
     public func checkpoint<Value: Codable & Sendable>(_ key: String, as type: Value.Type)
         async throws -> Value?
     {
@@ -140,28 +152,33 @@ public struct WorkflowContext: Sendable {
     }
 }
 
-/// What a step's body may tell the outside world about itself.
+/// Information about the current attempt of a step, which is passed to the step's closure.
 public struct StepContext: Sendable {
-    /// The same for every attempt at this step: send it along, so that the receiver can drop repetitions.
+    /// A key that is the same for every attempt of this step. Send it with requests, so that the receiver can drop
+    /// duplicates.
     public var idempotencyKey: String { heart.idempotencyKey + innerPath }
-    /// The owner's epoch. It rises with every change of the owner: a receiver that remembers the highest can refuse an
-    /// owner that was cut off and does not know it.
+    /// The owner's epoch, which increases with every change of owner.
+    ///
+    /// A receiver that remembers the highest token can reject requests from a stale owner, such as one that was
+    /// partitioned.
     public let fencingToken: UInt64
-    /// Counts the attempts, from 1: those that failed under a `RetryPolicy`, over all owners, and this one.
+    /// The number of this attempt, starting at 1. It counts the failures under a `RetryPolicy` across all owners.
     public internal(set) var attempt: Int
-    /// The node's clock, for waits inside the body such as the pause before another attempt. It drives a simulation's
-    /// time where the system's clocks would leave it.
+    /// The node's clock, for waits inside the step's closure. Unlike the system's clocks, it uses virtual time in a
+    /// simulation.
     public let clock: NodeClock
     package let cancel: CancelRequest
     package let heart: StepHeart
     package let payloads: PayloadCoding
-    /// The span of this attempt, for the requests that it makes (`TraceContext.traceparent`): in the trace that the
-    /// start of the workflow came with, whichever node runs it. Nil without one.
+    /// The trace context of this attempt, or nil if the run was started without one.
+    ///
+    /// Propagate it in outgoing requests with `TraceContext.traceparent`. It belongs to the trace that started the run,
+    /// whichever node executes the step.
     public let trace: TraceContext?
     /// Tells the idempotency key of a nested step from that of the step around it.
     var innerPath = ""
-    /// Whether the run is to end; the step may hurry, and what it returns is recorded all the same.
+    /// Whether the run was cancelled. The step can return early, and its result is still recorded.
     public var isCancelled: Bool { cancel.isMade }
-    /// Whether an earlier owner may have run the body already: it recorded no result.
+    /// Whether an earlier owner may already have run this closure without recording a result.
     public var mayBeRepetition: Bool { fencingToken > 1 }
 }

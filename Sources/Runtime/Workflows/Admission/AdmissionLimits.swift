@@ -1,25 +1,30 @@
 import FlotillaIO
 
-/// What a node takes on. What comes above is refused before it costs anything, by an error that says when to try again
-/// (`WorkflowError.retryAfter`); what was taken on goes on.
+/// The admission control limits of a node.
+///
+/// A request that exceeds a limit is rejected before it uses resources. `WorkflowError.retryAfter` says when to retry
+/// it. Work that was already admitted continues.
 public struct AdmissionLimits: Hashable, Sendable {
-    /// A start that comes by this node is refused with `tooManyWorkflows` while so many runs of the cluster that would take
-    /// it have not ended. Nil for no limit. It goes with the start, and each replica counts: two starts at once by two
-    /// nodes do not pass together.
+    /// The maximum number of unfinished runs in a cluster, or nil for no limit.
+    ///
+    /// At the limit, a start that arrives through this node is rejected with `tooManyWorkflows`. The limit is sent with
+    /// the start and checked by every replica, so concurrent starts on different nodes cannot exceed it.
     public var workflows: Int?
-    /// The same by type, over all its versions.
+    /// The maximum number of unfinished runs per workflow type, across all its versions. Works like `workflows`.
     public var workflowsByType: [String: Int] = [:]
-    /// Starts, signals, updates and completions of awakeables that may wait in this node to be recorded; more are refused
-    /// with `overloaded`.
+    /// The maximum number of starts, signals, updates and awakeable completions that wait in this node to be recorded.
+    /// Further requests are rejected with `overloaded`.
     public var requests = 10_000
-    /// The bytes of their payloads, in all; one that comes alone is taken whatever its size.
+    /// The maximum total payload size of the waiting requests, in bytes. A request of any size is admitted if no other
+    /// request is waiting.
     public var requestBytes = 256 << 20
-    /// The memory of this node's process, in bytes, above which it refuses the same with `overloaded`. Runs go on, so leave
-    /// room for what they record. By default four fifths of the machine's memory, or of what the process's control group
-    /// may have. Each node looks at its own.
+    /// The memory use of this node's process, in bytes, above which requests are rejected with `overloaded`.
+    ///
+    /// Existing runs continue, so leave room for the data that they record. The default is 80% of the machine's memory
+    /// or of the process's cgroup limit. Each node checks only its own memory.
     public var memoryBytes = MachineMemory.available().map { $0 / 5 * 4 } ?? .max
 
-    /// No limit of runs, and the defaults for what waits.
+    /// Creates the default limits, which do not limit the number of runs.
     public init() {}
 
     /// What is wrong with it; nil where nothing is.

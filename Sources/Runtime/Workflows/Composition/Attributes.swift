@@ -3,21 +3,23 @@ import FlotillaRuns
 import FlotillaValues
 
 extension WorkflowContext {
-    /// Sets attributes of the run, by which lists find it; nil takes one away. Recorded, like a step.
+    /// Sets attributes of the run, by which you can filter lists. A nil value removes an attribute.
+    ///
+    /// The change is recorded like a step.
     ///
     /// ```swift
     /// try await context.setAttributes(["stage": "paid", "clerk": nil])
     /// ```
-    /// - Parameter name: branches that run in parallel use names of their own.
-    /// - Throws: `WorkflowError` with `invalidAttribute` where a name or a value is not allowed, or there would be
-    ///   more than `WorkflowLimits.attributesMax`; `CancellationError`.
+    /// - Parameter name: identifies the call. Concurrent branches must use different names.
+    /// - Throws: `WorkflowError` with `invalidAttribute` if a name or a value is invalid, or if the run would have more
+    ///   than `WorkflowLimits.attributesMax` attributes; `CancellationError`.
     public func setAttributes(_ changes: [String: String?], name: String = "") async throws {
         try await execution.setAttributes(changes, name: name)
     }
 }
 
 extension WorkflowContext {
-    /// The run's attributes, as they are when this is called. Recorded.
+    /// The run's attributes at the time of the call. The result is recorded.
     public var attributes: [String: String] {
         get async throws { try await execution.attributes() }
     }

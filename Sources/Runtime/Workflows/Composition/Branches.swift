@@ -1,33 +1,34 @@
 import FlotillaValues
 
-/// What came of branches that ran side by side.
+/// The results of branches that ran concurrently.
 public struct BranchResults<Value: Sendable>: Sendable {
-    /// Why they ended.
+    /// The reason why the branches ended.
     public enum End: String, Sendable {
-        /// All of them have.
+        /// All branches finished.
         case completed
-        /// As many succeeded as were asked for; the others were cancelled.
+        /// The requested number of branches succeeded. The remaining branches were cancelled.
         case enoughSucceeded
-        /// More failed than are tolerated, or too few were left to reach `until`; the others were cancelled.
+        /// More branches failed than are tolerated, or too few were left to reach `until`. The remaining branches were
+        /// cancelled.
         case tooManyFailed
     }
 
-    /// In the order of the items; nil for a branch that had not ended.
+    /// The result of each branch, in item order. The result is nil if the branch had not finished.
     public let results: [Result<Value, any Error>?]
-    /// Why they ended.
+    /// The reason why the branches ended.
     public let end: End
 
-    /// What the branches returned that succeeded, in the order of the items.
+    /// The values of the successful branches, in item order.
     public var values: [Value] { results.compactMap { try? $0?.get() } }
 
-    /// What the branches threw that failed, in the order of the items.
+    /// The errors of the failed branches, in item order.
     public var errors: [any Error] {
         results.compactMap { result in if case .failure(let error)? = result { error } else { nil } }
     }
 
-    /// The values.
-    /// - Throws: the first of the errors if `end` is `tooManyFailed`; `WorkflowError` with `invalidInput` if `until` asked
-    ///   for more successes than there were branches.
+    /// Returns `values`, or throws if too many branches failed.
+    /// - Throws: the first error if `end` is `tooManyFailed`; `WorkflowError` with `invalidInput` if `until` asked for
+    ///   more successes than there were branches.
     public func get() throws -> [Value] {
         if end == .tooManyFailed {
             throw errors.first
@@ -38,26 +39,26 @@ public struct BranchResults<Value: Sendable>: Sendable {
 }
 
 extension WorkflowContext {
-    /// Runs `body` for each item, some at a time, and waits for them.
+    /// Runs `body` for each item in concurrent branches, and waits for the branches.
     ///
     /// ```swift
     /// let thumbnails = try await context.map(photos, concurrency: 4, tolerates: 1) { photo in
     ///     try await context.step("resize") { _ in try await resize(photo) }
     /// }
     /// ```
-    /// Steps, sleeps and the like have names of their own in each branch, so that all of them may call one "resize".
-    /// What is addressed from outside is shared: signals, updates, checkpoints and streams.
+    /// The names of steps, sleeps and similar calls are scoped to their branch, so every branch can have a step named
+    /// "resize". Names that are visible outside the run are shared: signals, updates, checkpoints and streams.
     ///
-    /// A branch is identified by its index. If the items are `Encodable`, a digest of them is recorded, and a replay that
-    /// passes other items pauses the run.
+    /// A branch is identified by its index. If the items are `Encodable`, a digest of them is recorded, and a replay
+    /// that passes other items pauses the run.
     /// - Parameters:
-    ///   - name: of the whole, in the record; maps that run at the same time need different ones.
-    ///   - concurrency: how many branches there are at a time, at least 1; nil for all.
-    ///   - failures: how many may fail before the others are cancelled. Nil means none, or with `until`, as many as leave
-    ///     enough branches to reach it.
-    ///   - successes: how many are needed; the others are then cancelled. Nil for all.
-    /// - Throws: `WorkflowError` with `invalidInput` for a number that makes no sense, and with `cancelled` if the run is
-    ///   cancelled; `CancellationError`. What branches throw is in the results.
+    ///   - name: the map's name in the history. Concurrent maps need different names.
+    ///   - concurrency: the maximum number of concurrent branches, at least 1. Nil means no limit.
+    ///   - failures: the number of branches that may fail before the others are cancelled. Nil means none, or with
+    ///     `until`, as many as leave enough branches to reach it.
+    ///   - successes: the number of successes after which the other branches are cancelled. Nil waits for all branches.
+    /// - Throws: `WorkflowError` with `invalidInput` if a number is out of range, or with `cancelled` if the run is
+    ///   cancelled; `CancellationError`. The errors of branches are returned in the results.
     public func map<Item: Sendable, Value: Sendable>(
         _ items: [Item], name: String = "map", concurrency: Int? = nil, tolerates failures: Int? = nil,
         until successes: Int? = nil, _ body: @escaping @Sendable (Item) async throws -> Value
@@ -95,7 +96,7 @@ extension WorkflowContext {
         return try await fanOut.run(try FanOut.sorted(items) { $0.key }, body)
     }
 
-    /// The same for branches that do different things.
+    /// Runs different closures as concurrent branches, and waits for them. The parameters are the same as for `map`.
     ///
     /// ```swift
     /// let quotes = try await context.branches(

@@ -3,19 +3,20 @@ import FlotillaRaft
 public import FlotillaRuns
 public import FlotillaValues
 
-/// A workflow that another one has started. It is a run like others, in whichever cluster takes it.
+/// A handle to a workflow that another workflow started. The child is an ordinary run, and can be in any cluster.
 public struct ChildWorkflow<Output: Codable & Sendable>: Sendable {
-    /// The child's workflow id.
+    /// The child's workflow ID.
     public let workflowID: String
-    /// The child's run.
+    /// The child's run ID.
     public let runID: RunID
     package let key: StepKey
     package let policy: ParentClosePolicy
     package let execution: RunExecution
 
-    /// Waits for its end. Recorded.
-    /// - Throws: `WorkflowError` with `failed`, `cancelled` or `terminated` if the child ended so, and with
-    ///   `cancelled` if this run is cancelled; `CancellationError`. `WorkflowError.cause(as:)` has the child's own error.
+    /// Waits for the child to finish, and returns its output. The outcome is recorded.
+    /// - Throws: `WorkflowError` with `failed`, `cancelled` or `terminated` if the child ended with that status, or
+    ///   with `cancelled` if this run is cancelled; `CancellationError`. `WorkflowError.cause(as:)` returns the child's
+    ///   own error.
     public func result() async throws -> Output {
         try await execution.result(
             of: RetryPlan.Child(key: key, workflowID: workflowID, policy: policy), as: Output.self)
@@ -23,19 +24,21 @@ public struct ChildWorkflow<Output: Codable & Sendable>: Sendable {
 }
 
 extension WorkflowContext {
-    /// Starts another workflow, and returns once it has begun, wherever it runs. It has begun once, however often this
-    /// run changes its owner or its cluster. Recorded.
+    /// Starts a child workflow, and returns after it has started.
+    ///
+    /// The start is recorded. The child starts exactly once, even if this run fails over or moves to another cluster.
     ///
     /// ```swift
     /// let shipping = try await context.child(shipOrder, input: order)
     /// let receipt = try await shipping.result()
     /// ```
     /// - Parameters:
-    ///   - name: children that are started at the same time need different ones; nil takes the workflow's.
-    ///   - id: its workflow id; nil takes this run's, followed by the name. If a child of an earlier run still has
-    ///     that ID, this run's `runID` is appended.
-    ///   - policy: what becomes of it when this execution ends first.
-    /// - Throws: `WorkflowError` with `conflict` where the id is taken, `unknownWorkflow` where no node ever had the
+    ///   - name: identifies the call. Children that start concurrently need different names. Nil uses the workflow's
+    ///     name.
+    ///   - id: the child's workflow ID. Nil uses this run's workflow ID followed by the name. If a child of an earlier
+    ///     run still has that ID, this run's `runID` is appended.
+    ///   - policy: what happens to the child if this execution ends first.
+    /// - Throws: `WorkflowError` with `conflict` if the ID is taken, `unknownWorkflow` if no node ever registered the
     ///   workflow, `duplicateStep`, `invalidName`, `resultTooLarge`, `outboxFull`, and once with `cancelled`;
     ///   `CancellationError`.
     public func child<Input, Output>(
@@ -56,9 +59,11 @@ extension WorkflowContext {
         try await child(workflow, name: name, id: id, input: NoInput(), attributes: attributes, whenParentEnds: policy)
     }
 
-    /// Sends a signal to another workflow, and returns once it is durable there: it is received once, however often this
-    /// run changes its owner or its cluster. Recorded.
-    /// - Throws: `WorkflowError` with `notFound` or `wrongState` where the workflow is not there or has ended,
+    /// Sends a signal to another workflow, and returns after the signal is durable there.
+    ///
+    /// The call is recorded. The signal is received exactly once, even if this run fails over or moves to another
+    /// cluster.
+    /// - Throws: `WorkflowError` with `notFound` if the workflow does not exist, `wrongState` if it has finished,
     ///   `resultTooLarge`, `outboxFull`, and once with `cancelled`; `CancellationError`.
     public func signal<Value>(_ id: String, _ signal: WorkflowSignal<Value>, _ value: Value) async throws {
         let bytes = try encodeMessage(value, "signal '\(signal.name)'")

@@ -3,7 +3,7 @@ import FlotillaIO
 import FlotillaRuns
 import FlotillaValues
 
-/// What is to be undone if a part of a workflow fails.
+/// Collects the undo steps that compensate for a failed part of a workflow (the saga pattern).
 public final class CompensationScope: Sendable {
     fileprivate struct Undo: Sendable {
         var name: String
@@ -29,11 +29,13 @@ public final class CompensationScope: Sendable {
         outer?.note(step)
     }
 
-    /// Says how to undo what has been done. Call it behind the step that it undoes, or before, if that step may have
-    /// had its effect although it failed.
+    /// Registers an undo step, which runs if the scope throws.
+    ///
+    /// Call this method after the step that it compensates. If that step can fail and still have its effect, call it
+    /// before the step.
     /// - Parameters:
-    ///   - name: of the step that undoes it: it is recorded like any.
-    ///   - retry: by default it is tried until it succeeds.
+    ///   - name: the name of the undo step, which is recorded like any other step.
+    ///   - retry: the undo step's retry policy. The default retries until the step succeeds.
     public func undo(
         _ name: String, retry: RetryPolicy = RetryPolicy(attempts: nil),
         _ body: @escaping @Sendable (StepContext) async throws -> Void
@@ -41,7 +43,7 @@ public final class CompensationScope: Sendable {
         undos.withLock { $0.append(Undo(name: name, policy: retry, body: body)) }
     }
 
-    /// The same with a keyed step. Use it in a loop over a dictionary or a set, as with `WorkflowContext.step`.
+    /// Registers a keyed undo step. Use it in a loop over a dictionary or a set, as with `WorkflowContext.step`.
     public func undo(
         _ name: String, key: some Encodable, retry: RetryPolicy = RetryPolicy(attempts: nil),
         _ body: @escaping @Sendable (StepContext) async throws -> Void
@@ -60,9 +62,11 @@ public final class CompensationScope: Sendable {
 }
 
 extension WorkflowContext {
-    /// Runs a part of a workflow, and compensates if it throws: after an error, a cancelled run, a failed sibling, a lost
-    /// race or a timeout. The undo steps run in reverse order, shielded from cancellation. Each is recorded, so the next
-    /// owner continues after a failover. A terminated run does not compensate.
+    /// Runs a part of a workflow, and compensates if it throws.
+    ///
+    /// Compensation follows an error, a cancelled run, a failed sibling, a lost race or a timeout. The undo steps run
+    /// in reverse order, shielded from cancellation. Each is recorded, so the next owner continues after a failover. A
+    /// terminated run does not compensate.
     ///
     /// ```swift
     /// try await context.compensating { scope in
@@ -71,8 +75,8 @@ extension WorkflowContext {
     ///     try await context.step("ship") { try await warehouse.ship(order, key: $0.idempotencyKey) }
     /// }
     /// ```
-    /// - Throws: what `body` threw, once all is undone; `WorkflowError` with `compensationFailed` where a step's policy
-    ///   gave up: the others have run all the same.
+    /// - Throws: the error of `body`, after all undo steps have run; `WorkflowError` with `compensationFailed` if an
+    ///   undo step failed permanently. The other undo steps still run in that case.
     public func compensating<Result>(
         _ body: (CompensationScope) async throws -> Result
     ) async throws -> Result {

@@ -4,11 +4,13 @@ import FlotillaRuns
 package import FlotillaValues
 
 extension WorkflowContext {
-    /// Counts the executions of this run, from 1; see `continueAsNew`.
+    /// The number of this execution of the run, starting at 1. See `continueAsNew`.
     public var executionNumber: Int { Int(clamping: execution.recorded.execution) }
 
-    /// Ends this execution, and begins a new one of the same workflow id with new input and nothing recorded: for
-    /// workflows without an end, whose record would grow for ever. It does not return.
+    /// Ends this execution, and starts a new one with the same workflow ID, a new input and an empty history.
+    ///
+    /// Use this method in a workflow that never ends, to keep its history from growing without bound. It does not
+    /// return.
     ///
     /// ```swift
     /// let account = Workflow("account", version: 1) { (balance: Int, context: WorkflowContext) async throws -> Int in
@@ -17,13 +19,15 @@ extension WorkflowContext {
     ///     try await context.continueAsNew(balance)
     /// }
     /// ```
-    /// Attributes, signals that were not received, and updates that were not answered, carry over. Whoever waits for
-    /// the result waits on. What this execution recorded is kept as long as of a run that has ended, under the
-    /// workflow id, "~" and its number, such as `account-7~1`. Child tasks of the body are cancelled. Child workflows
-    /// hear of the end of this execution, as their policies have it, and the next one hears nothing of them.
-    /// - Parameter version: of the workflow; nil for that of this execution.
-    /// - Throws: always: `CancellationError` once it is done; `WorkflowError` with `unknownWorkflow` where no node
-    ///   ever had that version, `resultTooLarge` or `unencodable`, and once with `cancelled`.
+    /// Attributes, unreceived signals and unanswered updates carry over. Callers that wait for the result keep waiting.
+    /// This execution's history is retained like that of a finished run. Its ID is the workflow ID, "~" and the
+    /// execution number, such as `account-7~1`.
+    ///
+    /// Swift child tasks of the workflow function are cancelled. Each child workflow is handled according to its
+    /// `ParentClosePolicy`, and the next execution does not receive its result.
+    /// - Parameter version: the workflow version of the next execution. Nil keeps the current version.
+    /// - Throws: `CancellationError` on success. Otherwise, `WorkflowError` with `unknownWorkflow` if no node ever
+    ///   registered that version, `resultTooLarge` or `unencodable`, and once with `cancelled`.
     public func continueAsNew<Input: Encodable>(_ input: Input, version: Int? = nil) async throws -> Never {
         try await execution.continueAsNew(
             try encodeValue(input, "the input of the next execution"), version: version.map { UInt32(clamping: $0) },

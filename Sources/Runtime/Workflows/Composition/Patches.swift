@@ -3,15 +3,16 @@ import FlotillaRuns
 import FlotillaValues
 
 extension WorkflowContext {
-    /// Whether the run takes a changed part of the code. It is true for a run that first comes here with the new code.
-    /// It is false for a run that had reached the old code here, even if that step or wait has not finished. Each run
-    /// keeps its answer.
+    /// Returns whether the run takes the new branch of a code change.
+    ///
+    /// The result is true for a run that first reaches this point with the new code. It is false for a run that had
+    /// reached the old code here, even if that step or wait has not finished. Each run keeps its answer.
     ///
     /// ```swift
     /// if try await context.patched("fraud-check") { try await context.step("check fraud") { ... } }
     /// ```
-    /// - Parameter id: names the change; it stays as long as there are runs that were started before it, see
-    ///   `flotilla workflow versions`.
+    /// - Parameter id: the name of the change. Keep it for as long as there are runs that started before the change.
+    ///   See `flotilla workflow versions`.
     public func patched(_ id: String) async throws -> Bool { try await execution.isPatched(id) }
 }
 

@@ -1,7 +1,7 @@
 import FlotillaValues
 
 extension WorkflowContext {
-    /// Takes a step again and again until its result is what is waited for. The run may rest in between.
+    /// Repeats a step at an interval until its result satisfies a condition. The run can be evicted between attempts.
     ///
     /// ```swift
     /// let state = try await context.poll("state", every: .seconds(30), attempts: 100) { _ in
@@ -9,11 +9,11 @@ extension WorkflowContext {
     /// } until: { $0 == "shipped" }
     /// ```
     /// - Parameters:
-    ///   - name: of the step, and of the sleep between two.
-    ///   - attempts: how often at most; nil for ever.
-    ///   - isDone: a function of the result alone.
-    /// - Returns: the result that was waited for; nil where none of the attempts had it.
-    /// - Throws: as `step(_:_:)`, and `WorkflowError` with `invalidInput` for less than one attempt.
+    ///   - name: the name of the step, and of the sleep between attempts.
+    ///   - attempts: the maximum number of attempts. Nil means no limit.
+    ///   - isDone: returns true to stop polling. It must depend only on the result.
+    /// - Returns: the first result that satisfies `isDone`, or nil if no attempt produced one.
+    /// - Throws: the errors of `step(_:_:)`; `WorkflowError` with `invalidInput` if `attempts` is less than 1.
     public func poll<Value: Codable & Sendable>(
         _ name: String = "poll", every interval: Duration, attempts: Int? = nil,
         _ body: (StepContext) async throws -> Value, until isDone: (Value) throws -> Bool
@@ -29,9 +29,9 @@ extension WorkflowContext {
         return nil
     }
 
-    /// Asks again and again, each time in a step, until the answer is yes.
-    /// - Returns: false where none of the attempts had it.
-    /// - Throws: as the other one.
+    /// Repeats a step at an interval until it returns true.
+    /// - Returns: false if no attempt returned true.
+    /// - Throws: the errors of `step(_:_:)`; `WorkflowError` with `invalidInput` if `attempts` is less than 1.
     @discardableResult
     public func poll(
         _ name: String = "poll", every interval: Duration, attempts: Int? = nil,

@@ -7,10 +7,11 @@ package import FlotillaValues
 // what is recorded.
 
 extension RegisterableWorkflow {
-    /// The same workflow for a node that leaves its code to workers, so that a trap in it ends a worker and no node.
+    /// Returns a definition that runs this workflow's code on workers, so that a trap crashes a worker instead of a
+    /// node.
     ///
-    /// A worker is an executable with this workflow, started as `worker run --workflows --queue NAME`. Runs record the
-    /// same wherever their bodies are, so this may be added or taken away while they run.
+    /// A worker is an executable that contains this workflow and is started with `worker run --workflows --queue NAME`.
+    /// A run records the same history on a worker as on a node, so you can add or remove this call while runs are open.
     public func onWorkers(queue: String = "default") -> WorkflowDefinition {
         var definition = definition
         definition.queue = queue

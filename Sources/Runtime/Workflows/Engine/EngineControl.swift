@@ -3,11 +3,13 @@ public import FlotillaRuns
 public import FlotillaValues
 
 extension WorkflowEngine {
-    /// Does something to a run, from any node; see `WorkflowAction`.
-    /// - Parameter reason: at most `WorkflowLimits.reasonBytesMax` bytes, kept with the run; empty for none.
-    /// - Returns: the run as it stands then.
-    /// - Throws: `WorkflowError` with `notFound`; `wrongState` where the run's status does not allow it;
-    ///   `invalidInput` for a longer reason; `overloaded`, `diskFull`, `unavailable` or `stopped`; `CancellationError`.
+    /// Applies a `WorkflowAction` to a run. You can call this method on any node.
+    /// - Parameter reason: a note that is stored with the run, of at most `WorkflowLimits.reasonBytesMax` bytes. It can
+    ///   be empty.
+    /// - Returns: the state of the run after the action.
+    /// - Throws: `WorkflowError` with `notFound`; `wrongState` if the run's status does not allow the action;
+    ///   `invalidInput` if the reason is too long; `overloaded`, `diskFull`, `unavailable` or `stopped`;
+    ///   `CancellationError`.
     @discardableResult
     public func control(_ id: String, _ action: WorkflowAction, reason: String = "") async throws -> WorkflowInfo {
         guard reason.utf8.count <= WorkflowLimits.reasonBytesMax else {

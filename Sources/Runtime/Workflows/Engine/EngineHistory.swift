@@ -6,12 +6,12 @@ package import FlotillaValues
 // What runs have recorded, read back from any node.
 
 extension WorkflowEngine {
-    /// A page of the values that a run has recorded under a key, in their order.
+    /// Returns a page of the checkpoint values that a run recorded under a key, oldest first.
     /// - Parameters:
-    ///   - start: the number of the first; they are counted from 0. Those that did not come along when the run moved to
-    ///     another group are left out.
-    ///   - limit: at most `WorkflowLimits.listLimitMax`; more is cut to that.
-    /// - Throws: as `describe`; `unavailable` also where this node's store cannot be read.
+    ///   - start: the number of the first value, counted from 0. Values that were not transferred when the run moved to
+    ///     another group are omitted.
+    ///   - limit: the page size, capped at `WorkflowLimits.listLimitMax`.
+    /// - Throws: the errors of `describe`; also `unavailable` if this node's store cannot be read.
     public func checkpoints(
         _ name: String, of id: String, from start: UInt64 = 0, limit: Int = 100
     ) async throws -> CheckpointPage {
@@ -33,13 +33,14 @@ extension WorkflowEngine {
             }, next: next < count ? next : nil)
     }
 
-    /// What a run has recorded, in the order of the group's time, page by page.
+    /// Returns a page of a run's history, ordered by the group's clock.
     /// - Parameters:
-    ///   - after: what the page before named as `next`; nil begins with the first event.
-    ///   - limit: at most `WorkflowLimits.listLimitMax` events; more is cut to that.
-    ///   - withValues: also what was recorded, and input and output. Such a page ends early, behind 4 MiB of values.
-    /// - Throws: as `describe`; `invalidPage` where `after` is nothing that a page has named; `unavailable` also where
-    ///   this node's store of checkpoints cannot be read.
+    ///   - after: the `next` cursor of the previous page. Nil starts at the first event.
+    ///   - limit: the maximum number of events, capped at `WorkflowLimits.listLimitMax`.
+    ///   - withValues: whether to include recorded values, the input and the output. The page then ends after 4 MiB of
+    ///     values.
+    /// - Throws: the errors of `describe`; `invalidPage` if `after` is not a valid cursor; also `unavailable` if this
+    ///   node's checkpoint store cannot be read.
     public func history(
         of id: String, after: String? = nil, limit: Int = 100, withValues: Bool = false
     ) async throws -> WorkflowHistory {
@@ -67,9 +68,8 @@ extension WorkflowEngine {
             .shown(by: environment.codec)
     }
 
-    /// All that a run has recorded, with the values: what `replay(history:against:)` takes. It is held in memory as a
-    /// whole.
-    /// - Throws: as `history(of:after:limit:withValues:)`.
+    /// Loads a run's complete history into memory, including values. You can pass it to `replay(history:against:)`.
+    /// - Throws: the errors of `history(of:after:limit:withValues:)`.
     public func wholeHistory(of id: String) async throws -> WorkflowHistory {
         try await WorkflowHistory.whole(of: id) { after in
             try await self.history(of: id, after: after, limit: WorkflowLimits.listLimitMax, withValues: true)

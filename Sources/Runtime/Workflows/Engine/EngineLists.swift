@@ -6,7 +6,7 @@ import FlotillaValues
 // What the group knows of its runs, told to whoever asks.
 
 extension WorkflowEngine {
-    /// All that is known of a run, as of a moment after the call.
+    /// Returns the details of a run. The read is linearizable.
     /// - Throws: `WorkflowError` with `notFound`, `unavailable` or `stopped`; `CancellationError`.
     public func describe(_ id: String) async throws -> WorkflowDescription {
         let key = RunKey(defaultNamespace, id)
@@ -27,8 +27,8 @@ extension WorkflowEngine {
         return description.shown(by: environment.codec)
     }
 
-    /// The latest value that a run has recorded under a key.
-    /// - Throws: as `describe`, and `undecodableResult`.
+    /// Returns the latest checkpoint value that a run recorded under a key, or nil if there is none.
+    /// - Throws: the errors of `describe`, and `undecodableResult`.
     public func checkpoint<Value: Decodable & Sendable>(
         _ name: String, of id: String, as type: Value.Type
     ) async throws -> Value? {
@@ -44,11 +44,11 @@ extension WorkflowEngine {
         }
     }
 
-    /// A page of the runs in the order of their starts.
+    /// Returns a page of runs, in the order in which they started.
     /// - Parameters:
-    ///   - after: what the page before named as `next`; nil begins with the oldest run.
-    ///   - limit: at most `WorkflowLimits.listLimitMax`; more is cut to that.
-    /// - Throws: as `describe`; `invalidPage` where `after` is nothing that a page has named.
+    ///   - after: the `next` cursor of the previous page. Nil starts at the oldest run.
+    ///   - limit: the page size, capped at `WorkflowLimits.listLimitMax`.
+    /// - Throws: the errors of `describe`; `invalidPage` if `after` is not a valid cursor.
     public func list(
         _ filter: WorkflowFilter = WorkflowFilter(), after: String? = nil, limit: Int = 100
     ) async throws -> WorkflowPage {
@@ -88,8 +88,8 @@ extension WorkflowEngine {
         }
     }
 
-    /// How many runs there are, as of one moment after the call.
-    /// - Throws: as `describe`.
+    /// Counts the runs that match a filter. The read is linearizable.
+    /// - Throws: the errors of `describe`.
     public func count(_ filter: WorkflowFilter = WorkflowFilter()) async throws -> WorkflowCount {
         let asOf = environment.loop.wallNow.nanoseconds
         let census = try await namingErrors { [environment] in

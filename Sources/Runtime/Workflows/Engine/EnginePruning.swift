@@ -5,18 +5,19 @@ public import FlotillaValues
 // Removing what has ended, by hand. By itself the leader does it; see `RetentionKeeper`.
 
 extension WorkflowEngine {
-    /// Removes a run that has ended, with everything that it recorded; its id can be used again.
+    /// Deletes a finished run and its history. Its workflow ID can then be reused.
     /// - Throws: `WorkflowError` with `notFound`, `wrongState`, `overloaded`, `diskFull`, `unavailable` or `stopped`;
     ///   `CancellationError`.
     public func prune(_ id: String) async throws {
         _ = try await pruning(.pruneRun(workflowID: id))
     }
 
-    /// Removes runs that have ended and that `retention` does not keep, those that ended first before others, in
-    /// commands of `WorkflowLimits.prunePortion` runs, so that everything else goes on meanwhile.
-    /// - Parameter limit: how many at most.
-    /// - Returns: how many were removed, and whether there are more to remove.
-    /// - Throws: as `prune`. What was removed before stays so.
+    /// Deletes the finished runs that `retention` does not keep, in the order in which they finished.
+    ///
+    /// Runs are deleted in batches of `WorkflowLimits.prunePortion`, so that other work is not blocked.
+    /// - Parameter limit: the maximum number of runs to delete.
+    /// - Returns: the number of deleted runs, and whether more remain to be deleted.
+    /// - Throws: the errors of `prune`. Batches that were deleted before the error stay deleted.
     public func pruneFinished(
         keeping retention: WorkflowRetention, limit: Int = .max
     ) async throws -> (count: Int, hasMore: Bool) {

@@ -8,17 +8,17 @@ public import FlotillaValues
 /// The only namespace until tenants come.
 package let defaultNamespace = "default"
 
-/// How a run ended, as bytes.
+/// The outcome of a run, with its output still encoded.
 public enum WorkflowOutcome: Hashable, Sendable {
-    /// JSON.
+    /// The workflow function returned this output, as JSON.
     case completed([UInt8])
-    /// Its body threw.
+    /// The workflow function threw an error.
     case failed(WorkflowFailure)
-    /// It was asked to end, and did. The reason is empty where nobody gave one.
+    /// The run was cancelled. The reason is empty if none was given.
     case cancelled(reason: String)
-    /// It was ended from outside.
+    /// The run was terminated.
     case terminated(reason: String)
-    /// It was an execution that is over: its run goes on as a new one.
+    /// This execution ended with `continueAsNew`, and the run continues in a new execution.
     case continued
 
     /// The run's result as a value.
@@ -54,15 +54,15 @@ public enum WorkflowOutcome: Hashable, Sendable {
     }
 }
 
-/// A run that was started, or found.
+/// The run that a start created, or the existing run that it matched.
 public struct StartedRun: Hashable, Codable, Sendable {
-    /// The user's name for the work.
+    /// The run's workflow ID.
     public var workflowID: String
-    /// The run that has it.
+    /// The run's unique ID.
     public var runID: RunID
-    /// Its workflow, with the version that it keeps.
+    /// The name and version of the run's workflow.
     public var type: WorkflowType
-    /// It had been started before, with the same input.
+    /// Whether the run already existed with the same input.
     public var existed: Bool
 
     package init(workflowID: String, runID: RunID, type: WorkflowType, existed: Bool) {
@@ -73,9 +73,9 @@ public struct StartedRun: Hashable, Codable, Sendable {
     }
 }
 
-/// A started run whose result has a type.
+/// A handle to a started run, with a typed result.
 public struct WorkflowRun<Output: Codable & Sendable>: Sendable {
-    /// What is known of it from its start.
+    /// The details that the start returned.
     public let started: StartedRun
     private let wait: @Sendable (_ timeout: Duration?) async throws -> Output
 
@@ -85,14 +85,14 @@ public struct WorkflowRun<Output: Codable & Sendable>: Sendable {
         self.wait = wait
     }
 
-    /// The user's name for the work.
+    /// The run's workflow ID.
     public var workflowID: String { started.workflowID }
-    /// The run that has it.
+    /// The run's unique ID.
     public var runID: RunID { started.runID }
 
-    /// Waits for the end. An end that came before is not missed.
-    /// - Parameter timeout: nil waits for ever.
-    /// - Throws: `WorkflowError` with `failed`, `cancelled` or `terminated` when the workflow ended so, and with
+    /// Waits for the run to finish, and returns its output. This also works if the run has already finished.
+    /// - Parameter timeout: the maximum time to wait. Nil waits forever.
+    /// - Throws: `WorkflowError` with `failed`, `cancelled` or `terminated` if the run ended with that status, or with
     ///   `timedOut`, `stopped`, `notFound`, `unavailable` or `undecodableResult`; `CancellationError`.
     public func result(timeout: Duration? = nil) async throws -> Output {
         try await wait(timeout)
@@ -102,7 +102,7 @@ public struct WorkflowRun<Output: Codable & Sendable>: Sendable {
 extension WorkflowEngine {
     // MARK: Start
 
-    /// Starts a workflow, or finds the run that the same start has made before.
+    /// Starts a workflow, or returns the existing run if the start is a duplicate.
     /// - Throws: `WorkflowError` with `conflict`, `unknownWorkflow`, `invalidName`, `inputTooLarge`, `unencodable`,
     ///   `overloaded`, `unavailable` or `stopped`; `CancellationError`.
     @discardableResult
@@ -117,9 +117,9 @@ extension WorkflowEngine {
         }
     }
 
-    /// The same with JSON.
-    /// - Parameter version: nil takes the version of the run that the id has, else the highest that a live node has,
-    ///   else the highest that one ever had.
+    /// Starts a workflow by name with a JSON input, or returns the existing run if the start is a duplicate.
+    /// - Parameter version: the workflow version. Nil uses the version of the existing run with this ID. If there is no
+    ///   such run, it uses the highest version on a live node, or else the highest version that was ever registered.
     public func start(type: String, version: UInt32?, id: String, input: [UInt8]) async throws -> StartedRun {
         try await start(
             StartRunRequest(WorkflowStart(type, version: version, input: input), id: id, runID: newRunID()))
@@ -218,7 +218,7 @@ extension WorkflowEngine {
 
     // MARK: Result
 
-    /// Waits for a run's end, on any node; see `WorkflowRun.result(timeout:)`.
+    /// Waits on any node for a run to finish, and returns its output. See `WorkflowRun.result(timeout:)`.
     public func result<Output: Decodable & Sendable>(
         of id: String, as type: Output.Type, timeout: Duration? = nil
     ) async throws -> Output {
@@ -228,8 +228,8 @@ extension WorkflowEngine {
         return try outcome.value(of: id, as: type)
     }
 
-    /// Waits for a run's end.
-    /// - Returns: nil when `timeout` is over.
+    /// Waits for a run to finish, and returns its outcome.
+    /// - Returns: nil if the timeout expires.
     /// - Throws: `WorkflowError` with `notFound`, `unavailable` or `stopped`; `CancellationError`.
     public func outcome(of id: String, timeout: Duration? = nil) async throws -> WorkflowOutcome? {
         let key = RunKey(defaultNamespace, id)

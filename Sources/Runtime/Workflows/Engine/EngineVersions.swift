@@ -2,7 +2,7 @@ import FlotillaActors
 public import FlotillaRuns
 
 extension WorkflowEngine {
-    /// Every version of every workflow that a node ever registered.
+    /// Returns every workflow version that a node has ever registered.
     /// - Throws: `WorkflowError` with `unavailable` or `stopped`; `CancellationError`.
     public func versions() async throws -> [WorkflowVersion] {
         try await namingErrors { [environment] in

@@ -123,17 +123,21 @@ extension RunExecution {
 }
 
 extension StepContext {
-    /// Tells that the step goes on, as often as the body likes: `RetryPolicy.heartbeatTimeout` is the longest time
-    /// between two.
-    /// - Throws: `CancellationError` where the attempt is to end: its time is over, or the run stops on this node.
-    ///   `WorkflowError` with `contextEnded` where it has ended.
+    /// Reports that the step is still running.
+    ///
+    /// You can call this method as often as you like. `RetryPolicy.heartbeatTimeout` is the maximum time between two
+    /// calls.
+    /// - Throws: `CancellationError` if the attempt was cancelled, for example because it timed out or the run is
+    ///   stopping on this node; `WorkflowError` with `contextEnded` if the attempt has already ended.
     public func heartbeat() async throws { try await heart.beat(nil) }
 
-    /// The same, and how far the step is, which `lastProgress` of the next attempt says, also on another node. It is
-    /// recorded once a second (`WorkflowLimits.progressInterval`), and with the failure of the attempt: what was told
-    /// after the last time is lost where the node crashes.
-    /// - Throws: as `heartbeat()`, and `WorkflowError` with `unencodable`, or `resultTooLarge` above
-    ///   `WorkflowLimits.progressBytesMax`.
+    /// Reports that the step is still running, and saves its progress.
+    ///
+    /// The next attempt reads the progress with `lastProgress`, even on another node. Progress is recorded at most once
+    /// a second (`WorkflowLimits.progressInterval`), and when the attempt fails. If the node crashes, progress that was
+    /// not yet recorded is lost.
+    /// - Throws: the errors of `heartbeat()`; `WorkflowError` with `unencodable`, or with `resultTooLarge` if the
+    ///   progress exceeds `WorkflowLimits.progressBytesMax`.
     public func heartbeat<Progress: Codable & Sendable>(_ progress: Progress) async throws {
         try await tell(progress, isUrgent: false)
     }
@@ -158,7 +162,7 @@ extension StepContext {
         heart.note(try encodeValue(progress, "the progress of a step"))
     }
 
-    /// How far the attempt before this one was, as far as that is known; nil where it did not say.
+    /// Returns the last known progress of an earlier attempt, or nil if none was reported.
     /// - Throws: `WorkflowError` with `undecodableResult`.
     public func lastProgress<Progress: Codable & Sendable>(as type: Progress.Type = Progress.self) throws -> Progress? {
         guard let bytes = heart.progressBefore else { return nil }

@@ -4,10 +4,10 @@ package import FlotillaRaft
 package import FlotillaRuns
 package import FlotillaValues
 
-/// Runs the workflows that one group gives to this node, and answers for all that the group has.
+/// Executes the runs that one group assigns to this node, and serves requests for all of the group's runs.
 ///
-/// `work()` owns every task; an engine that has nothing to do has none. Requests may be made from any task, once the
-/// group exists, whether or not it works.
+/// `work()` owns all of the engine's tasks, and an idle engine has none. You can make requests from any task as soon as
+/// the group exists, even while `work()` is not running.
 public final class WorkflowEngine: Sendable {
     package let environment: EngineEnvironment
     package let state: Lock<EngineState>
@@ -78,9 +78,11 @@ public final class WorkflowEngine: Sendable {
         environment.bells.ring(nil)
     }
 
-    /// Gives this node's runs to others and takes no new ones: before a planned stop, which then interrupts nobody.
-    /// Returns when the group has applied it.
-    /// - Throws: `CancellationError`, or what keeps the group from doing it.
+    /// Hands this node's runs to other nodes, and stops accepting new runs.
+    ///
+    /// Call this method before a planned stop, so that the stop interrupts no run. It returns after the group has
+    /// applied the change.
+    /// - Throws: `CancellationError`, or the error that prevented the group from applying the change.
     public func handOver() async throws {
         let registration = state.withLock { state in
             state.registration.leave()
@@ -91,7 +93,7 @@ public final class WorkflowEngine: Sendable {
             .loseExecutor(node: node, registration: registration), ownerEpoch: 0)
     }
 
-    /// The steps that were stopped longer than the grace period ago and go on all the same. Any thread.
+    /// The steps that are still running although they were cancelled more than a grace period ago. Thread-safe.
     public var unresponsiveSteps: [String] {
         state.withLock { state in
             state.unresponsive.values.flatMap { execution in

@@ -1,7 +1,8 @@
 package import FlotillaIO
 
-/// A value of a running body that several of its branches and the answers to queries share. It is not recorded: the
-/// body makes it anew when it is replayed. Its changes are what conditions wait for.
+/// A value that the branches and query handlers of a running workflow function share.
+///
+/// The value is not recorded: the function recomputes it during replay. Each change re-evaluates the run's conditions.
 public final class RunVariable<Value: Sendable>: Sendable {
     private let state: Lock<Value>
     private let watchers: VariableWatchers
@@ -11,17 +12,19 @@ public final class RunVariable<Value: Sendable>: Sendable {
         self.watchers = watchers
     }
 
-    /// The value as it is now, from any thread.
+    /// The current value. You can read it from any thread.
     public var value: Value { state.withLock { $0 } }
 
-    /// Changes the value. Conditions are looked at before it returns; `body` must be short and not touch variables.
+    /// Modifies the value, and re-evaluates conditions before it returns.
+    ///
+    /// `body` must be short and must not access run variables.
     @discardableResult
     public func update<Result>(_ body: (inout Value) throws -> Result) rethrows -> Result {
         defer { watchers.tell() }
         return try state.withLock { try body(&$0) }
     }
 
-    /// Puts another value in place. Conditions are looked at before it returns.
+    /// Replaces the value, and re-evaluates conditions before it returns.
     public func set(_ value: Value) { update { $0 = value } }
 }
 
@@ -42,18 +45,19 @@ package final class VariableWatchers: Sendable {
 }
 
 extension WorkflowContext {
-    /// A value that branches of the body share, that conditions wait for, and that answers to queries may tell.
+    /// Creates a variable that branches, conditions and query handlers can share.
     public func variable<Value: Sendable>(_ value: Value) -> RunVariable<Value> {
         RunVariable(value, execution.watchers)
     }
 
-    /// Waits until `predicate` returns a value, which is recorded: the next owner's body gets the same one at once. It
-    /// is looked at now, and with every change of a variable of this run.
+    /// Waits until `predicate` returns a value, and records that value.
     ///
-    /// The value is all that a body should go by behind the condition: variables may have moved on.
+    /// The predicate is evaluated immediately, and again after every change to a variable of this run. A replay gets
+    /// the recorded value without waiting. After the call, rely only on the returned value, because the variables may
+    /// have changed again.
     /// - Parameters:
-    ///   - name: conditions that are waited for at the same time need different ones.
-    ///   - predicate: short, and a function of the run's variables alone.
+    ///   - name: the condition's name. Concurrent conditions need different names.
+    ///   - predicate: a short closure that depends only on the run's variables.
     /// - Throws: `WorkflowError` with `duplicateStep` or `resultTooLarge`, and once with `cancelled`;
     ///   `CancellationError`.
     public func condition<Value: Codable & Sendable>(
@@ -65,21 +69,21 @@ extension WorkflowContext {
         return value
     }
 
-    /// The same within a time, which goes on across changes of the owner.
-    /// - Returns: nil when it is over, which is recorded as well.
+    /// Waits until `predicate` returns a value or a timeout expires. The deadline survives a failover.
+    /// - Returns: nil if the timeout expires. That outcome is recorded too.
     public func condition<Value: Codable & Sendable>(
         _ name: String, within limit: Duration, _ predicate: @escaping @Sendable () -> Value?
     ) async throws -> Value? {
         try await execution.condition(name, within: limit, predicate)
     }
 
-    /// Waits until `predicate` holds.
+    /// Waits until `predicate` returns true.
     public func condition(_ name: String, _ predicate: @escaping @Sendable () -> Bool) async throws {
         _ = try await execution.condition(name, within: nil) { predicate() ? true : nil }
     }
 
-    /// The same within a time.
-    /// - Returns: whether it held before the time was over.
+    /// Waits until `predicate` returns true or a timeout expires.
+    /// - Returns: whether the predicate became true before the timeout.
     public func condition(
         _ name: String, within limit: Duration, _ predicate: @escaping @Sendable () -> Bool
     ) async throws -> Bool {

@@ -1,9 +1,9 @@
 public import FlotillaValues
 
-/// What became of an update.
+/// The outcome of an update.
 public enum UpdateOutcome: Hashable, Sendable {
-    /// The body's answer, in JSON.
+    /// The workflow function's reply, as JSON.
     case replied([UInt8])
-    /// Why the body, or the code that decodes its input, said no.
+    /// The workflow function rejected the update, or its input could not be decoded.
     case rejected(WorkflowFailure)
 }

@@ -3,7 +3,7 @@ import FlotillaIO
 import FlotillaRuns
 package import FlotillaValues
 
-/// A value that is told to a running workflow: made once, and used by the body and by those who send it.
+/// A durable one-way message to a run. Declare it once, and use it in both the workflow function and the senders.
 ///
 /// ```swift
 /// let approval = WorkflowSignal<Approval>("approval")
@@ -14,19 +14,21 @@ public struct WorkflowSignal<Value: Codable & Sendable>: Sendable {
     /// The signal's name.
     public let name: String
 
-    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes that do not begin with "$".
+    /// Declares a signal.
+    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes. The name must not start with "$".
     public init(_ name: String) {
         preconditionIsName(name)
         self.name = name
     }
 }
 
-/// A request to a running workflow that its body checks, carries out and answers; once for each id.
+/// A durable request that a workflow function validates, executes and answers, once per update ID.
 public struct WorkflowUpdate<Input: Codable & Sendable, Output: Codable & Sendable>: Sendable {
     /// The update's name.
     public let name: String
 
-    /// - Parameter name: as a signal's.
+    /// Declares an update.
+    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes. The name must not start with "$".
     public init(_ name: String) {
         preconditionIsName(name)
         self.name = name
@@ -42,28 +44,30 @@ package func preconditionIsName(_ name: String) {
 extension WorkflowContext {
     // MARK: Signals
 
-    /// Waits for the next signal of a name. Each is received once, in the order in which they were acknowledged; those
-    /// that came before the body asked are kept for it. Recorded.
+    /// Waits for the next signal of this name, and records its receipt.
     ///
-    /// A new signal that does not decode as `Value` is rejected, which shows in the log and in the run's history. If the
-    /// deployed code cannot decode a signal that the run has already received, the run is paused.
-    /// - Throws: `WorkflowError` with `duplicateStep` where two branches wait for one name, and once with `cancelled`;
-    ///   `CancellationError`.
+    /// Signals are received once, in the order in which they were acknowledged. Signals that arrive before this call
+    /// are buffered.
+    ///
+    /// A new signal that does not decode as `Value` is rejected, which shows in the log and in the run's history. If
+    /// the deployed code cannot decode a signal that the run has already received, the run is paused.
+    /// - Throws: `WorkflowError` with `duplicateStep` if two branches wait for the same name, and once with
+    ///   `cancelled`; `CancellationError`.
     public func receive<Value>(_ signal: WorkflowSignal<Value>) async throws -> Value {
         while true {
             if case .some(let value) = try await next(signal, within: nil) { return value }
         }
     }
 
-    /// The same within a time, which goes on across changes of the owner.
-    /// - Returns: nil when it is over.
+    /// Waits for the next signal of this name, with a timeout. The deadline survives a failover.
+    /// - Returns: nil if the timeout expires.
     public func receive<Value>(
         _ signal: WorkflowSignal<Value>, within limit: Duration
     ) async throws -> Value? {
         try await next(signal, within: WaitLimit(limit))
     }
 
-    /// The signals of a name, one after the other, for ever.
+    /// Returns an infinite sequence of the signals of this name.
     public func signals<Value>(_ signal: WorkflowSignal<Value>) -> WorkflowSignals<Value> {
         WorkflowSignals(context: self, signal: signal)
     }
@@ -81,9 +85,10 @@ extension WorkflowContext {
 
     // MARK: Updates
 
-    /// Waits for the next update of a name, which the body answers with `reply` or `reject`. Recorded. One whose input
-    /// does not decode is rejected.
-    /// - Throws: as `receive` of a signal.
+    /// Waits for the next update of this name, and records its receipt.
+    ///
+    /// Answer the update with `reply` or `reject`. An update whose input cannot be decoded is rejected automatically.
+    /// - Throws: the same errors as `receive` for a signal.
     public func receive<Input, Output>(
         _ update: WorkflowUpdate<Input, Output>
     ) async throws -> UpdateRequest<Input, Output> {
@@ -101,15 +106,19 @@ extension WorkflowContext {
 
     // MARK: Awakeables
 
-    /// Something that an outside system completes: give it `token`, and wait for `value()`. Recorded.
-    /// - Parameter name: the second of a name is its second occurrence.
+    /// Creates an awakeable: a durable promise that an external system completes.
+    ///
+    /// Give its `token` to that system, and wait for `value()`. The creation is recorded.
+    /// - Parameter name: the awakeable's name. Each use of a name creates a new occurrence.
     public func awakeable<Value: Codable & Sendable>(
         _ name: String, as type: Value.Type = Value.self
     ) async throws -> Awakeable<Value> {
         try await awakeable(name, as: type, within: nil)
     }
 
-    /// The same with a time that counts from here on, however late the body waits for it.
+    /// Creates an awakeable with a timeout, a heartbeat timeout, or both.
+    ///
+    /// The timeout starts at this call, not when you wait for the value.
     ///
     /// ```swift
     /// let scan = try await context.awakeable("scan", as: Report.self, within: .hours(6), heartbeat: .minutes(5))
@@ -117,10 +126,10 @@ extension WorkflowContext {
     /// let report = try await scan.value()
     /// ```
     /// - Parameters:
-    ///   - name: as of others.
-    ///   - limit: when it has to be completed; nil where there is no hurry.
-    ///   - silence: how long nothing may be heard of it: whoever works on it says so by
-    ///     `POST /v1/awakeables/{token}/heartbeat` or `Node.heartbeat`. Nil where that is not asked for.
+    ///   - name: the awakeable's name. Each use of a name creates a new occurrence.
+    ///   - limit: the time within which the awakeable must be completed. Nil means no timeout.
+    ///   - silence: the maximum time between heartbeats. The external system sends them with
+    ///     `POST /v1/awakeables/{token}/heartbeat` or `Node.heartbeat`. Nil requires no heartbeats.
     public func awakeable<Value: Codable & Sendable>(
         _ name: String, as type: Value.Type = Value.self, within limit: Duration?, heartbeat silence: Duration? = nil
     ) async throws -> Awakeable<Value> {
@@ -135,7 +144,7 @@ extension WorkflowContext {
     }
 }
 
-/// The signals of a name, as a sequence without an end.
+/// An infinite sequence of the signals of one name.
 public struct WorkflowSignals<Value: Codable & Sendable>: AsyncSequence, Sendable {
     package let context: WorkflowContext
     package let signal: WorkflowSignal<Value>
@@ -150,39 +159,42 @@ public struct WorkflowSignals<Value: Codable & Sendable>: AsyncSequence, Sendabl
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(context: context, signal: signal) }
 }
 
-/// An update that a body has received and has to answer. The first answer stands, and is what every request with its
-/// id gets.
+/// An update that the workflow function has received and must answer.
+///
+/// The first answer is final. Every request with the same update ID gets that answer.
 public struct UpdateRequest<Input: Codable & Sendable, Output: Codable & Sendable>: Sendable {
-    /// What was asked.
+    /// The update's input.
     public let input: Input
-    /// What tells it from others: the sender's choice.
+    /// The update ID that the sender chose.
     public let id: String
     package let message: StepKey
     package let execution: RunExecution
 
+    /// Answers the update.
     /// - Throws: `WorkflowError` with `resultTooLarge` or `unencodable`; `CancellationError`.
     public func reply(_ output: Output) async throws {
         try await execution.reply(to: message, .value(try encodeMessage(output, "the answer to update '\(id)'")))
     }
 
-    /// Says no: whoever sent it gets `WorkflowError.Code.rejected`.
+    /// Rejects the update. The sender gets `WorkflowError.Code.rejected`.
     public func reject(_ reason: String) async throws {
         let failure = WorkflowFailure(WorkflowError(.rejected, reason))
         try await execution.reply(to: message, .failure(failure))
     }
 }
 
-/// Something that an outside system completes, once: by `POST /v1/awakeables/{token}` or `Node.resolve`.
+/// A durable promise that an external system completes once, with `POST /v1/awakeables/{token}` or `Node.resolve`.
 public struct Awakeable<Value: Codable & Sendable>: Sendable {
-    /// Names the run; nobody can guess it. Letters, digits, "-" and "_".
+    /// An unguessable token that identifies the awakeable and its run. It consists of letters, digits, "-" and "_".
     public let token: String
     package let key: StepKey
     package let hasEnd: Bool
     package let execution: RunExecution
 
-    /// Waits until it is completed.
-    /// - Throws: `WorkflowError` with `rejected` where the outside system said no, its `failure` being what it said;
-    ///   `timedOut` where the awakeable's own time is over; `undecodableResult`; once `cancelled`; `CancellationError`.
+    /// Waits until the awakeable is completed, and returns its value.
+    /// - Throws: `WorkflowError` with `rejected` if the external system rejected it, with the reason in `failure`;
+    ///   `timedOut` if the awakeable's own timeout expired; `undecodableResult`; once with `cancelled`;
+    ///   `CancellationError`.
     public func value() async throws -> Value {
         guard case .some(let value) = try await wait(within: nil) else {
             throw WorkflowError(.timedOut, "awakeable '\(key.name)' was not completed in time")
@@ -190,8 +202,8 @@ public struct Awakeable<Value: Codable & Sendable>: Sendable {
         return value
     }
 
-    /// The same within a time, which goes on across changes of the owner.
-    /// - Returns: nil when it is over.
+    /// Waits for the awakeable's value, with a timeout. The deadline survives a failover.
+    /// - Returns: nil if the timeout expires.
     public func value(within limit: Duration) async throws -> Value? {
         try await wait(within: WaitLimit(limit))
     }

@@ -1,8 +1,9 @@
 import FlotillaIO
 import FlotillaValues
 
-/// A question to a workflow that its body's code answers without changing anything: also to a run that has ended, that
-/// is parked, or that runs on another node.
+/// A read-only request that a workflow's code answers.
+///
+/// You can also query a run that has finished, is parked, or is executing on another node.
 ///
 /// ```swift
 /// let progress = WorkflowQuery<Bool, Int>("progress")
@@ -13,7 +14,8 @@ public struct WorkflowQuery<Input: Codable & Sendable, Output: Codable & Sendabl
     /// The query's name.
     public let name: String
 
-    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes that do not begin with "$".
+    /// Declares a query.
+    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes. The name must not start with "$".
     public init(_ name: String) {
         preconditionIsName(name)
         self.name = name
@@ -21,9 +23,9 @@ public struct WorkflowQuery<Input: Codable & Sendable, Output: Codable & Sendabl
 }
 
 extension WorkflowContext {
-    /// Says how queries of a name are answered, from here on: at the beginning of a body, best.
-    /// - Parameter body: short, and without effects: it runs for each query, on any node that has the code. What it
-    ///   throws is what the query gets.
+    /// Registers the handler for a query. It takes effect at this call, so register it at the start of the function.
+    /// - Parameter body: the handler. It must be short and have no side effects, because it runs for each query, on any
+    ///   node that has the code. If it throws, the query fails with that error.
     public func answer<Input, Output>(
         _ query: WorkflowQuery<Input, Output>, _ body: @escaping @Sendable (Input) throws -> Output
     ) {

@@ -5,10 +5,10 @@ public import FlotillaValues
 // history of a checkpoint is: in order, outside of memory.
 
 extension WorkflowContext {
-    /// Adds a value to a stream of the run, for those who follow it (`Node.stream`); recorded, once.
-    /// - Parameter stream: two values are not emitted to one stream at the same time: branches that run in parallel have
-    ///   streams of their own.
-    /// - Throws: as `checkpoint(_:_:)`.
+    /// Appends a value to one of the run's streams, which clients read with `Node.stream`. The value is recorded once.
+    /// - Parameter stream: the stream's name. Do not emit to one stream concurrently: give each concurrent branch its
+    ///   own stream.
+    /// - Throws: the errors of `checkpoint(_:_:)`.
     public func emit<Value: Codable & Sendable>(_ value: Value, to stream: String = WorkflowStreams.standard)
         async throws
     {
@@ -18,27 +18,27 @@ extension WorkflowContext {
 
 /// Names of streams.
 public enum WorkflowStreams {
-    /// The one that is meant where none is named.
+    /// The name of the default stream.
     public static let standard = "progress"
 }
 
-/// What a run has emitted, from a place on.
+/// A page of the values that a run has emitted.
 public struct WorkflowStreamPage: Hashable, Codable, Sendable {
     /// A value that was emitted.
     public struct Event: Hashable, Codable, Sendable {
-        /// Its place in the stream, to go on behind.
+        /// The value's position in the stream. Pass it as `after` to resume after this value.
         public var position: String
-        /// In nanoseconds since 1970, by the group's time.
+        /// The time of recording by the group's clock, in nanoseconds since 1970.
         public var recordedAt: Int64
-        /// JSON.
+        /// The value, as JSON.
         @Base64 public var value: [UInt8]
     }
 
-    /// In their order.
+    /// The values, in the order in which they were emitted.
     public var events: [Event]
-    /// To go on from there, as `after`; nil where nothing was emitted yet.
+    /// The cursor to pass as `after` for the next page. Nil if nothing has been emitted yet.
     public var next: String?
-    /// Nothing more will come: the run has ended, and these are its last.
+    /// Whether the run has finished and this page is the last.
     public var hasEnded: Bool
 }
 
@@ -61,15 +61,15 @@ package struct StreamPosition: Hashable, Sendable {
     }
 }
 
-/// The values of a stream, in order, until its run has ended. Each is seen once.
+/// The values of a stream, in order and without duplicates. The sequence ends when the run finishes.
 public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendable {
-    /// A value and its place.
+    /// A value and its position in the stream.
     public struct Element: Sendable {
-        /// What was emitted.
+        /// The emitted value.
         public var value: Value
-        /// Whoever follows the stream again begins behind it.
+        /// The value's position in the stream. Pass it as `after` to resume after this value.
         public var position: String
-        /// When, by the group's time.
+        /// The time of recording, by the group's clock.
         public var recordedAt: WallTime
     }
 
@@ -82,7 +82,8 @@ public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendab
         package var waiting: ArraySlice<WorkflowStreamPage.Event> = []
         package var hasEnded = false
 
-        /// - Throws: as `Node.stream` says.
+        /// Waits for the next value, or returns nil at the end of the stream.
+        /// - Throws: the errors that `Node.stream` lists.
         public mutating func next() async throws -> Element? {
             while waiting.isEmpty {
                 guard !hasEnded else { return nil }

@@ -2,42 +2,46 @@ public import FlotillaIO
 package import FlotillaRuns
 public import FlotillaValues
 
-/// Takes the spans of workflows whose start came with a trace context that is sampled. See `NodeConfiguration.spans`.
+/// Receives the spans of workflows that were started with a sampled trace context. See `NodeConfiguration.spans`.
 public protocol SpanSink: Sendable {
-    /// Called once a span has ended, by the node that it ended on, from any thread but a loop's. It must be short: it is
-    /// on the way of the workflow. What a node that crashes had not told is lost.
+    /// Receives a finished span, on the node where the span ended.
+    ///
+    /// This method is called on any thread except an event loop's. It must return quickly, because it blocks the
+    /// workflow. If a node crashes, the spans that it had not reported are lost.
     func record(_ span: WorkflowSpan)
 }
 
-/// An attempt at a step, or an execution of a workflow from its start to its end.
+/// A tracing span for one step attempt or one workflow execution.
 public struct WorkflowSpan: Hashable, Codable, Sendable {
-    /// What a span is of.
+    /// The operation that a span covers.
     public enum Kind: String, Codable, Sendable {
-        /// An execution, from its start to its end.
+        /// A workflow execution, from its start to its end.
         case workflow
-        /// An attempt at a step.
+        /// One attempt of a step.
         case step
     }
 
-    /// What it is of.
+    /// The operation that the span covers.
     public var kind: Kind
-    /// The step's, or the workflow's.
+    /// The name of the step or the workflow.
     public var name: String
-    /// The span's own.
+    /// The span's own trace context.
     public var context: TraceContext
-    /// The span above, 16 hexadecimal digits: of a step its workflow's; of a workflow its parent's, or its caller's.
+    /// The ID of the parent span, as 16 hexadecimal digits.
+    ///
+    /// The parent of a step is its workflow. The parent of a workflow is its parent workflow or its caller.
     public var parentID: String
-    /// The run's workflow id.
+    /// The run's workflow ID.
     public var workflowID: String
-    /// The run.
+    /// The run's unique ID.
     public var runID: RunID
-    /// Of a step, from 1; of a workflow the number of its execution.
+    /// The attempt number of a step, or the execution number of a workflow. Both start at 1.
     public var attempt: Int
-    /// By the clock of the group for a workflow, by that of the node for everything else.
+    /// The start time. A workflow span uses the group's clock, and a step span uses the node's clock.
     public var startedAt: WallTime
-    /// By the same clock.
+    /// The end time, by the same clock as `startedAt`.
     public var endedAt: WallTime
-    /// Nil where it went well.
+    /// The failure, or nil if the operation succeeded.
     public var failure: WorkflowFailure?
 }
 
@@ -92,6 +96,7 @@ extension Run {
 }
 
 extension WorkflowContext {
-    /// The span of this execution, in the trace that its start came with: the same on every owner. Nil without one.
+    /// The trace context of this execution's span, which is the same on every owner. Nil if the run was started without
+    /// a trace context.
     public var trace: TraceContext? { execution.span }
 }

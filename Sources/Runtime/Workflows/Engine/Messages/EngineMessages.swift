@@ -8,12 +8,11 @@ import FlotillaValues
 extension WorkflowEngine {
     // MARK: Signals
 
-    /// Sends a signal to a run. When it returns, the signal is durable and will be received once.
+    /// Sends a signal to a run. When this method returns, the signal is durable and will be received once.
     /// - Parameters:
-    ///   - value: JSON.
-    ///   - sender: whoever sends names itself and numbers its signals to the run from 1: a repetition is no second
-    ///     signal.
-    /// - Throws: `WorkflowError` with `notFound`; `wrongState` where the run has ended; `mailboxFull`,
+    ///   - value: the signal's value, as JSON.
+    ///   - sender: a sender ID and a sequence number, which starts at 1 for each run. Duplicates are dropped.
+    /// - Throws: `WorkflowError` with `notFound`; `wrongState` if the run has finished; `mailboxFull`,
     ///   `messageOutOfOrder`, `invalidName`, `invalidInput`, `inputTooLarge`, `overloaded`, `diskFull`, `unavailable`
     ///   or `stopped`; `CancellationError`.
     public func signal(
@@ -24,13 +23,13 @@ extension WorkflowEngine {
 
     // MARK: Updates
 
-    /// Sends an update to a run and waits for the body's answer.
+    /// Sends an update to a run, and waits for the workflow function's reply.
     /// - Parameters:
-    ///   - input: JSON.
-    ///   - updateID: the same update is carried out once, however often it is sent.
-    ///   - timeout: nil waits as long as the run lasts.
-    /// - Returns: nil when the time is over; the update stays with the run, and its answer can be had by its id.
-    /// - Throws: as `signal`.
+    ///   - input: the update's input, as JSON.
+    ///   - updateID: the idempotency key. An update is executed once, even if it is sent several times.
+    ///   - timeout: the maximum time to wait. Nil waits for as long as the run is open.
+    /// - Returns: nil if the timeout expires. The update stays pending, and you can get its reply with the same ID.
+    /// - Throws: the errors of `signal`.
     public func update(
         _ id: String, name: String, input: [UInt8], updateID: String, timeout: Duration? = nil
     ) async throws -> UpdateOutcome? {

@@ -8,16 +8,16 @@ package import FlotillaValues
 package typealias QueryAnswer = @Sendable (_ input: [UInt8]) throws -> [UInt8]
 
 extension WorkflowEngine {
-    /// Asks a run something. The answer knows everything that was recorded before the call (read index).
+    /// Queries a run. The answer reflects everything that was recorded before the call (a read-index read).
     ///
-    /// Where the run is in this node's memory, its body answers. Everywhere else the code is replayed here against
-    /// what is recorded, and answers then; no step's body runs.
-    /// - Parameter input: JSON.
-    /// - Returns: JSON.
-    /// - Throws: `WorkflowError` with `notFound`; `unknownQuery` where the code has no answer for the name; `rejected`
-    ///   with what the answer threw; `unknownWorkflow` where this node does not have the code; `unavailable` where what
-    ///   is recorded is not what the code does; `undecodableInput`, `invalidInput` or `stopped`; `CancellationError`.
-    /// - Throws: also `wrongState` where an earlier query has ended its node's process.
+    /// If the run is in this node's memory, the running workflow function answers. Otherwise, this node replays the
+    /// history and then answers. No step closure runs during that replay.
+    /// - Parameter input: the query's input, as JSON.
+    /// - Returns: the answer, as JSON.
+    /// - Throws: `WorkflowError` with `notFound`; `unknownQuery` if the workflow has no handler of that name;
+    ///   `rejected` if the handler threw; `unknownWorkflow` if this node does not have the workflow's code;
+    ///   `unavailable` if the code does not match the history; `wrongState` if an earlier query of this run crashed a
+    ///   node; `undecodableInput`, `invalidInput` or `stopped`; `CancellationError`.
     public func query(_ id: String, name: String, input: [UInt8]) async throws -> [UInt8] {
         let key = RunKey(defaultNamespace, id)
         let run = try await namingErrors { [environment] in
