@@ -6,12 +6,12 @@ public import FlotillaRaft
 import FlotillaValues
 public import FlotillaWorkflows
 
-/// One member of a cluster: it keeps replicas of the cluster's groups, runs workflows, and answers for all of them.
+/// A member of a fleet. It hosts replicas of Raft groups, executes workflows, and serves requests for any run.
 ///
-/// `run()` owns everything that the node starts and returns when the last of it has ended, so it fits any service
-/// lifecycle; `withNode` wraps it into a scope. All other methods may be called from any task while it runs.
+/// `run()` owns everything that the node starts, and returns after all of it has stopped, so it fits any service
+/// lifecycle. `withNode` wraps it in a scope. While the node runs, you can call all other methods from any task.
 public final class Node: Sendable {
-    /// What the node was made with.
+    /// The configuration that the node was created with.
     public let configuration: NodeConfiguration
     private let givenEnvironment: NodeEnvironment?
     let workflows: [any RegisterableWorkflow]
@@ -31,9 +31,10 @@ public final class Node: Sendable {
         case ended
     }
 
+    /// Creates a node. Call `run()` to start it.
     /// - Parameters:
-    ///   - workflows: what this node can run.
-    ///   - environment: the machine's own by default.
+    ///   - workflows: the workflows that this node can run.
+    ///   - environment: the clock, network and disk to use. Nil uses those of the machine.
     public convenience init(
         _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow],
         environment: NodeEnvironment? = nil
@@ -41,10 +42,11 @@ public final class Node: Sendable {
         self.init(configuration, workflows: workflows, services: [], environment: environment)
     }
 
+    /// Creates a node that can also run services. Call `run()` to start it.
     /// - Parameters:
-    ///   - workflows: what this node can run.
-    ///   - services: what it can run of a blueprint's; see `FleetService`.
-    ///   - environment: the machine's own by default.
+    ///   - workflows: the workflows that this node can run.
+    ///   - services: the services that this node can run if a blueprint names them. See `FleetService`.
+    ///   - environment: the clock, network and disk to use. Nil uses those of the machine.
     public init(
         _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow], services: [FleetService],
         environment: NodeEnvironment? = nil
@@ -57,13 +59,15 @@ public final class Node: Sendable {
         logger = configuration.logger
     }
 
-    /// The node's id, as its configuration says.
+    /// The node's ID, from its configuration.
     public var id: NodeID { configuration.id }
 
-    /// Runs the node until the task is cancelled. Running steps then get `WorkflowLimits.stepGracePeriod` to finish.
-    /// Leadership and workflows are handed to other nodes after that, within
-    /// `NodeConfiguration.handoverTimeLimit`; when this returns, no thread, descriptor or task of the node is left.
-    /// - Throws: `NodeError` when the node cannot start. Can be called once.
+    /// Runs the node until the task is cancelled, and then shuts it down gracefully.
+    ///
+    /// Running steps get `WorkflowLimits.stepGracePeriod` to finish. The node then hands leadership and workflows to
+    /// other nodes, within `NodeConfiguration.handoverTimeLimit`. When this method returns, the node has no threads,
+    /// file descriptors or tasks left. You can call it only once.
+    /// - Throws: `NodeError` if the node cannot start.
     public func run() async throws {
         let isFirst = phase.withLock { phase in
             guard case .new = phase else { return false }
@@ -167,8 +171,10 @@ public final class Node: Sendable {
         }
     }
 
-    /// Reads the certificates and keys again now, which happens by itself within seconds after they have changed. What
-    /// cannot be used is refused, and stands in the status; the former ones stay then.
+    /// Reloads the certificates and keys immediately.
+    ///
+    /// The node also reloads them automatically, within seconds of a change. If the new files are invalid, the node
+    /// keeps the previous certificates and reports the problem in its status.
     public func renewCertificates() {
         security.withLock { $0 }?.renew(isForced: true, logger: logger)
     }
@@ -180,9 +186,11 @@ public final class Node: Sendable {
     var current: NodeServices? { started.current }
 }
 
-/// Runs a node for as long as `body` does, and returns what `body` returns. The node is ready when `body` begins, and
-/// has ended, with everything it started, when this returns.
-/// - Throws: what `body` throws; `NodeError` when the node cannot start.
+/// Runs a node for the duration of `body`, and returns the result of `body`.
+///
+/// The node is ready when `body` starts. The node and everything that it started have stopped when this function
+/// returns.
+/// - Throws: the error of `body`; `NodeError` if the node cannot start.
 public func withNode<Result: Sendable>(
     _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow],
     environment: NodeEnvironment? = nil, _ body: @Sendable (Node) async throws -> Result
@@ -190,7 +198,7 @@ public func withNode<Result: Sendable>(
     try await withNode(configuration, workflows: workflows, services: [], environment: environment, body)
 }
 
-/// The same for a node that can run services.
+/// Runs a node that can also run services for the duration of `body`, and returns the result of `body`.
 public func withNode<Result: Sendable>(
     _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow], services: [FleetService],
     environment: NodeEnvironment? = nil, _ body: @Sendable (Node) async throws -> Result

@@ -1,30 +1,37 @@
 import Glibc
 
-/// Files by which a node proves who it is, and by which it knows others: PEM, as `flotilla certs` and other authorities
-/// write them. They are read again when they change.
+/// The TLS files with which a node authenticates itself and verifies peers and clients.
+///
+/// The files are in PEM format, as written by `flotilla certs` and other certificate authorities (CAs). The node
+/// reloads them when they change.
 public struct NodeCertificates: Hashable, Sendable {
-    /// The path of the node's certificate, with those between it and its authority.
+    /// The path of the node's certificate, including any intermediate certificates.
     public var certificate: String
-    /// The path of its key, which nobody but the node's user may read.
+    /// The path of the node's private key. Only the node's user may have read access to it.
     public var key: String
-    /// The path of the authorities' certificates that those of others must come from.
+    /// The path of the CA certificates that the certificates of peers and clients must chain to.
     public var authorities: String
-    /// Connections without TLS are taken as well. For the time in which a running fleet changes over: whoever comes without
-    /// a certificate may do everything meanwhile.
+    /// Whether the node also accepts plaintext connections.
+    ///
+    /// Use this only while you migrate a running fleet to TLS. During that time, a caller without a certificate has
+    /// full access.
     public var acceptsPlain = false
 
+    /// Creates a TLS configuration from file paths.
     /// - Parameters:
-    ///   - certificate: its path.
-    ///   - key: its path.
-    ///   - authorities: the path of their certificates.
+    ///   - certificate: the path of the node's certificate.
+    ///   - key: the path of the node's private key.
+    ///   - authorities: the path of the CA certificates.
     public init(certificate: String, key: String, authorities: String) {
         self.certificate = certificate
         self.key = key
         self.authorities = authorities
     }
 
-    /// The files of a node in a folder, by the names that `flotilla certs` gives them, or by those of Kubernetes' secrets:
-    /// tls.crt, tls.key and ca.crt.
+    /// Uses a node's files in a folder.
+    ///
+    /// The files can have the names that `flotilla certs` gives them, or those of a Kubernetes TLS secret: tls.crt,
+    /// tls.key and ca.crt.
     public init(folder: String, node: UInt64) {
         let own = ["node-\(node)", "tls"].first { access("\(folder)/\($0).crt", F_OK) == 0 } ?? "node-\(node)"
         self.init(certificate: "\(folder)/\(own).crt", key: "\(folder)/\(own).key", authorities: "\(folder)/ca.crt")

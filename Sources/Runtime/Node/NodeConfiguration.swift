@@ -6,97 +6,115 @@ public import FlotillaRaft
 public import FlotillaValues
 public import FlotillaWorkflows
 
-/// How a node is reached, where it keeps its data, and which cluster it belongs to.
+/// The settings of a node, such as its addresses, its data directory and the fleet that it joins.
 public struct NodeConfiguration: Sendable {
     /// Where a node keeps its log.
     public enum DataLocation: Hashable, Sendable {
-        /// A directory of its own, created if missing. No other process may use it meanwhile.
+        /// A dedicated directory, which is created if it is missing. No other process may use it while the node runs.
         case directory(String)
-        /// Nothing is written down: what this node held is lost when it ends, and it cannot come back under its id.
+        /// Nothing is written to disk. The node's data is lost when it stops, and the node cannot rejoin with the same
+        /// ID.
         case memory
-        /// `./flotilla_data/{node id}/`.
+        /// The directory `./flotilla_data/{node id}/`.
         case standard
     }
 
-    /// The node's id, unique in the cluster and never given to another machine's data.
+    /// The node's ID. It must be unique in the fleet, and must never be used with another machine's data.
     public var id: NodeID
-    /// Where peers connect, "host:port". Port 0 takes a free one.
+    /// The address on which the node listens for peers, as "host:port". Port 0 selects a free port.
     public var listen: String
-    /// What peers are told to connect to, where that differs from `listen`.
+    /// The address that peers should connect to, if it differs from `listen`.
     public var advertise: String?
-    /// Where the HTTP interface listens; nil for none.
+    /// The address of the HTTP API, or nil to disable it.
     public var http: String?
-    /// Where `FlotillaClient`s connect, "host:port"; nil for nowhere.
+    /// The address on which the node listens for `FlotillaClient`s, as "host:port", or nil to disable it.
     public var clients: String?
     /// Where the log is kept.
     public var data: DataLocation
-    /// How a directory keeps the log; nil takes the format that is there, and `.log` where there is none.
+    /// The storage format of the log. Nil uses the directory's existing format, or `.log` for a new directory.
     public var storage: StorageFormat?
-    /// In bytes. A log keeps longer commands, such as a large result of a step, in files of their own, so that it stays
-    /// dense. It may change from one start to the next. RocksDB deals with them by itself.
+    /// The size in bytes above which a command, such as a large step result, is stored in a separate file.
+    ///
+    /// Separate files keep the log compact. You can change this value between restarts. The RocksDB format handles
+    /// large values itself.
     public var payloadFileLimit = DiskLogStore.defaultPayloadFileLimit
-    /// Nodes to ask for membership, "host:port" each. Empty: this node founds a cluster of its own. Neither matters
-    /// where the data already belongs to a cluster.
+    /// The seed nodes through which this node joins a fleet, each as "host:port".
+    ///
+    /// If the list is empty, the node bootstraps a new fleet. The setting has no effect if the node's data already
+    /// belongs to a fleet.
     public var join: [String]
-    /// Founds a cluster. With nodes in `join` as well, it joins them where one of them belongs to a cluster already.
+    /// Whether the node bootstraps a new fleet. If a node in `join` already belongs to a fleet, this node joins that
+    /// fleet instead.
     public var founds: Bool
-    /// What its operator says of this node, such as zone = b: clusters are spread over zones, and a policy may choose
-    /// the voters of the management group by a label. It may change from one start to the next.
+    /// Labels that describe the node, such as zone = b.
+    ///
+    /// Clusters are spread across zones, and a policy can select the management group's voters by label. You can change
+    /// the labels between restarts.
     public var labels: [String: String] = [:]
-    /// Its role in the management group; nil leaves it to the policy. A node that asks to be a learner does not vote, and
-    /// one that asks to vote does before others: as soon as it has caught up, within the number of voters that the policy
-    /// wants, and so that their number stays odd. It may change from one start to the next.
+    /// The node's preferred role in the management group. Nil lets the policy decide.
+    ///
+    /// A node that asks to be a learner does not vote. A node that asks to be a voter is promoted before other nodes,
+    /// as soon as it has caught up. The number of voters stays odd and within the policy's limit. You can change the
+    /// role between restarts.
     public var managementRole: NodeRole?
-    /// The policy that a founder brings with it; nil for the default. It counts once, when the fleet is founded: from then
-    /// on `Node.setPolicy` changes it.
+    /// The initial policy of a fleet that this node bootstraps, or nil for the default.
+    ///
+    /// It applies only at bootstrap. After that, use `Node.setPolicy`.
     public var executionClusterPolicy: ExecutionClusterPolicy?
-    /// Encrypts all connections, and says by whom they may be made; nil for none of it.
+    /// The certificates that encrypt and authenticate all connections, or nil to disable TLS.
     public var certificates: NodeCertificates?
-    /// Lets in whoever has a token of a sign-in service outside the fleet; only with `certificates`.
+    /// An external identity provider whose JWTs the node accepts. Requires `certificates`.
     public var tokenIssuer: TokenIssuer?
-    /// The path of a file that tells, as JSON lines, who was refused and what operators and administrators changed.
+    /// The path of the audit log, in JSON Lines format. It records denied requests and the changes that operators and
+    /// administrators make.
     public var auditLog: String?
-    /// Lets everybody read `/metrics`, also where other requests need a token or a certificate.
+    /// Whether `/metrics` is readable without authentication, even if other requests need a token or a certificate.
     public var showsMetrics = false
-    /// Listening beyond loopback is refused without it or `certificates`: whoever reaches the node rules it then.
+    /// Whether the node may listen on a non-loopback address without `certificates`. Anyone who can reach such a node
+    /// has full control of it.
     public var allowsInsecureListening = false
-    /// A node that was silent for this long loses the workflows that it runs to others.
+    /// How long a node can be unreachable before its runs fail over to other nodes.
     public var executorFailureTimeout: Duration = .seconds(1)
-    /// How long a stopping node tries to hand over leadership and workflows before it ends all the same.
+    /// How long a stopping node tries to hand over leadership and workflows before it stops anyway.
     public var handoverTimeLimit: Duration = .seconds(3)
-    /// Sizes and times of workflows, such as the largest result (4 MiB).
+    /// The size and time limits of workflows, such as the maximum result size (4 MiB).
     public var limits = WorkflowLimits()
-    /// How much this node takes on before it refuses starts and messages.
+    /// The admission control limits, above which this node rejects starts and messages.
     public var admission = AdmissionLimits()
-    /// How many jobs this node delivers at once, and where they may go.
+    /// The concurrency limits, rate limits and allowed destinations of the jobs that this node delivers.
     public var jobs = JobSettings()
-    /// Runs programs that blueprints of services name. Whoever may change those chooses what runs on this machine, with the
-    /// rights of this process.
+    /// Whether the node runs the external programs that service blueprints name.
+    ///
+    /// Anyone who can change a blueprint can then run any program on this machine, with the privileges of this process.
     public var runsPrograms = false
-    /// What inputs, results and messages are written by: JSON as it is, or compressed, or encrypted. All nodes need the
-    /// same keys. It may change from one start to the next; see `PayloadCoding`.
+    /// The encoding of inputs, results and messages: plain JSON, compressed or encrypted.
+    ///
+    /// All nodes need the same keys. You can change the encoding between restarts. See `PayloadCoding`.
     public var codec = PayloadCoding.json
-    /// Where steps keep what is too large for a record (`StepContext.store`); nil for nowhere. All nodes reach the same one.
+    /// The store for payloads that are too large to record (`StepContext.store`), or nil for none. All nodes must use
+    /// the same store.
     public var payloadStore: (any PayloadStore)?
-    /// How long, and how many, runs are kept after their end.
+    /// The maximum age and number of the finished runs that are retained.
     public var retention = WorkflowRetention()
-    /// How the groups of this node behave, such as how long they wait for a leader.
+    /// The settings of this node's Raft groups, such as the election timeout.
     public var groups = GroupSettings()
-    /// Takes the node's log lines, from any thread.
+    /// Receives the node's log lines. It can be called from any thread.
     public var logger: FlotillaLogger
-    /// Takes the spans of workflows that are traced; nil for none.
+    /// Receives the spans of traced workflows. Nil means no sink.
     public var spans: (any SpanSink)?
-    /// An OpenTelemetry collector that gets these spans as well, by OTLP over HTTP, such as "http://collector:4318".
+    /// The URL of an OpenTelemetry collector that also receives the spans, over OTLP/HTTP, such as
+    /// "http://collector:4318".
     public var collector: String?
     /// The highest feature level that this node understands. Tests lower or raise it, so that nodes of several versions
     /// meet.
     package var featureLevel = FeatureLevel.newest
 
+    /// Creates a configuration with default settings.
     /// - Parameters:
-    ///   - id: 1 by default, which suits a cluster of one.
-    ///   - listen: "host:port".
-    ///   - data: `./flotilla_data/{id}/` by default.
-    ///   - join: nodes to ask for membership; empty founds a cluster.
+    ///   - id: the node's ID. The default of 1 suits a single-node fleet.
+    ///   - listen: the address on which the node listens for peers, as "host:port".
+    ///   - data: where the node keeps its log. The default is `./flotilla_data/{id}/`.
+    ///   - join: the seed nodes of the fleet to join. An empty list bootstraps a new fleet.
     public init(
         id: UInt64 = 1, listen: String, http: String? = nil, data: DataLocation = .standard, join: [String] = [],
         logger: FlotillaLogger = .silent
@@ -110,7 +128,7 @@ public struct NodeConfiguration: Sendable {
         self.logger = logger
     }
 
-    /// The directory in use; nil in memory.
+    /// The path of the data directory, or nil if the data is kept in memory.
     public var dataDirectory: String? {
         switch data {
         case .directory(let path): path

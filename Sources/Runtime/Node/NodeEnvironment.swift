@@ -2,14 +2,15 @@ package import FlotillaActors
 public import FlotillaIO
 import FlotillaWorkflows
 
-/// Everything outside a node that it depends on: its loop with clock and timers, network, disk, blocking workers, and
-/// chance. A simulation puts its own in place.
+/// A node's external dependencies: event loop, clock, network, disk, worker threads and randomness.
+///
+/// A simulation replaces them with simulated ones.
 public struct NodeEnvironment: Sendable {
-    /// The executor of the node's actors, with clock and timers.
+    /// The event loop that executes the node's actors, and provides the clock and timers.
     public var loop: any Loop
     /// Connects to peers and listens for them.
     public var network: any Network
-    /// Where the log and the snapshots are.
+    /// The file system that holds the log and the snapshots.
     public var fileSystem: any FileSystem
     /// Runs the log's writes, and nothing else.
     public var logWorker: any Worker
@@ -17,13 +18,13 @@ public struct NodeEnvironment: Sendable {
     package var logSegmentSizeLimit = DiskLogStore.defaultSegmentSizeLimit
     /// Runs snapshots and other blocking work.
     public var bulkWorker: any Worker
-    /// Where this node's randomness begins.
+    /// The seed of the node's random number generators.
     public var seed: UInt64
-    /// Random numbers for ids and workflows, from any thread.
+    /// Returns random numbers for IDs and workflows. It can be called from any thread.
     public var random: @Sendable () -> UInt64
-    /// The share of the machine's capacity that is in use, from 0 to 1; asked for once in a while, from any thread.
+    /// Returns the machine's load, from 0 to 1. It is called periodically, from any thread.
     public var load: @Sendable () -> Double = { 0 }
-    /// The memory that this process takes, in bytes; asked for often, from any thread.
+    /// Returns the process's memory use, in bytes. It is called frequently, from any thread.
     public var memory: @Sendable () -> Int = { 0 }
     /// What this machine has for services: thousandths of a processor, and bytes; zero where that is not known.
     package var capacity: (processors: Int, memory: UInt64) = (0, 0)
@@ -36,14 +37,14 @@ public struct NodeEnvironment: Sendable {
     /// Renews the table of work; the former one says what the last process did when it ended without a word.
     package var renewWorkTable: @Sendable (_ path: String) -> (former: [[UInt8]], table: WorkTable?) = { _ in ([], nil)
     }
-    /// Ends loop and workers, as the last thing.
+    /// Stops the event loop and the workers. It is the last call of a shutdown.
     public var shutdown: @Sendable () async -> Void
     /// Set by simulations, where a killed process still has to unwind. Its steps get no grace period.
     package var isKilled: @Sendable () -> Bool = { false }
     /// Set by simulations, to compare replicas.
     package var observer: (any GroupObserver)?
 
-    /// All of it, without load: whoever knows that sets it afterwards.
+    /// Creates an environment that reports no load. To report load, set `load` afterwards.
     public init(
         loop: any Loop, network: any Network, fileSystem: any FileSystem, logWorker: any Worker,
         bulkWorker: any Worker, seed: UInt64,
@@ -59,8 +60,9 @@ public struct NodeEnvironment: Sendable {
         self.shutdown = shutdown
     }
 
-    /// The machine's own: a libuv loop on a thread, TCP, the file system, two worker threads.
-    /// - Throws: `LoopError` when the system has no thread or descriptor to spare.
+    /// Returns the machine's real environment: a libuv loop on its own thread, TCP, the file system and two worker
+    /// threads.
+    /// - Throws: `LoopError` if a thread or a file descriptor cannot be created.
     public static func system() throws -> NodeEnvironment { try system(network: TCPNetwork()) }
 
     /// - Parameters:

@@ -6,11 +6,11 @@ import FlotillaRouting
 public import FlotillaValues
 
 extension Node {
-    /// What the fleet keeps running, on this node and others; see `FleetService`.
+    /// The API for the services that the fleet runs on this node and on others. See `FleetService`.
     public var services: Services { Services(node: self) }
 }
 
-/// The services of a fleet, as any node knows them.
+/// Manages the fleet's services from any node.
 ///
 /// ```swift
 /// try await node.services.apply(["services": ["mailer": ["version": 2, "instances": 3]]])
@@ -18,40 +18,44 @@ extension Node {
 public struct Services: Sendable {
     let node: Node
 
-    /// Has the fleet run what a blueprint describes, instead of what the former one of its name did. Returns once it is
-    /// durable on a majority; instances follow.
-    /// - Parameter blueprint: as `flotilla service apply` takes it. Where it names a revision it replaces that one alone.
-    /// - Returns: its new revision; 0 where it has no services, since it is forgotten then.
-    /// - Throws: `WorkflowError` with `invalidInput` and all faults; `NodeError` with `refused` where others have changed it
-    ///   meanwhile.
+    /// Applies a blueprint, which replaces the previous blueprint of the same name.
+    ///
+    /// This method returns after the blueprint is durable on a quorum. Instances start and stop asynchronously.
+    /// - Parameter blueprint: the manifest, in the format of `flotilla service apply`. If it names a revision, it is
+    ///   applied only if that is the current revision.
+    /// - Returns: the new revision. A blueprint without services is deleted, and 0 is returned.
+    /// - Throws: `WorkflowError` with `invalidInput` and a list of all validation errors; `NodeError` with `refused` if
+    ///   the blueprint was changed concurrently.
     @discardableResult
     public func apply(_ blueprint: JSONValue) async throws -> UInt64 {
         try await node.applyBlueprint(try BlueprintFile(parsing: blueprint.canonicalBytes)).revision
     }
 
-    /// All services, by name, as far as this node has heard.
+    /// Returns the status of all services, sorted by name. This node's view can be stale.
     public func status() async throws -> [ServiceStatus] {
         let (state, observation) = try await node.fleetServices()
         return ServiceStatus.all(of: state, observation)
     }
 
-    /// Where the instances of a service are that are ready now, as far as this node has heard.
+    /// Returns the endpoints of a service's ready instances. This node's view can be stale.
     public func endpoints(of service: String) async throws -> [ServiceEndpoint] {
         try await node.fleetServices().state.services.addresses(of: service)
     }
 
-    /// Lets the change of a service to another version wait.
-    /// - Throws: `NodeError` with `refused` where there is no such service, as the next two.
+    /// Pauses the rollout of a service.
+    /// - Throws: `NodeError` with `refused` if the service does not exist.
     public func pause(_ service: String, reason: String = "") async throws {
         try await node.steerService(service, .pause, reason: reason)
     }
 
-    /// Lets a paused change go on.
+    /// Resumes a paused rollout.
+    /// - Throws: `NodeError` with `refused` if the service does not exist.
     public func resume(_ service: String, reason: String = "") async throws {
         try await node.steerService(service, .resume, reason: reason)
     }
 
-    /// Goes back to what the service ran before.
+    /// Rolls a service back to what it ran before.
+    /// - Throws: `NodeError` with `refused` if the service does not exist.
     public func undo(_ service: String, reason: String = "") async throws {
         try await node.steerService(service, .undo, reason: reason)
     }

@@ -5,11 +5,11 @@ public import FlotillaValues
 import FlotillaWorkflows
 
 extension Node {
-    /// HTTP requests that are sent at certain times until they are answered, by any node of the fleet.
+    /// The API for webhook jobs: scheduled HTTP requests that the fleet retries until they are delivered.
     public var jobs: Jobs { Jobs(node: self) }
 }
 
-/// The jobs of a fleet, as any node knows them.
+/// Manages the fleet's jobs from any node.
 ///
 /// ```swift
 /// var job = Job("https://shop.example/hooks/paid", body: Array(#"{"order": 17}"#.utf8))
@@ -19,60 +19,62 @@ extension Node {
 public struct Jobs: Sendable {
     let node: Node
 
-    /// Creates a job, or finds the one that an equal call has created. Returns once it is durable on a majority.
-    /// - Parameter id: 1 to 190 bytes without "@"; nil makes one.
-    /// - Throws: `WorkflowError` with `invalidInput` where the job makes no sense, `conflict` where the id belongs to
-    ///   another one, `tooManyWorkflows` where too many have not ended.
+    /// Creates a job, or returns the existing job that has the same ID and parameters.
+    ///
+    /// This method returns after the job is durable on a quorum.
+    /// - Parameter id: the job's ID, 1 to 190 bytes without "@". Nil generates an ID.
+    /// - Throws: `WorkflowError` with `invalidInput` if the job is invalid, `conflict` if the ID belongs to a different
+    ///   job, or `tooManyWorkflows` if there are too many unfinished jobs.
     @discardableResult
     public func create(_ job: Job, id: String? = nil, trace: TraceContext? = nil) async throws -> JobDescription {
         try await node.createJob(job, id: id, trace: trace).job
     }
 
-    /// A job with all its attempts.
+    /// Returns a job and its delivery attempts.
     /// - Throws: `WorkflowError` with `notFound`.
     public func describe(_ id: String) async throws -> JobDescription { try await node.job(id) }
 
-    /// Jobs in the order of their creation, page by page; those that are due again and again are in a list of their own.
-    /// - Parameter after: what the page before named as `next`; nil begins with the oldest.
+    /// Returns a page of jobs, in creation order. Use `listRecurring` for recurring jobs.
+    /// - Parameter after: the `next` cursor of the previous page. Nil starts at the oldest job.
     public func list(
         _ filter: JobFilter = JobFilter(), after: String? = nil, limit: Int = 100
     ) async throws -> JobPage {
         try await node.jobs(filter, isRecurring: false, after: after, limit: limit)
     }
 
-    /// Jobs that are due again and again.
+    /// Returns a page of recurring jobs.
     public func listRecurring(after: String? = nil, limit: Int = 100) async throws -> JobPage {
         try await node.jobs(JobFilter(), isRecurring: true, after: after, limit: limit)
     }
 
-    /// Ends a job before it is delivered. A request that is under way may arrive all the same.
-    /// - Throws: `WorkflowError` with `notFound`, or `wrongState` where it has ended otherwise.
+    /// Cancels a job that has not been delivered. A request that is in flight can still arrive.
+    /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the job has finished with another status.
     @discardableResult
     public func cancel(_ id: String, reason: String = "") async throws -> JobDescription {
         try await node.changeJob(id, .cancel, reason: reason)
     }
 
-    /// Lets a job send nothing until it is resumed.
+    /// Pauses a job. It sends no requests until it is resumed.
     @discardableResult
     public func pause(_ id: String, reason: String = "") async throws -> JobDescription {
         try await node.changeJob(id, .pause, reason: reason)
     }
 
-    /// Lets a paused job go on; what was due meanwhile is due now.
+    /// Resumes a paused job. If it became due while it was paused, it is due immediately.
     @discardableResult
     public func resume(_ id: String) async throws -> JobDescription {
         try await node.changeJob(id, .resume, reason: "")
     }
 
-    /// Gives a dead job its attempts anew.
-    /// - Throws: `WorkflowError` with `notFound`, or `wrongState` for one that is not dead.
+    /// Retries a dead-lettered job, and resets its attempt count.
+    /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the job's status is not `dead`.
     @discardableResult
     public func retry(_ id: String) async throws -> JobDescription {
         try await node.changeJob(id, .retry, reason: "")
     }
 
-    /// The same for dead jobs of a filter, a thousand at most.
-    /// - Returns: how many are tried again, and where the next call goes on; nil at the end.
+    /// Retries up to 1,000 dead-lettered jobs that match a filter.
+    /// - Returns: the number of retried jobs, and the cursor for the next call. The cursor is nil after the last job.
     @discardableResult
     public func retryAll(
         _ filter: JobFilter = JobFilter(), after: String? = nil
@@ -80,10 +82,10 @@ public struct Jobs: Sendable {
         try await node.retryJobs(filter, after: after, limit: 1_000)
     }
 
-    /// Ends a job where it has not ended, and forgets it. Its id can be used again.
+    /// Deletes a job, and stops it first if it has not finished. Its ID can then be reused.
     public func delete(_ id: String) async throws { try await node.deleteJob(id) }
 
-    /// How the destinations of jobs stand with this node.
+    /// Returns this node's view of each job destination, including its circuit breaker.
     public func destinations() async throws -> [JobDestination] { try await node.jobDestinations() }
 }
 

@@ -5,14 +5,14 @@ package import FlotillaValues
 // Durable objects, by any node.
 
 extension Node {
-    /// Calls a method of a durable object, by whichever node has it, and returns once what it changed is durable.
+    /// Calls a method of a durable object on any node, and returns after the state change is durable.
     /// - Parameters:
-    ///   - callID: the call is carried out once, however often it is sent within a day, and while fewer than 20,000 others
-    ///     come; nil makes one, and then a call whose outcome is unknown cannot be repeated safely.
-    ///   - timeout: nil waits as long as it takes.
-    /// - Throws: `WorkflowError` with `rejected` and what the method threw; `timedOut` where the answer did not come in
-    ///   time, while the call stays with the object; `unknownWorkflow` where no node has the object; `wrongState` where
-    ///   the object's workflow was ended from outside; `conflict` where the call's id belongs to another call.
+    ///   - callID: the idempotency key. Duplicates are detected for one day, and as long as fewer than 20,000 other
+    ///     calls follow. Nil generates an ID, so you cannot safely retry a call whose outcome is unknown.
+    ///   - timeout: the maximum time to wait. Nil waits forever.
+    /// - Throws: `WorkflowError` with `rejected` if the method threw; `timedOut` if the timeout expired, in which case
+    ///   the call stays pending; `unknownWorkflow` if no node has registered the object; `wrongState` if the object's
+    ///   workflow was stopped from outside; `conflict` if the call ID belongs to a different call.
     public func call<State, Input, Output>(
         _ object: DurableObject<State>, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
         callID: String? = nil, timeout: Duration? = nil
@@ -20,7 +20,8 @@ extension Node {
         try await router.call(object, key, method, input, callID: callID, timeout: timeout)
     }
 
-    /// The state of a durable object, with all calls that were answered before; nil where it was never called.
+    /// Returns the state of a durable object, or nil if it was never called. The state reflects all calls that were
+    /// answered before.
     public func state<State>(of object: DurableObject<State>, _ key: String) async throws -> State? {
         try await router.state(of: object, key)
     }

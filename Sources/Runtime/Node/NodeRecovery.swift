@@ -6,26 +6,31 @@ import FlotillaRouting
 import FlotillaValues
 
 extension Node {
-    /// What it would mean to found a cluster anew. Asks its members how far their logs go; changes nothing.
-    /// - Parameter id: or as much of its beginning as no other cluster's has.
-    /// - Throws: `NodeError` with `unknownCluster`, or `refused` where a majority of the cluster's voters answers, so that
-    ///   it goes on by itself, or where no member does.
+    /// Returns the plan for recovering a cluster that has lost its quorum.
+    ///
+    /// This method asks the cluster's members for their log positions, and changes nothing.
+    /// - Parameter id: the cluster's ID, or a unique prefix of it.
+    /// - Throws: `NodeError` with `unknownCluster`. Also `refused` if no member answers, or if a majority of the voters
+    ///   answers, in which case the cluster needs no recovery.
     public func recoveryPlan(ofCluster id: String) async throws -> ClusterRecoveryPlan {
         let services = try await running()
         return try await services.recoveryPlan(of: try services.cluster(named: id))
     }
 
-    /// Founds a cluster that has lost the majority of its voters for good anew: on the survivor with the best log, as the
-    /// only voter; other members that answer join it again, and further nodes in the places of those that do not. For an
-    /// operator who knows that the lost ones will not come back: where they do, their replicas are removed.
+    /// Recovers a cluster that has permanently lost a majority of its voters.
     ///
-    /// What may be lost and what may appear is in the plan. Management must have its majority. Returns when management has
-    /// decided; the nodes follow by themselves, also after crashes of any of them. Where the survivor is lost for good
-    /// before it has followed, this can be called once more.
-    /// - Parameter isForced: has to be said.
-    /// - Returns: the plan that was carried out.
-    /// - Throws: as `recoveryPlan`; `NodeError` with `refused` where it is not forced, and where another operator was
-    ///   faster.
+    /// The survivor with the most up-to-date log becomes the only voter. The other reachable members rejoin, and other
+    /// nodes replace the unreachable ones. Use this method only if you know that the lost nodes will not return. If
+    /// they do return, their replicas are removed.
+    ///
+    /// The plan describes which data can be lost, and which unconfirmed writes can appear. The management group must
+    /// have a quorum. This method returns after the management group has committed the decision. The nodes then apply
+    /// it automatically, even if they crash in between. If the survivor is permanently lost before it applies the
+    /// decision, you can call this method again.
+    /// - Parameter isForced: must be true to confirm the recovery.
+    /// - Returns: the plan that was executed.
+    /// - Throws: the errors of `recoveryPlan`; `NodeError` with `refused` if `isForced` is false, or if another
+    ///   operator recovered the cluster first.
     @discardableResult
     public func recoverCluster(_ id: String, isForced: Bool) async throws -> ClusterRecoveryPlan {
         let services = try await running()

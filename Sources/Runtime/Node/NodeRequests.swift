@@ -14,16 +14,18 @@ import FlotillaWorkflows
 extension Node {
     // MARK: The cluster
 
-    /// The cluster as this node sees it, without asking anybody.
-    /// - Parameter withHashes: also a hash of each group's state, which costs a walk over all of it.
+    /// Returns this node's local view of the fleet, without contacting other nodes.
+    /// - Parameter withHashes: whether to include a hash of each group's state, which requires a scan of the whole
+    ///   state.
     public func status(withHashes: Bool = false) async throws -> NodeStatus {
         try await running().status(withHashes: withHashes)
     }
 
-    /// Who leads a group, as this node knows it: now, and with every change. Ends when the node or the group stops. A
-    /// slow reader misses older changes, and never the newest.
-    /// - Parameter group: its number, as in `NodeStatus.Group`; the group that runs workflows by default.
-    /// - Throws: `NodeError` when the node has stopped or has no such group; `CancellationError`.
+    /// Returns a stream of a group's leader as this node sees it: first the current leader, then every change.
+    ///
+    /// The stream ends when the node or the group stops. A slow reader can miss older changes, but never the latest.
+    /// - Parameter group: the group's number, as in `NodeStatus.Group`. The default is the group that runs workflows.
+    /// - Throws: `NodeError` if the node has stopped or has no such group; `CancellationError`.
     public func leaderChanges(of group: UInt64 = 2) async throws -> AsyncStream<LeaderChange> {
         let hosted = try await running().core.hosted
         // A node that is new waits for the groups that every node begins with.
@@ -40,8 +42,8 @@ extension Node {
         }
     }
 
-    /// Returns when this node has its place in the cluster: both groups have a leader that this node knows, and
-    /// workflows may be given to it.
+    /// Waits until the node is ready: it has joined the fleet, knows the leaders of its execution clusters, and can be
+    /// assigned workflows.
     public func untilReady() async throws {
         let services = try await running()
         while try await !services.status(withHashes: false).ready {
@@ -49,9 +51,10 @@ extension Node {
         }
     }
 
-    /// Removes a node from the cluster, for good: its replicas leave all groups. The machine may come back with empty
-    /// data as a new member.
-    /// - Throws: `NodeError` for the last node, or one that is unknown.
+    /// Permanently removes a node from the fleet, and its replicas from all groups.
+    ///
+    /// The machine can rejoin as a new member with an empty data directory.
+    /// - Throws: `NodeError` if the node is unknown or is the last node.
     public func removeNode(_ node: NodeID) async throws {
         let group = try await running().managementGroup
         let answer = try await group.propose(
@@ -64,13 +67,13 @@ extension Node {
         }
     }
 
-    /// Where peers connect, and where the HTTP interface listens, with the ports that were chosen.
+    /// Returns the peer address and the HTTP address, with the ports that were actually bound.
     public func addresses() async throws -> (peers: String, http: String?) {
         let services = try await running()
         return (services.address, services.httpAddress)
     }
 
-    /// Where a `FlotillaClient` connects, with the port that was chosen; nil where none may.
+    /// Returns the address for `FlotillaClient`s, with the port that was actually bound, or nil if it is disabled.
     public func clientAddress() async throws -> String? { try await running().clientAddress }
 }
 

@@ -3,10 +3,12 @@ public import FlotillaFeatures
 // Schedules, by any node.
 
 extension Node {
-    /// Starts workflows at certain times, each firing once: its workflow id is the schedule's name, "@" and the time.
-    /// - Parameter name: 1 to 200 bytes.
-    /// - Throws: `WorkflowError` with `invalidInput` where the schedule makes no sense, `conflict` where there is one of
-    ///   the name.
+    /// Creates a schedule, which starts a workflow exactly once per firing.
+    ///
+    /// The workflow ID of each run is the schedule's name, "@" and the firing time.
+    /// - Parameter name: the schedule's name, 1 to 200 bytes.
+    /// - Throws: `WorkflowError` with `invalidInput` if the schedule is invalid, or with `conflict` if the name is
+    ///   taken.
     @discardableResult
     public func createSchedule(
         _ name: String, _ schedule: Schedule, isPaused: Bool = false
@@ -14,21 +16,23 @@ extension Node {
         try await router.createSchedule(name, schedule, isPaused: isPaused)
     }
 
+    /// Returns a schedule and its status.
     /// - Throws: `WorkflowError` with `notFound`.
     public func schedule(_ name: String) async throws -> ScheduleDescription { try await router.schedule(name) }
 
-    /// All schedules, in the order of their names, with what came of them.
+    /// Returns all schedules and their status, sorted by name.
     public func schedules() async throws -> [ScheduleDescription] { try await router.schedules() }
 
-    /// Pauses or resumes a schedule, replaces it, lets it fire now, or fires for a time that is over. Done when it
-    /// returns; workflows that wait for others begin later.
-    /// - Throws: `WorkflowError` with `notFound`, or `rejected` and the reason.
+    /// Pauses, resumes, replaces, triggers or backfills a schedule.
+    ///
+    /// The change has been applied when this method returns. Queued firings start their workflows later.
+    /// - Throws: `WorkflowError` with `notFound`, or with `rejected` and the reason.
     @discardableResult
     public func changeSchedule(_ name: String, _ command: ScheduleCommand) async throws -> ScheduleDescription {
         try await router.changeSchedule(name, command)
     }
 
-    /// Ends a schedule. What it has started goes on.
+    /// Deletes a schedule. Runs that it has already started continue.
     /// - Throws: `WorkflowError` with `notFound`.
     public func deleteSchedule(_ name: String) async throws { try await router.deleteSchedule(name) }
 }

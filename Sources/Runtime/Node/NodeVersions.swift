@@ -2,7 +2,7 @@ import FlotillaRouting
 public import FlotillaRuns
 
 extension Node {
-    /// Every version of every workflow that a node ever registered: which live nodes have it, and how many runs need
-    /// it.
+    /// Returns every workflow version that was ever registered, with the live nodes that have it and the number of runs
+    /// that need it.
     public func workflowVersions() async throws -> WorkflowVersions { try await router.versions() }
 }

@@ -12,13 +12,15 @@ public import FlotillaWorkflows
 // Workflows, as any task may ask for them while the node runs. Every node answers for the whole fleet.
 
 extension Node {
-    /// Starts a workflow, or finds the run that an earlier start with the same id and an equal input made. Returns once
-    /// the start is durable on a majority.
+    /// Starts a workflow, or returns the existing run that has the same ID and an equal input.
+    ///
+    /// This method returns after the start is durable on a quorum.
     /// - Parameters:
-    ///   - attributes: what lists find it by; `WorkflowContext.setAttributes` changes them.
-    ///   - trace: what this is done in; kept with the run, whose steps and children belong to it (`StepContext.trace`).
-    /// - Throws: `WorkflowError` with `conflict` where the id belongs to a run with another input, and others that say
-    ///   what to do; `NodeError` when the node has stopped.
+    ///   - attributes: keys and values by which you can filter lists. `WorkflowContext.setAttributes` changes them.
+    ///   - trace: the caller's trace context. It is stored with the run, whose steps and children join the trace
+    ///     (`StepContext.trace`).
+    /// - Throws: `WorkflowError` with `conflict` if the ID belongs to a run with a different input, or with another
+    ///   code and a message that says what to do; `NodeError` if the node has stopped.
     @discardableResult
     public func start<Input, Output>(
         _ workflow: Workflow<Input, Output>, id: String, input: Input, attributes: [String: String] = [:],
@@ -36,17 +38,17 @@ extension Node {
         try await start(workflow, id: id, input: NoInput(), attributes: attributes, trace: trace)
     }
 
-    /// Waits for the end of a run, wherever and whenever it was started.
-    /// - Parameter timeout: nil waits for ever.
+    /// Waits for a run to finish, and returns its output. The run can have been started on any node at any time.
+    /// - Parameter timeout: the maximum time to wait. Nil waits forever.
     public func result<Output: Decodable & Sendable>(
         of id: String, as type: Output.Type, timeout: Duration? = nil
     ) async throws -> Output {
         try await router.result(of: id, as: type, timeout: timeout)
     }
 
-    /// All that is recorded of a run, and what it waits for.
-    /// - Throws: `WorkflowError` with `notFound`, and with `unavailable` where its cluster does not answer, which then
-    ///   says why: it has no quorum, or the run is on its way to another one.
+    /// Returns the recorded state of a run, and what the run is waiting for.
+    /// - Throws: `WorkflowError` with `notFound`, or with `unavailable` if the run's cluster does not answer. The
+    ///   message then gives the cause: the cluster has no quorum, or the run is moving to another cluster.
     public func describe(_ id: String) async throws -> WorkflowDescription {
         do {
             return try await router.perform(DescribeRun(id: id), on: id)
@@ -55,51 +57,52 @@ extension Node {
         }
     }
 
-    /// The values that a run has recorded under a key, in their order, page by page.
-    /// - Parameter start: the number of the first; they are counted from 0.
+    /// Returns a page of the checkpoint values that a run recorded under a key, oldest first.
+    /// - Parameter start: the number of the first value, counted from 0.
     public func checkpoints(
         _ name: String, of id: String, from start: UInt64 = 0, limit: Int = 100
     ) async throws -> CheckpointPage {
         try await router.perform(ReadCheckpoints(id: id, key: name, start: start, limit: limit), on: id)
     }
 
-    /// What a run has recorded, in the order of time, with its beginning and its end: page by page.
+    /// Returns a page of a run's history in chronological order, with the run's start and outcome.
     /// - Parameters:
-    ///   - after: what the page before named as `next`; nil begins with the first event.
-    ///   - withValues: also what was recorded, and input and output.
+    ///   - after: the `next` cursor of the previous page. Nil starts at the first event.
+    ///   - withValues: whether to include recorded values, the input and the output.
     public func history(
         of id: String, after: String? = nil, limit: Int = 100, withValues: Bool = false
     ) async throws -> WorkflowHistory {
         try await router.perform(ReadHistory(id: id, after: after, limit: limit, withValues: withValues), on: id)
     }
 
-    /// All that a run has recorded, with the values, in memory: what `replay(history:against:)` of FlotillaSimulation
-    /// takes.
+    /// Loads a run's complete history into memory, including values.
+    ///
+    /// You can pass the history to `replay(history:against:)` in FlotillaSimulation.
     public func wholeHistory(of id: String) async throws -> WorkflowHistory {
         try await WorkflowHistory.whole(of: id) { after in
             try await self.history(of: id, after: after, limit: WorkflowLimits.listLimitMax, withValues: true)
         }
     }
 
-    /// Does something to a run: cancels, terminates, pauses, resumes it, or runs a failed one again. Returns once that is
-    /// durable on a majority.
-    /// - Parameter reason: kept with the run.
-    /// - Returns: the run as it stands then.
-    /// - Throws: `WorkflowError` with `notFound`, or `wrongState` where the run's status does not allow it.
+    /// Cancels, terminates, pauses, resumes or retries a run, and returns after the action is durable on a quorum.
+    /// - Parameter reason: a note that is stored with the run.
+    /// - Returns: the state of the run after the action.
+    /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the run's status does not allow the action.
     @discardableResult
     public func control(_ id: String, _ action: WorkflowAction, reason: String = "") async throws -> WorkflowInfo {
         try await router.perform(ControlRun(id: id, action: action, reason: reason), on: id)
     }
 
-    /// Follows what a run emits (`WorkflowContext.emit`), from wherever it runs, until it has ended: the values in their
-    /// order, each once.
+    /// Streams the values that a run emits with `WorkflowContext.emit`, until the run finishes.
+    ///
+    /// Each value arrives once and in order, whichever node executes the run.
     ///
     /// ```swift
     /// for try await line in node.stream(of: "import-7", as: Int.self) { print(line.value) }
     /// ```
-    /// - Parameter after: the position of an element that was seen; nil begins with the oldest that is kept.
-    /// - Throws: by `next()`, `WorkflowError` with `notFound`, `invalidPage`, `undecodableResult`, or `unavailable` and
-    ///   `stopped`, behind which another node, or this one later, goes on from the last position.
+    /// - Parameter after: the position of the last element that you saw. Nil starts at the oldest retained value.
+    /// - Throws: from `next()`, `WorkflowError` with `notFound`, `invalidPage`, `undecodableResult`, `unavailable` or
+    ///   `stopped`. After the last two, resume from the last position, on another node or later on this one.
     public func stream<Value: Decodable & Sendable>(
         _ stream: String = WorkflowStreams.standard, of id: String, as type: Value.Type, after: String? = nil
     ) -> WorkflowStream<Value> {
@@ -109,18 +112,21 @@ extension Node {
         }
     }
 
-    /// Begins a run with what another one had recorded before a step: it does that step and all that follows again, by the
-    /// code that its node has now. The other run is not changed, and may have ended.
+    /// Starts a new run from a copy of another run's history, up to but excluding a step.
     ///
-    /// A child whose end the body had not met by then is started anew; messages that it had not received are not the new
-    /// run's, and an awakeable that it waits for has another token.
+    /// The new run executes that step and everything after it with the currently deployed code. The source run is not
+    /// changed, and can be open or finished.
+    ///
+    /// A child whose outcome the source had not received by that step is started again. Messages that the source had
+    /// not received are not copied. A pending awakeable gets a new token.
     /// - Parameters:
-    ///   - step: its name; it may be one that has no result yet, but has failed or told its progress.
-    ///   - occurrence: counts the uses of the name, from 0.
-    ///   - newID: nil makes one. The same fork again finds the run of the first one.
-    /// - Throws: `WorkflowError` with `notFound`; `invalidInput` where the run has not recorded the step, or where more than
-    ///   7 MiB of what it recorded before are in the history (see `WorkflowLimits.stepsInMemory`); `wrongState` where it
-    ///   had heard by then that it is to end; `conflict` where the id is taken.
+    ///   - step: the step's name. It can be a step that has no result yet, but has failed or reported progress.
+    ///   - occurrence: which use of the name to fork from, counted from 0.
+    ///   - newID: the workflow ID of the new run. Nil generates one. Repeating a fork with the same ID returns the
+    ///     existing run.
+    /// - Throws: `WorkflowError` with `notFound`; `invalidInput` if the run has not recorded the step, or if more than
+    ///   7 MiB of its earlier records are only on disk (see `WorkflowLimits.stepsInMemory`); `wrongState` if the run
+    ///   had received a cancellation by that step; `conflict` if the ID is taken.
     @discardableResult
     public func fork(
         _ id: String, from step: String, occurrence: UInt64 = 0, id newID: String? = nil
@@ -128,14 +134,16 @@ extension Node {
         try await router.fork(id, from: step, occurrence: occurrence, as: newID)
     }
 
-    /// Removes a run that has ended, with everything that it recorded. Its id can be used again.
-    /// - Throws: `WorkflowError` with `notFound`, or `wrongState` for a run that has not ended.
+    /// Deletes a finished run and its history. Its workflow ID can then be reused.
+    /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the run has not finished.
     public func prune(_ id: String) async throws { _ = try await router.perform(PruneRun(id: id), on: id) }
 
-    /// Removes the runs that ended and that `retention` does not keep, in portions, so that everything else goes on
-    /// meanwhile. By itself the cluster does so by `NodeConfiguration.retention`.
-    /// - Parameter limit: how many at most.
-    /// - Returns: how many were removed, and whether there are more to remove.
+    /// Deletes the finished runs that `retention` does not keep.
+    ///
+    /// Runs are deleted in batches, so that other work is not blocked. The cluster also prunes automatically, according
+    /// to `NodeConfiguration.retention`.
+    /// - Parameter limit: the maximum number of runs to delete.
+    /// - Returns: the number of deleted runs, and whether more remain to be deleted.
     @discardableResult
     public func pruneFinished(
         keeping retention: WorkflowRetention, limit: Int = .max
@@ -143,15 +151,15 @@ extension Node {
         try await router.pruneFinished(keeping: retention, limit: limit)
     }
 
-    /// Runs in the order of their starts, page by page.
-    /// - Parameter after: what the page before named as `next`; nil begins with the oldest.
+    /// Returns a page of runs, in the order in which they started.
+    /// - Parameter after: the `next` cursor of the previous page. Nil starts at the oldest run.
     public func list(
         _ filter: WorkflowFilter = WorkflowFilter(), after: String? = nil, limit: Int = 100
     ) async throws -> WorkflowPage {
         try await router.list(filter, after: after, limit: limit)
     }
 
-    /// How many runs there are, by status; each cluster's part is as of a moment after the call.
+    /// Counts the runs that match a filter, by status. The count is linearizable within each cluster.
     public func count(_ filter: WorkflowFilter = WorkflowFilter()) async throws -> WorkflowCount {
         try await router.count(filter)
     }

@@ -2,22 +2,27 @@ import FlotillaAPI
 import FlotillaIO
 import FlotillaValues
 
-/// A sign-in service outside the fleet whose JSON Web Tokens are accepted: signed by RS256, ES256 or EdDSA.
+/// An external identity provider whose JSON Web Tokens (JWTs) the fleet accepts.
+///
+/// Tokens must be signed with RS256, ES256 or EdDSA.
 public struct TokenIssuer: Hashable, Sendable {
-    /// The path of its keys, a JWK Set as its `jwks_uri` answers. A token with another key has the file read again.
+    /// The path of the issuer's public keys: a JWK Set, as served at its `jwks_uri`. A token with an unknown key makes
+    /// the node reload the file.
     public var keys: String
-    /// What its tokens say as `iss`, letter by letter.
+    /// The exact value that a token's `iss` claim must have.
     public var name: String
-    /// What has to be among their `aud`.
+    /// A value that a token's `aud` claim must contain.
     public var audience: String
-    /// The claim that holds reader, writer, operator or admin, or a list of which the strongest counts.
+    /// The claim that holds the role: reader, writer, operator or admin. If the claim is a list, the most privileged
+    /// role applies.
     public var roleClaim: String
 
+    /// Creates the settings of an issuer.
     /// - Parameters:
     ///   - keys: the path of a JWK Set.
-    ///   - name: the issuer's, as its tokens have it.
-    ///   - audience: whom the tokens are for.
-    ///   - roleClaim: "role" by default.
+    ///   - name: the required `iss` claim.
+    ///   - audience: the required `aud` claim.
+    ///   - roleClaim: the claim that holds the role. The default is "role".
     public init(keys: String, name: String, audience: String, roleClaim: String = "role") {
         (self.keys, self.name, self.audience, self.roleClaim) = (keys, name, audience, roleClaim)
     }
