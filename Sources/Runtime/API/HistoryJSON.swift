@@ -70,8 +70,8 @@ package enum HistoryJSON {
 }
 
 extension WorkflowHistory {
-    /// Reads what `flotilla workflow history ID --json` wrote. Times are as fine as that writes them, to a microsecond.
-    /// - Throws: `WorkflowError` with `invalidInput`, which says what is missing.
+    /// Parses the output of `flotilla workflow history ID --json`. Times in that format have microsecond precision.
+    /// - Throws: `WorkflowError` with `invalidInput` and a message that names the missing field.
     public init(json bytes: [UInt8]) throws {
         let document: [String: JSONText]
         do throws(JSONError) {

@@ -1,26 +1,28 @@
 import FlotillaIO
 
-/// Files by which a client knows nodes, and by which they know it: PEM, as `flotilla certs` and other authorities write
-/// them.
+/// The TLS files with which a client verifies nodes and authenticates to them.
+///
+/// The files are in PEM format, as written by `flotilla certs` and other certificate authorities (CAs).
 public struct ClientCertificates: Hashable, Sendable {
-    /// The path of the authorities' certificates that those of nodes must come from.
+    /// The path of the CA certificates that node certificates must chain to.
     public var authorities: String
-    /// The path of the client's certificate; nil for a client that has none.
+    /// The path of the client's certificate, or nil if the client has none.
     public var certificate: String?
-    /// The path of its key.
+    /// The path of the client's private key.
     public var key: String?
 
+    /// Creates a TLS configuration from file paths.
     /// - Parameters:
-    ///   - authorities: the path of their certificates.
-    ///   - certificate: its path, or nil.
-    ///   - key: its path, which goes with the certificate.
+    ///   - authorities: the path of the CA certificates.
+    ///   - certificate: the path of the client's certificate, or nil.
+    ///   - key: the path of that certificate's private key.
     public init(authorities: String, certificate: String? = nil, key: String? = nil) {
         self.authorities = authorities
         self.certificate = certificate
         self.key = key
     }
 
-    /// The files of a client in a folder, by the names that `flotilla certs create-client NAME` gives them.
+    /// Uses the files that `flotilla certs create-client NAME` wrote to a folder.
     public init(folder: String, name: String) {
         self.init(
             authorities: "\(folder)/ca.crt", certificate: "\(folder)/client-\(name).crt",

@@ -3,13 +3,13 @@ package import FlotillaIO
 import FlotillaValues
 public import FlotillaWorkflows
 
-/// Starts workflows on a fleet, and hears of their ends, from a process that is no node: one connection, over which any
-/// number of requests are under way at a time.
+/// A client that starts workflows and waits for their results from a process that is not a node.
 ///
-/// It is connected to one of the nodes that it was given, any of which answers for the whole fleet. Where that one ends or
-/// falls silent the client goes on with the next, and sends again what had no answer: starts and waits may be repeated.
+/// The client multiplexes concurrent requests over one connection to one of the given nodes. Any node can serve
+/// requests for the whole fleet. If that node stops or becomes unreachable, the client connects to the next one and
+/// resends the unanswered requests. Starts and waits are safe to resend.
 public final class FlotillaClient: Sendable {
-    /// How long a request waits for a node that answers it.
+    /// The maximum time that a request waits for a node to answer.
     public static let timeLimit: Duration = .seconds(30)
     /// How long one wait for a run's end is; then the client asks again.
     private static let waitMax: Duration = .seconds(10)
@@ -25,13 +25,14 @@ public final class FlotillaClient: Sendable {
     fileprivate func start() async { await connection.start() }
     fileprivate func stop() async { await connection.stop() }
 
-    /// Starts a workflow, or finds the run that an earlier start with the same id and an equal input made. Returns once the
-    /// start is durable on a majority.
+    /// Starts a workflow, or returns the existing run that has the same ID and an equal input.
+    ///
+    /// This method returns after the start is durable on a quorum.
     /// - Parameters:
-    ///   - id: makes it safe to send the start again, which the client does where a node ends before it has answered. Then
-    ///     `StartedRun.existed` may be said of a run that this start has made.
-    ///   - attributes: what lists find it by.
-    /// - Throws: `WorkflowError` as `Node.start` does, and with `unavailable` where no node answered within `timeLimit`;
+    ///   - id: the workflow ID, which makes the start idempotent. The client resends the start if a node fails before
+    ///     it answers. `StartedRun.existed` can then be true for a run that this call created.
+    ///   - attributes: keys and values by which you can filter lists.
+    /// - Throws: the same `WorkflowError`s as `Node.start`, and `unavailable` if no node answered within `timeLimit`;
     ///   `CancellationError`.
     public func start<Input, Output>(
         _ workflow: Workflow<Input, Output>, id: String, input: Input, attributes: [String: String] = [:]
@@ -52,8 +53,9 @@ public final class FlotillaClient: Sendable {
         try await start(workflow, id: id, input: NoInput(), attributes: attributes)
     }
 
-    /// The same with JSON.
-    /// - Parameter version: nil takes the version of the run that the id has, else the newest.
+    /// Starts a workflow by name, with a JSON input.
+    /// - Parameter version: the workflow version. Nil uses the version of the existing run with this ID, or else the
+    ///   newest.
     public func start(
         type: String, version: UInt32? = nil, id: String, input: [UInt8], attributes: [String: String] = [:]
     ) async throws -> StartedRun {
@@ -62,9 +64,9 @@ public final class FlotillaClient: Sendable {
         return try decode { () throws(WireError) in try StartedRun(decodingForClients: answer) }
     }
 
-    /// Waits for the end of a run, wherever and whenever it was started.
-    /// - Parameter timeout: nil waits for ever.
-    /// - Throws: `WorkflowError` as `Node.result` does, and with `unavailable`; `CancellationError`.
+    /// Waits for a run to finish, and returns its output. The run can have been started by any client at any time.
+    /// - Parameter timeout: the maximum time to wait. Nil waits forever.
+    /// - Throws: the same `WorkflowError`s as `Node.result`, and `unavailable`; `CancellationError`.
     public func result<Output: Decodable & Sendable>(
         of id: String, as type: Output.Type, timeout: Duration? = nil
     ) async throws -> Output {
@@ -99,24 +101,26 @@ public final class FlotillaClient: Sendable {
     }
 }
 
-/// Connects to a fleet for as long as `body` runs, and returns what `body` returns. When this returns, the client's thread
-/// and connection have ended; requests that `body` left behind have failed with `stopped`.
-/// - Parameter addresses: where nodes take clients (`NodeConfiguration.clients`), "host:port" each; one is enough, and with
-///   more the client outlives the end of a node.
-/// - Throws: what `body` throws; `WorkflowError` with `unavailable` without an address; `LoopError` where the system has no
-///   thread to spare. A node that does not answer is no error before something is asked.
+/// Connects to a fleet for the duration of `body`, and returns the result of `body`.
+///
+/// When this function returns, the client's thread has ended and its connection is closed. Requests that were still
+/// pending have failed with `stopped`.
+/// - Parameter addresses: the client addresses of nodes (`NodeConfiguration.clients`), each as "host:port". One is
+///   enough. With several, the client can fail over to another node.
+/// - Throws: the error of `body`; `WorkflowError` with `unavailable` if `addresses` is empty; `LoopError` if a thread
+///   cannot be created. An unreachable node causes no error until you make a request.
 public func withFlotillaClient<Result: Sendable>(
     _ addresses: [String], _ body: (FlotillaClient) async throws -> Result
 ) async throws -> Result {
     try await withFlotillaClient(addresses, token: nil, network: TCPNetwork(), body)
 }
 
-/// The same with TLS, for nodes that have certificates.
+/// Connects to a fleet over TLS for the duration of `body`, and returns the result of `body`.
 /// - Parameters:
-///   - addresses: as above.
-///   - certificates: whom the client trusts, and its own certificate where it has one.
-///   - token: as `flotilla token create` shows it; nil for a client with a certificate.
-/// - Throws: also `WorkflowError` with `unavailable` and what is wrong with a certificate's file.
+///   - addresses: the client addresses of nodes, each as "host:port".
+///   - certificates: the CAs that the client trusts, and optionally its own certificate for mTLS.
+///   - token: a token from `flotilla token create`. Pass nil if the client has a certificate.
+/// - Throws: the same errors as without TLS; also `WorkflowError` with `unavailable` if a certificate file is invalid.
 public func withFlotillaClient<Result: Sendable>(
     _ addresses: [String], certificates: ClientCertificates, token: String? = nil,
     _ body: (FlotillaClient) async throws -> Result

@@ -5,7 +5,7 @@ import FlotillaValues
 public import FlotillaWorkflows
 import Glibc
 
-/// The commands of the `flotilla` executable, for any executable with workflows of its own:
+/// The `flotilla` command-line interface, for use in an executable that has its own workflows.
 ///
 /// ```swift
 /// @main struct Main {
@@ -13,14 +13,15 @@ import Glibc
 /// }
 /// ```
 public enum FlotillaCommand {
-    /// Runs the command that the process's arguments name, and ends the process: 0 after a success, 1 after a failure,
-    /// 64 if the arguments cannot be understood.
-    /// - Parameter workflows: what a node of this executable can run.
+    /// Runs the command in the process's arguments, and exits the process.
+    ///
+    /// The exit status is 0 on success, 1 on failure, 64 for invalid arguments, and 130 if the command was interrupted.
+    /// - Parameter workflows: the workflows that a node of this executable can run.
     public static func main(workflows: [any RegisterableWorkflow]) async -> Never {
         await main(workflows: workflows, services: [])
     }
 
-    /// The same for an executable that has services as well.
+    /// Runs the command in the process's arguments and exits, for an executable that also has services.
     public static func main(workflows: [any RegisterableWorkflow], services: [FleetService]) async -> Never {
         let status = await run(Array(CommandLine.arguments.dropFirst()), workflows: workflows, services: services)
         await LogLines.flush()
