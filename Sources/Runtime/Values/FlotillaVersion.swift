@@ -1,5 +1,5 @@
-/// This release.
+/// The version of this release.
 public enum FlotillaVersion {
-    /// Its number, as in a tag.
+    /// The version number, as in the release tag.
     public static let current = "0.1.0"
 }

@@ -1,33 +1,33 @@
-/// Why a node cannot start or go on.
+/// An error that prevents a node from starting, running or serving a request.
 public struct NodeError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What went wrong.
+    /// The kind of a node error.
     public enum Code: String, Sendable {
-        /// The configuration contradicts itself, or the machine.
+        /// The configuration is inconsistent, or does not fit the machine.
         case invalidConfiguration
         /// The data directory cannot be used.
         case dataUnusable
-        /// No seed answered, or the cluster refused this node.
+        /// No seed node answered, or the fleet rejected this node.
         case joinRefused
-        /// An address cannot be listened on, such as one that is in use.
+        /// The node cannot listen on an address, for example because the address is in use.
         case listenFailed
-        /// `Node.run` was called before; a node runs once.
+        /// `Node.run` was already called. A node can run only once.
         case alreadyRunning
-        /// The fleet has no node of that id.
+        /// The fleet has no node with this ID.
         case unknownNode
         /// This node has no replica of the group.
         case unknownGroup
-        /// There is no cluster of that id, or several whose ids begin so.
+        /// No cluster has this ID, or the ID prefix is ambiguous.
         case unknownCluster
-        /// Management does not take what was asked; nothing changed.
+        /// The management group rejected the request. Nothing was changed.
         case refused
-        /// The node has stopped, or stops.
+        /// The node has stopped or is stopping.
         case stopped
     }
-    /// For programs.
+    /// The machine-readable error code.
     public var code: Code
-    /// For people: what was wrong, and what to do.
+    /// A human-readable description of the error and its remedy.
     public var message: String
-    /// An error with words for people.
+    /// Creates an error from a code and a message.
     public init(_ code: Code, _ message: String) {
         self.code = code
         self.message = message

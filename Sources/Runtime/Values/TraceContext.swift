@@ -1,25 +1,26 @@
 package import FlotillaIO
 
-/// A place in a distributed trace, as W3C Trace Context (https://www.w3.org/TR/trace-context/) passes it on: which trace,
-/// and under which span.
+/// A trace ID and a span ID, as propagated by W3C Trace Context (https://www.w3.org/TR/trace-context/).
 public struct TraceContext: Hashable, Codable, Sendable, CustomStringConvertible {
-    /// 32 hexadecimal digits in lower case.
+    /// The trace ID, as 32 lowercase hexadecimal digits.
     public let traceID: String
-    /// 16 of them.
+    /// The span ID, as 16 lowercase hexadecimal digits.
     public let spanID: String
-    /// Bit 0: somebody records the trace.
+    /// The trace flags. Bit 0 means that the trace is sampled.
     public let flags: UInt8
-    /// What vendors add; passed on as it is.
+    /// Vendor-specific data, which is propagated unchanged.
     public let tracestate: String
 
     /// Of longer ones the entries at the end are left out.
     package static let tracestateBytesMax = 512
 
+    /// Parses the W3C Trace Context headers.
     /// - Parameters:
-    ///   - traceparent: as in the HTTP header, such as
-    ///     `00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01`; of a version that is not known yet what this one knows.
-    ///   - tracestate: as in the other header.
-    /// - Returns: nil for what is no traceparent: whoever gets one begins a trace of its own.
+    ///   - traceparent: the value of the `traceparent` header, such as
+    ///     `00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01`. For a future version of the format, only the
+    ///     known fields are read.
+    ///   - tracestate: the value of the `tracestate` header.
+    /// - Returns: nil if `traceparent` is invalid. The receiver should then start a new trace.
     public init?(traceparent: String, tracestate: String = "") {
         let text = Array(traceparent.utf8)
         let isDigit: (UInt8) -> Bool = {
@@ -58,11 +59,12 @@ public struct TraceContext: Hashable, Codable, Sendable, CustomStringConvertible
         (self.traceID, self.spanID, self.flags, self.tracestate) = (traceID, spanID, flags, tracestate)
     }
 
-    /// Whether somebody wants to see the trace; a `SpanSink` is told of no others.
+    /// Whether the trace is sampled. A `SpanSink` receives only the spans of sampled traces.
     public var isSampled: Bool { flags & 1 == 1 }
 
-    /// What goes into the header of a request that belongs to this span. Of the flags that is the first: what others mean
-    /// is not known here, and they must be zero then.
+    /// The `traceparent` header for a request that belongs to this span.
+    ///
+    /// Only the sampled flag is propagated, because unknown flags must be set to zero.
     public var traceparent: String { text(flags: flags & 1) }
 
     private func text(flags: UInt8) -> String {

@@ -1,113 +1,121 @@
-/// Why a workflow or a request about one went wrong.
+/// An error in a workflow, or in a request that concerns a workflow.
 public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What went wrong, for programs.
+    /// The machine-readable kind of a workflow error.
     public enum Code: String, Sendable {
         // In a run: the body may catch these; otherwise the run fails with them.
-        /// Two running steps, or sleeps, have one name.
+        /// Two concurrent steps or sleeps have the same name.
         case duplicateStep
         /// A result, a checkpoint or an output is larger than the limit.
         case resultTooLarge
-        /// A name of a workflow, a step or the like is empty, too long, or begins with "$".
+        /// The name of a workflow, a step or another call is empty, is too long, or starts with "$".
         case invalidName
-        /// A value cannot be written as JSON.
+        /// A value cannot be encoded as JSON.
         case unencodable
-        /// An input is not of the type that the workflow takes.
+        /// An input cannot be decoded as the type that the workflow takes.
         case undecodableInput
-        /// What was recorded is not of the type that is asked for. A run whose steps are recorded as something else
-        /// than its code asks for does not fail: it is paused, with the difference as the reason.
+        /// A recorded value cannot be decoded as the requested type.
+        ///
+        /// If a run's code cannot decode its recorded steps, the run does not fail. It is paused, with the mismatch as
+        /// the reason.
         case undecodableResult
-        /// A payload was written by a codec, or encrypted with a key, that this node does not have. A run that meets
-        /// one does not fail: it stops on this node, until the node is started again with the key.
+        /// A payload was written with a codec or a key that this node does not have.
+        ///
+        /// A run that encounters such a payload does not fail. It stops on this node until the node is restarted with
+        /// the key.
         case unknownPayloadKey
-        /// What was recorded of a payload does not open with its key. As above.
+        /// A recorded payload cannot be decoded with its key. The effect on a run is the same as for
+        /// `unknownPayloadKey`.
         case damagedPayload
-        /// A stored payload is not where the node's `PayloadStore` looks for it, or is not what was stored, or the
-        /// node has no such store.
+        /// A stored payload is missing from the node's `PayloadStore` or does not match its hash, or the node has no
+        /// store.
         case payloadUnavailable
         /// The context was used after its run had ended.
         case contextEnded
-        /// A step failed in all the attempts that its policy allows, or threw an error that is not kept as itself;
-        /// `failure` is the last one's. Recorded.
+        /// A step exhausted its retry policy, or threw an error that cannot be recorded as its own type.
+        ///
+        /// `failure` describes the last attempt. This error is recorded.
         case stepFailed
-        /// A step that runs at most once had begun when its owner was lost: whether it did its work is unknown.
-        /// Recorded.
+        /// An at-most-once step had started when its owner was lost, or its attempt timed out. Whether it had its
+        /// effect is unknown. This error is recorded.
         case outcomeUnknown
-        /// An attempt at a step took longer than its policy allows.
+        /// An attempt of a step exceeded a timeout of its retry policy.
         case stepTimedOut
         /// The run was cancelled. Each branch gets this error once; the cleanup steps that follow are recorded.
         case cancelled
 
-        /// An attribute's name or value is not allowed, or there are too many.
+        /// An attribute's name or value is invalid, or there are too many attributes.
         case invalidAttribute
-        /// The run has told others too much that has not arrived, or has too many children.
+        /// The run has too many undelivered outgoing messages, or too many children.
         case outboxFull
 
-        /// A step that was to undo something failed for good; `failure` is why there was something to undo.
+        /// An undo step failed permanently. `failure` is the error that triggered the compensation.
         case compensationFailed
-        /// Whoever was asked said no: the body to an update, an outside system to an awakeable, a node to a client that may not
-        /// ask for this.
+        /// A workflow rejected an update, an external system rejected an awakeable, or a node denied a client's
+        /// request. A query handler or an object's method that throws causes this error too.
         case rejected
 
         // From requests.
         /// An input is larger than the limit.
         case inputTooLarge
-        /// The input is not JSON.
+        /// The input is not valid JSON, or an argument is invalid.
         case invalidInput
-        /// The id belongs to a run of another type, version or input.
+        /// The ID belongs to a run with a different type, version or input.
         case conflict
         /// No node ever registered this type and version.
         case unknownWorkflow
-        /// There is no such run, or what was named of it.
+        /// The run, or the requested part of it, does not exist.
         case notFound
         /// The run's state does not allow the call: for example, pruning an open run, retrying a run that has
         /// compensated, or waiting for a message inside a step.
         case wrongState
-        /// Too many messages wait for the run, or too large ones; send again once it has received some.
+        /// The run's pending messages exceed the limit on their number or size. Retry after the run has received some.
         case mailboxFull
-        /// A message of a sender whose message before has not come.
+        /// The sender's previous message has not arrived.
         case messageOutOfOrder
-        /// The workflow's code has no answer to a query of that name.
+        /// The workflow has no handler for a query of that name.
         case unknownQuery
         /// The object has no method of that name.
         case unknownMethod
-        /// The awakeable was completed before, with something else.
+        /// The awakeable was already completed with a different outcome.
         case alreadyCompleted
-        /// What says where a page begins did not come from a page before.
+        /// The pagination cursor is invalid.
         case invalidPage
-        /// The disk of the node that was asked is full; nothing was done, and another node may do it.
+        /// The disk of the node that received the request is full. The request had no effect, and you can retry it on
+        /// another node.
         case diskFull
         /// The run failed; `failure` says why.
         case failed
-        /// The run was ended from outside; the message says why.
+        /// The run was terminated. The message gives the reason.
         case terminated
         /// A wait or `WorkflowContext.withTimeout` timed out. The run itself continues.
         case timedOut
-        /// Too many requests wait already; try again later. See `AdmissionLimits`.
+        /// The node has too many pending requests, or uses too much memory. Retry later. See `AdmissionLimits`.
         case overloaded
-        /// As many runs as `AdmissionLimits` allows have not ended; nothing was begun, and the same start may be sent
-        /// again.
+        /// The limit on unfinished runs in `AdmissionLimits` has been reached. No run was started, and you can retry
+        /// the start.
         case tooManyWorkflows
-        /// The group did not answer; whether it did what was asked is unknown. Asking again with the same id is safe.
+        /// The group did not answer, so the outcome of the request is unknown. It is safe to retry with the same ID.
         case unavailable
-        /// This node stops.
+        /// The node is stopping or has stopped.
         case stopped
-        /// Two registered workflows have one name and version.
+        /// Two registered workflows have the same name and version.
         case duplicateWorkflow
-        /// The group's answer is not one that this version knows.
+        /// The group sent an answer that this version does not recognize.
         case unexpectedAnswer
     }
-    /// For programs.
+    /// The machine-readable error code.
     public var code: Code
-    /// For people: what was wrong, and what to do.
+    /// A human-readable description of the error and its remedy.
     public var message: String
-    /// What the run's body threw, with `failed`; what the step's body threw, with `stepFailed`.
+    /// The underlying failure: the workflow function's error for `failed`, or the step closure's error for
+    /// `stepFailed`.
     public var failure: WorkflowFailure?
     /// How a run ends that does not catch it; nil for the error itself.
     package var ending: WorkflowFailure?
     /// A step that throws this error is not retried, whatever its policy says.
     package var isPermanent = false
 
-    /// An error with words for people.
+    /// Creates an error from a code and a message.
     public init(_ code: Code, _ message: String, failure: WorkflowFailure? = nil) {
         self.code = code
         self.message = message
@@ -123,7 +131,7 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
         return error
     }
 
-    /// When the same request may be sent again, of errors that pass by themselves.
+    /// The suggested delay before you retry the request, or nil if the error is not transient.
     public var retryAfter: Duration? {
         switch code {
         case .tooManyWorkflows: .seconds(5)

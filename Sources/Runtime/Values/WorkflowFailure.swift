@@ -1,13 +1,13 @@
-/// Why a run failed: what its body threw.
+/// The recorded form of an error that a workflow function or a step threw.
 public struct WorkflowFailure: Hashable, Codable, Sendable, CustomStringConvertible {
     /// The error's type, such as `PaymentDeclined` or `WorkflowError.duplicateStep`.
     public var type: String
-    /// For people: what the error said, cut at `WorkflowLimits.failureMessageBytesMax`.
+    /// The error's human-readable description, truncated to `WorkflowLimits.failureMessageBytesMax`.
     public var message: String
     /// The application's own error at the root of this failure. It does not count for equality.
     package var cause: Cause?
 
-    /// A failure as it stands in a record.
+    /// Creates a failure from an error's type and message.
     public init(type: String, message: String) {
         self.type = type
         self.message = message

@@ -1,67 +1,82 @@
 import FlotillaActors
 
-/// What the workflow engine takes, and what it does at the limit.
+/// The size and time limits of the workflow engine.
 public struct WorkflowLimits: Hashable, Sendable {
-    /// A step's result, a checkpoint or an output above this is refused with `resultTooLarge`. Bytes of JSON, at most
-    /// `payloadBytesMax`.
+    /// The maximum size of a step result, a checkpoint or an output, in bytes of JSON.
+    ///
+    /// A larger value is rejected with `resultTooLarge`. The limit can be at most `payloadBytesMax`.
     public var resultBytesMax = 4 << 20
-    /// An input above this is refused with `inputTooLarge`. Bytes of JSON, at most `payloadBytesMax`.
+    /// The maximum size of an input, in bytes of JSON.
+    ///
+    /// A larger input is rejected with `inputTooLarge`. The limit can be at most `payloadBytesMax`.
     public var inputBytesMax = 4 << 20
     /// How long a running step may take to finish and be recorded when its node stops or its run is paused. The step is
     /// then cancelled. If it ignores the cancellation for the same time again, it is logged and abandoned.
     public var stepGracePeriod: Duration = .seconds(10)
 
-    /// A run whose body has only waited for so long, and will for so long, leaves memory: its body is stopped as by a
-    /// takeover, and replayed when there is something to go on with. A millisecond longer for each thing that it has
-    /// recorded. Nil keeps all runs in memory.
+    /// The idle time after which a run is evicted from memory. Nil keeps all runs in memory.
     ///
-    /// What a branch of the body does outside of steps, while another one waits, is begun anew then.
+    /// A run is evicted if it has only waited for this long, and is not due to wake within the same time. For a run
+    /// with a long history, the threshold is at least one millisecond per recorded event. The workflow function is
+    /// stopped as in a failover, and is replayed when the run wakes up.
+    ///
+    /// Work that one branch does outside steps while another branch waits is restarted by that replay.
     public var restsAfter: Duration? = .seconds(10)
 
-    /// So many bodies may be in memory on this node, of one cluster, while more are replayed that came from another node: the
-    /// rest of those follow as others end, or only wait, which they do for a moment then and not for `restsAfter`. Where none
-    /// of them does, a hundred follow each second. A body takes some 20 KiB.
+    /// The number of workflow functions in memory, per cluster on this node, above which replays after a failover are
+    /// throttled.
+    ///
+    /// The remaining runs are replayed as others finish or become idle. Idle runs are then evicted after a moment,
+    /// instead of after `restsAfter`. If no run makes room, 100 more are replayed each second. A function in memory
+    /// takes about 20 KiB.
     public var replayedBodiesMax = 10_000
 
-    /// So many results of steps of one name a run holds in memory, the latest, and up to a quarter more. Those before them
-    /// are on the disk, beside the history of checkpoints, so that a run which takes the same steps again and again needs
-    /// no more memory with each. A body that is replayed reads them back. At least 1.
+    /// The number of most recent results of each step name that a run keeps in memory. It must be at least 1.
+    ///
+    /// A run can hold up to 25% more. Older results are on disk with the checkpoint history, and a replay reads them
+    /// back. A run that repeats the same steps in a loop therefore uses constant memory.
     public var stepsInMemory = 256
 
-    /// So many bytes of large values a cluster holds in memory of runs that have ended. What is above that is on the disk,
-    /// beside the history of checkpoints, of those that ended first before others, and is read back when it is asked for.
+    /// The maximum size, in bytes, of the large values of finished runs that a cluster keeps in memory.
+    ///
+    /// Above the limit, the values of the runs that finished first move to disk with the checkpoint history. They are
+    /// read back on demand.
     public var endedBytesInMemory = 32 << 20
 
-    /// How often a step's progress is recorded at most; see `StepContext.heartbeat(_:)`.
+    /// The minimum interval between two recordings of a step's progress. See `StepContext.heartbeat(_:)`.
     public var progressInterval: Duration = .seconds(1)
 
     /// Runs that one command removes. With ten ticks a second a leader removes ten times as many, which keeps up with
     /// whatever a group can run, and holds up its loop for about a millisecond each.
     package var prunePortion = 1_000
 
-    /// The limits that nodes have by default.
+    /// Creates the default limits.
     public init() {}
 
-    /// What `resultBytesMax` and `inputBytesMax` may be at most: a command of 8 MiB holds it. What is larger belongs into
-    /// a store of its own, with its address as the result.
+    /// The upper bound of `resultBytesMax` and `inputBytesMax`, so that a value fits in an 8 MiB command.
+    ///
+    /// Put larger values in an external store, and return a reference to them.
     public static let payloadBytesMax = Command.sizeLimit - (64 << 10)
-    /// Names of workflows, steps and checkpoints above this, and empty ones, are refused with `invalidName`.
+    /// The maximum length of a workflow, step or checkpoint name, in bytes. Longer and empty names are rejected with
+    /// `invalidName`.
     public static let nameBytesMax = 256
-    /// Workflow ids above this, and empty ones, are refused with `invalidName`.
+    /// The maximum length of a workflow ID, in bytes. Longer and empty IDs are rejected with `invalidName`.
     public static let workflowIDBytesMax = 512
-    /// A reason for what is done to a run is refused above this, with `invalidInput`.
+    /// The maximum length of the reason for an action on a run, in bytes. A longer reason is rejected with
+    /// `invalidInput`.
     public static let reasonBytesMax = 4 << 10
-    /// A failure's message is cut here.
+    /// The length in bytes to which a failure's message is truncated.
     public static let failureMessageBytesMax = 64 << 10
-    /// A signal, an update, its answer, or what completes an awakeable is refused above this. Bytes of JSON.
+    /// The maximum size of a signal, an update, an update's reply or an awakeable's value, in bytes of JSON.
     public static let messageBytesMax = 1 << 20
-    /// How far a step is, is refused above this. Bytes of JSON.
+    /// The maximum size of a step's progress, in bytes of JSON.
     public static let progressBytesMax = 64 << 10
-    /// So many messages may wait for a run; what comes above is refused with `mailboxFull` until it has received some.
+    /// The maximum number of pending messages per run. Further messages are rejected with `mailboxFull` until the run
+    /// receives some.
     public static let waitingMessagesMax = 10_000
-    /// So many bytes of messages may wait for a run; above that as well.
+    /// The maximum total size of a run's pending messages, in bytes. Further messages are rejected with `mailboxFull`.
     public static let waitingMessageBytesMax = 16 << 20
-    /// A page of a list is cut here.
+    /// The maximum page size of a list.
     public static let listLimitMax = 1_000
     /// How many runs one look at the state examines for a list; a longer search takes several looks, so that it
     /// does not hold up the loop.
@@ -70,17 +85,20 @@ public struct WorkflowLimits: Hashable, Sendable {
     package static let assignmentInboxMax = 4_096
     /// A wait for something from outside that lasts longer is recorded, for `WorkflowDescription.waits`.
     package static let waitAnnouncedAfter: Duration = .seconds(1)
-    /// So much of what a run has told others may be on its way; what comes above is refused with `outboxFull`.
+    /// The maximum number of undelivered outgoing messages per run. Further messages are rejected with `outboxFull`.
     public static let postsMax = 10_000
-    /// So many bytes of that; above that as well.
+    /// The maximum total size of a run's undelivered outgoing messages, in bytes. Further messages are rejected with
+    /// `outboxFull`.
     public static let postBytesMax = 16 << 20
-    /// Children of a run that have not ended, or whose end its body has not asked for; above that as well.
+    /// The maximum number of a run's children that are open or whose result it has not awaited. Further children are
+    /// rejected with `outboxFull`.
     public static let childrenMax = 10_000
-    /// Attributes of a run; more are refused with `invalidAttribute`, as are longer names and values than the next two.
+    /// The maximum number of attributes per run. More attributes, and names or values that are too long, are rejected
+    /// with `invalidAttribute`.
     public static let attributesMax = 32
-    /// In bytes, the longest name of an attribute.
+    /// The maximum length of an attribute's name, in bytes.
     public static let attributeNameBytesMax = 64
-    /// In bytes, the longest value of an attribute.
+    /// The maximum length of an attribute's value, in bytes.
     public static let attributeValueBytesMax = 256
     /// A sleep looks at the wall clock at least this often, in case it was set forward.
     package var wallClockCheckInterval: Duration = .seconds(600)

@@ -1,18 +1,22 @@
-/// Which runs a cluster keeps after their end. The others are removed with everything that they recorded: they are not
-/// found any more, and their workflow ids can be used again.
+/// The retention policy for finished runs.
 ///
-/// The node that leads the workflows' group applies its own configuration, so all nodes should have the same. Ages go
-/// by the group's time, which is the highest that any node's wall clock has shown to it.
+/// Runs outside the policy are deleted with their history. They can no longer be found, and their workflow IDs can be
+/// reused.
+///
+/// The leader of the workflows' group applies its own configuration, so give all nodes the same policy. Ages are
+/// measured by the group's clock, which is the highest wall-clock time that any node has reported to the group.
 public struct WorkflowRetention: Hashable, Codable, Sendable {
-    /// A run that ended so long ago is removed; nil keeps runs of any age. 30 days by default.
+    /// The time after which a finished run is deleted. Nil keeps runs of any age. The default is 30 days.
     public var age: Duration?
-    /// Where more runs have ended, those that ended first are removed; nil keeps any number. 100,000 by default: runs
-    /// that have ended stay in memory and in snapshots.
+    /// The maximum number of finished runs. Above it, the runs that finished first are deleted. Nil keeps any number.
+    ///
+    /// The default is 100,000, because finished runs stay in memory and in snapshots.
     public var count: Int?
 
+    /// Creates a retention policy.
     /// - Parameters:
-    ///   - age: not negative.
-    ///   - count: not negative.
+    ///   - age: the maximum age, which must not be negative.
+    ///   - count: the maximum number of runs, which must not be negative.
     public init(age: Duration? = .seconds(30 * 86_400), count: Int? = 100_000) {
         precondition(age.map { $0 >= .zero } ?? true, "an age of \(age ?? .zero) is negative")
         precondition(count.map { $0 >= 0 } ?? true, "a count of \(count ?? 0) is negative")
@@ -20,6 +24,6 @@ public struct WorkflowRetention: Hashable, Codable, Sendable {
         self.count = count
     }
 
-    /// Nothing is removed but by hand.
+    /// Keeps all runs until you prune them manually.
     public static let forever = WorkflowRetention(age: nil, count: nil)
 }

@@ -1,13 +1,14 @@
 private import FoundationEssentials
 
-/// Bytes, perhaps none, which are base64 text where their owner is coded: an array of numbers would be four times as
-/// long.
+/// A property wrapper that encodes bytes, or optional bytes, as base64 text.
+///
+/// An array of numbers would take up to four characters per byte.
 @propertyWrapper
 public struct Base64<Value: Base64Codable>: Hashable, Codable, Sendable {
     /// The bytes.
     public var wrappedValue: Value
 
-    /// Bytes as they are.
+    /// Wraps bytes.
     public init(wrappedValue: Value) { self.wrappedValue = wrappedValue }
 
     public init(from decoder: any Decoder) throws {
@@ -71,11 +72,12 @@ package enum Base64URL {
     }
 }
 
-/// What `Base64` wraps: bytes, or bytes that may be missing.
+/// A type that `Base64` can wrap: bytes or optional bytes.
 public protocol Base64Codable: Hashable, Sendable {
-    /// The bytes; nil where there are none.
+    /// The bytes, or nil if they are absent.
     var base64Bytes: [UInt8]? { get }
-    /// - Returns: nil where bytes are missing that must be there.
+    /// Creates a value from decoded bytes.
+    /// - Returns: nil if the bytes are absent and the type requires them.
     init?(base64Bytes: [UInt8]?)
 }
 

@@ -1,25 +1,25 @@
 import FlotillaIO
 
-/// Why bytes are not the JSON that was expected.
+/// An error from parsing JSON.
 public struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What is wrong with the bytes.
+    /// The kind of a JSON error.
     public enum Code: String, Sendable {
-        /// They are no JSON document.
+        /// The bytes are not a valid JSON document.
         case syntax
-        /// A key stands twice in an object.
+        /// An object has a duplicate key.
         case duplicateKey
-        /// Arrays and objects are nested deeper than they may be.
+        /// Arrays and objects exceed the maximum nesting depth.
         case tooDeep
-        /// A string is no UTF-8, or has half of a surrogate pair.
+        /// A string is not valid UTF-8, or contains an unpaired surrogate.
         case invalidText
-        /// A number fits neither into 64 bits nor into a `Double`.
+        /// A number fits in neither a 64-bit integer nor a `Double`.
         case numberOutOfRange
     }
-    /// For programs.
+    /// The machine-readable error code.
     public var code: Code
-    /// For people: what is wrong, and where.
+    /// A human-readable description of the error and its position.
     public var message: String
-    /// An error with words for people.
+    /// Creates an error from a code and a message.
     public init(_ code: Code, _ message: String) {
         self.code = code
         self.message = message
@@ -28,12 +28,12 @@ public struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 extension JSONValue {
-    /// How deep arrays and objects may be nested.
+    /// The maximum nesting depth of arrays and objects.
     public static let depthMax = 128
 
-    /// Reads one document (RFC 8259). It never traps, whatever the bytes.
-    /// - Throws: also for two equal keys in one object, and for an integer that neither 64 bits nor a double hold
-    ///   exactly: another reader would see another number.
+    /// Parses one JSON document (RFC 8259). Invalid input never causes a trap.
+    /// - Throws: `JSONError` for invalid JSON. Also for a duplicate key, and for an integer that neither 64 bits nor a
+    ///   double can represent exactly, because other parsers would read a different number.
     public init(parsing bytes: [UInt8]) throws(JSONError) {
         var parser = JSONParser<JSONValue>(bytes: bytes)
         self = try parser.document()

@@ -4,17 +4,17 @@ public enum JSONValue: Hashable, Sendable {
     case null
     /// `true` or `false`.
     case bool(Bool)
-    /// A whole number up to `Int64.max`, also where it is written as `1.0`.
+    /// An integer up to `Int64.max`, even if it is written as `1.0`.
     case integer(Int64)
-    /// Only for numbers above `Int64.max`.
+    /// An integer above `Int64.max`.
     case unsigned(UInt64)
-    /// Only for numbers that are not one of the two above.
+    /// A number that neither `integer` nor `unsigned` can represent.
     case number(Double)
-    /// Text.
+    /// A string.
     case string(String)
-    /// Values in their order.
+    /// An array.
     case array([JSONValue])
-    /// Values by their keys.
+    /// An object.
     case object([String: JSONValue])
 }
 
@@ -125,7 +125,7 @@ extension JSONValue: ExpressibleByBooleanLiteral, ExpressibleByIntegerLiteral,
     public init(floatLiteral value: Double) { self = JSONValue(canonical: value) }
     public init(stringLiteral value: String) { self = .string(value) }
     public init(arrayLiteral elements: JSONValue...) { self = .array(elements) }
-    /// Of two equal keys the last one counts.
+    /// Creates an object. If a key appears twice, the last value is used.
     public init(dictionaryLiteral elements: (String, JSONValue)...) {
         self = .object(Dictionary(elements) { $1 })
     }

@@ -1,19 +1,22 @@
 import FlotillaIO
 
-/// Encrypts payloads by AES-256-GCM: logs, snapshots and what is replicated hold no plain payload then. See
-/// `PayloadCodec` for what is none; requests that one node passes on to another are not encrypted by this.
+/// Encrypts payloads with AES-256-GCM, so that logs, snapshots and replication traffic contain no plaintext payloads.
+///
+/// `PayloadCodec` lists the data that is not a payload. This codec also does not encrypt requests that one node
+/// forwards to another.
 ///
 /// ```swift
 /// configuration.codec = PayloadCoding([ZstandardCodec(), try AESGCMCodec(keys: ["2026": new, "2025": old], current: "2026")])
 /// ```
-/// To change the key, first give all nodes the new one, then make it the current one. The old one stays until no run
+/// To rotate the key, first give all nodes the new key, and then make it the current key. Keep the old key until no run
 /// is left that was started with it.
 ///
-/// The nonce is derived from the payload by a key of its own (as SIV modes do, RFC 5297), so that equal payloads are
-/// equal bytes: a repeated start is recognised, and whoever reads the disk sees which payloads are equal, and how long
-/// they are, but nothing else of them.
+/// The nonce is derived from the payload with a separate key, as in SIV modes (RFC 5297). Equal payloads therefore have
+/// equal ciphertexts, which lets Flotilla detect a duplicate start. Someone who reads the disk learns the lengths of
+/// payloads and which payloads are equal, but nothing else about them.
 ///
-/// Its bytes: the length of the key's id, the id, the nonce, the encrypted payload, the tag. The id is authenticated.
+/// The format is the length of the key ID, the key ID, the nonce, the ciphertext and the tag. The key ID is
+/// authenticated.
 public struct AESGCMCodec: PayloadCodec {
     private struct Key: Sendable {
         let cipher: AES256GCM
@@ -26,9 +29,11 @@ public struct AESGCMCodec: PayloadCodec {
     public var name: String { "aes-256-gcm" }
     public var isEncrypting: Bool { true }
 
+    /// Creates a codec from a set of keys.
     /// - Parameters:
-    ///   - keys: by ids of 1 to 64 bytes, which are written beside what they encrypt; each of 32 random bytes.
-    ///   - current: the id of the one that encrypts.
+    ///   - keys: the keys by ID. Each key is 32 random bytes. An ID is 1 to 64 bytes, and is stored with each
+    ///     ciphertext.
+    ///   - current: the ID of the key that encrypts new payloads.
     /// - Throws: `PayloadError` with `invalidConfiguration`.
     public init(keys: [String: [UInt8]], current: String) throws(PayloadError) {
         var known: [String: Key] = [:]

@@ -1,13 +1,15 @@
 import FlotillaIO
 
-/// A `PayloadStore` in a directory that all nodes share: a network's file system, or one machine's disk for trying things.
+/// A `PayloadStore` in a directory that all nodes share, such as a network file system or, for development, a local
+/// disk.
 public struct DirectoryPayloadStore: PayloadStore {
     private let path: String
 
-    /// - Parameter path: made with the first payload where it is not there.
+    /// Creates a store in a directory.
+    /// - Parameter path: the directory. If it does not exist, it is created when the first payload is written.
     public init(_ path: String) { self.path = path }
 
-    /// On a thread of its own. The file appears under its name when it is whole, and on the disk.
+    /// Writes a payload on a separate thread. The file appears under its name only after it is complete and fsynced.
     /// - Throws: `FileError`.
     public func write(_ bytes: [UInt8], as name: String) async throws {
         let target = try file(name)

@@ -1,25 +1,27 @@
-/// What becomes of a value between its JSON and what is recorded of it, and back: compression, encryption, or another
-/// notation altogether. See `NodeConfiguration.codec`.
+/// A reversible transformation between a value's JSON and its recorded bytes.
 ///
-/// It is applied where values come to a cluster and where they leave it: inputs, results of steps and workflows,
-/// checkpoints, signals, updates and their answers. Names, ids, attributes and the messages of errors are not payloads.
+/// A codec can compress, encrypt, or convert to another format. See `NodeConfiguration.codec`.
+///
+/// Codecs apply when a payload enters or leaves a cluster. Payloads are inputs, the results of steps and workflows,
+/// checkpoints, signals, updates and their replies. Names, IDs, attributes and error messages are not payloads.
 public protocol PayloadCodec: Sendable {
-    /// Is written beside each payload, so that readers know whose it is: 1 to 64 bytes, the same for ever.
+    /// The name that is stored with each payload to identify its codec. It is 1 to 64 bytes, and must never change.
     var name: String { get }
 
-    /// Called on any thread but a loop's.
+    /// Encodes a payload. This method is called on any thread except an event loop's.
     ///
-    /// Equal bytes should give equal results: by that a start, a signal or an update that is sent again is recognised as
-    /// a repetition at once.
-    /// - Parameter bytes: JSON, or what the codec before this one made of it.
-    /// - Returns: nil to leave them as they are.
+    /// Equal inputs should give equal outputs, so that a resent start, signal or update is immediately recognized as a
+    /// duplicate.
+    /// - Parameter bytes: JSON, or the output of the previous codec.
+    /// - Returns: the encoded bytes, or nil to leave the bytes unchanged.
     func encode(_ bytes: [UInt8]) throws(PayloadError) -> [UInt8]?
 
-    /// The bytes that `encode` was given.
+    /// Decodes a payload, and returns the bytes that were passed to `encode`.
     func decode(_ bytes: [UInt8]) throws(PayloadError) -> [UInt8]
 
-    /// Whether nobody reads what `encode` made without a key. Secrets, such as those of jobs, are refused by nodes without a
-    /// codec of that kind. By default false.
+    /// Whether the output of `encode` is unreadable without a key. The default is false.
+    ///
+    /// A node without an encrypting codec rejects secrets, such as those of jobs.
     var isEncrypting: Bool { get }
 }
 
@@ -27,27 +29,27 @@ extension PayloadCodec {
     public var isEncrypting: Bool { false }
 }
 
-/// Why a payload cannot be read or written here.
+/// An error from encoding or decoding a payload.
 public struct PayloadError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What went wrong.
+    /// The kind of a payload error.
     public enum Code: String, Sendable {
         /// This node does not have the codec.
         case unknownCodec
-        /// This node does not have the key that it was encrypted with.
+        /// This node does not have the key that the payload was encrypted with.
         case unknownKey
-        /// It is not what was written: it was damaged or forged, or its key is another one of the same id.
+        /// The payload is corrupt or was tampered with, or it was encrypted with a different key that has the same ID.
         case damaged
-        /// It cannot be written.
+        /// The payload cannot be encoded.
         case unencodable
-        /// The keys, or the list of codecs, cannot be used.
+        /// The keys or the list of codecs are invalid.
         case invalidConfiguration
     }
-    /// For programs.
+    /// The machine-readable error code.
     public var code: Code
-    /// For people: what was wrong, without what the payload or a key says.
+    /// A human-readable description, which contains neither the payload nor a key.
     public var message: String
 
-    /// An error with words for people.
+    /// Creates an error from a code and a message.
     public init(_ code: Code, _ message: String) {
         self.code = code
         self.message = message

@@ -1,13 +1,13 @@
 import FlotillaActors
 import FlotillaIO
 
-/// The codecs of a node: what it writes payloads by, and what it can read besides.
+/// The codecs that a node uses to write payloads, and additional codecs that it can read.
 ///
-/// Each codec puts its name before what it made: byte F8, which begins no JSON, the length of the name, the name. So a
-/// payload says by itself how it is read, and the codecs of running workflows may change: plain JSON stays readable,
-/// and a codec that is not used any more is kept in `alsoReading` until nothing is left that it wrote.
+/// Each codec prefixes its output with the byte F8, which cannot start JSON, then the length of its name, and then the
+/// name. Payloads are therefore self-describing, and you can change codecs while runs are open. Plain JSON is always
+/// readable. Keep a retired codec in `alsoReading` until no payload that it wrote remains.
 public struct PayloadCoding: Sendable {
-    /// JSON as it is.
+    /// Plain JSON, without a codec.
     public static let json = PayloadCoding()
 
     private let writing: [any PayloadCodec]
@@ -17,9 +17,10 @@ public struct PayloadCoding: Sendable {
     /// Where the payloads are that steps store.
     package var store: (any PayloadStore)?
 
+    /// Creates a codec chain.
     /// - Parameters:
-    ///   - writing: in this order; compression belongs before encryption.
-    ///   - reading: what earlier configurations wrote by. `ZstandardCodec` is always there.
+    ///   - writing: the codecs to apply, in order. Put compression before encryption.
+    ///   - reading: the codecs that earlier configurations wrote with. `ZstandardCodec` is always readable.
     public init(_ writing: [any PayloadCodec] = [], alsoReading reading: [any PayloadCodec] = []) {
         self.writing = writing
         var codecs: [String: any PayloadCodec] = [:]

@@ -1,30 +1,32 @@
 import FlotillaIO
 
-/// Where what is too large for a record is kept, such as a bucket of an object store: every node reaches the same one.
-/// See `NodeConfiguration.payloadStore`.
+/// External storage for payloads that are too large to record, such as an object store bucket.
 ///
-/// A step writes bytes there and returns what they are known by; another step, wherever it runs, reads them:
+/// All nodes must use the same store. See `NodeConfiguration.payloadStore`.
+///
+/// A step writes bytes to the store and returns a reference. Another step, on any node, can read them:
 /// ```swift
 /// let video = try await context.step("render") { step in try await step.store(render(order)) }
 /// try await context.step("publish") { step in try await publish(step.load(video)) }
 /// ```
-/// Nothing is ever removed from it by this library: a rule of the store's own does that, after a time that exceeds the
-/// life of the longest run and the retention of its history.
+/// Flotilla never deletes from the store. Configure an expiry rule in the store itself, with an age that exceeds the
+/// duration of the longest run plus the retention of its history.
 public protocol PayloadStore: Sendable {
-    /// Returns when the bytes are as durable as the store makes them: from then on runs rely on them.
-    /// - Parameter name: 64 hexadecimal digits. It follows from the bytes, so equal ones may be written twice, also at the
-    ///   same time, and the second time may do nothing.
+    /// Writes a payload. This method must return only after the bytes are durable, because runs then rely on them.
+    /// - Parameter name: 64 hexadecimal digits, derived from the bytes. The same payload can be written twice, even
+    ///   concurrently, and the second write may do nothing.
     func write(_ bytes: [UInt8], as name: String) async throws
 
-    /// - Returns: nil where there is nothing of that name.
+    /// Reads a payload.
+    /// - Returns: nil if no payload has that name.
     func read(_ name: String) async throws -> [UInt8]?
 }
 
-/// Bytes in a `PayloadStore`, as results, inputs and messages carry them: small, whatever they are.
+/// A small reference to bytes in a `PayloadStore`, which you can use in results, inputs and messages.
 public struct StoredPayload: Codable, Hashable, Sendable {
-    /// What the store knows them by: the SHA-256 of what is there.
+    /// The payload's name in the store, which is the SHA-256 of the stored bytes.
     public let name: String
-    /// Of the bytes as they were given.
+    /// The size of the original bytes, before encoding.
     public let size: Int
     /// Whether codecs made what is there; see `NodeConfiguration.codec`.
     package let isEncoded: Bool

@@ -1,13 +1,13 @@
 import FlotillaIO
 
-/// Compresses payloads by Zstandard where that makes them shorter.
+/// Compresses payloads with Zstandard if that makes them smaller.
 public struct ZstandardCodec: PayloadCodec {
     /// Of shorter ones nothing would be saved.
     private static let bytesMin = 128
     /// What is stored by reference may be longer than what is recorded.
     private static let bytesMax = 1 << 30
 
-    /// The codec, which has nothing to be set.
+    /// Creates the codec, which has no options.
     public init() {}
 
     public var name: String { "zstd" }
