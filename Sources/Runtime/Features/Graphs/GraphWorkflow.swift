@@ -79,14 +79,13 @@ private final class GraphBoard: Sendable {
 }
 
 extension WorkflowContext {
-    /// Has workers do the tasks of a graph, each as soon as those on which it depends are done, and records each result as a
-    /// step's.
+    /// Runs a task graph on workers, and records each task's result as a step.
     ///
-    /// Where a task fails at last, those that do not depend on it go on. Then the run fails, and `retry` goes on from what
-    /// failed.
+    /// Each task starts as soon as its dependencies have finished. If a task fails permanently, the tasks that do not
+    /// depend on it continue, and then the run fails. Retrying the run repeats only the failed tasks.
     /// - Returns: the graph's output.
-    /// - Throws: `WorkflowError` with `invalidInput` and all that cannot work, before any task begins; what a task failed
-    ///   with.
+    /// - Throws: `WorkflowError` with `invalidInput` and a list of all validation errors, before any task starts; the
+    ///   error of a failed task.
     public func run(_ graph: TaskGraph, input: JSONValue = .null) async throws -> JSONValue {
         try await run(graph, input: input, GraphBoard(graph))
     }

@@ -1,6 +1,6 @@
 public import FlotillaValues
 
-/// Tasks for workers that depend on each other. What does not depend on each other is done at the same time.
+/// A directed acyclic graph (DAG) of tasks for workers. Independent tasks run concurrently.
 ///
 /// ```swift
 /// let graph = TaskGraph([
@@ -10,47 +10,48 @@ public import FlotillaValues
 /// let results = try await context.run(graph, input: ["url": "https://shop.example/photos"])
 /// ```
 public struct TaskGraph: Hashable, Sendable {
-    /// By their names: letters, digits, "-" and "_".
+    /// The tasks, by name. A name consists of letters, digits, "-" and "_".
     public var tasks: [String: GraphTask]
-    /// What comes of the graph; nil gives the results of the tasks on which no other depends, by their names.
+    /// The graph's output. If nil, the output contains the results of the tasks that no other task depends on, by name.
     public var output: JSONValue?
-    /// For whom it is done; tenants take turns where there is no room for all.
+    /// The tenant of all tasks. If workers are at capacity, tenants are served round-robin.
     public var tenant: String
 
     package static let tasksMax = 10_000
     /// Names that stand for what is no task.
     static let (inputName, itemName) = ("input", "item")
 
-    /// Makes a graph of tasks by their names.
+    /// Creates a graph from named tasks.
     public init(_ tasks: [String: GraphTask], output: JSONValue? = nil, tenant: String = "") {
         (self.tasks, self.output, self.tenant) = (tasks, output, tenant)
     }
 }
 
-/// A task of a graph. Where its values hold `JSONValue.from(_:default:)`, the results of others take that place.
+/// A task in a graph. Each `JSONValue.from(_:default:)` reference in its values is replaced by the referenced result.
 public struct GraphTask: Hashable, Sendable {
-    /// What workers know it by; nil takes the name that it has in the graph.
+    /// The name under which workers know the task. Nil uses the task's name in the graph.
     public var task: String?
-    /// What the worker gets.
+    /// The input that the worker receives.
     public var input: JSONValue
-    /// Which workers look after it.
+    /// The queue whose workers execute the task.
     public var queue: String
-    /// Tasks that end before this one begins, besides those whose results it takes.
+    /// Tasks that must finish before this one starts, in addition to those whose results it references.
     public var after: [String]
-    /// The task is left out unless this becomes `true`; nil does not leave it out.
+    /// The task is skipped unless this value resolves to `true`. Nil means no condition.
     public var condition: JSONValue?
-    /// A list: the task is done for each element, which is `item` in its input. Its result is the list of the results.
+    /// A list to fan out over. The task runs once per element, which its input can reference as `item`. The task's
+    /// result is the list of those results.
     public var each: JSONValue?
-    /// How often it is tried where it fails.
+    /// The maximum number of attempts.
     public var attempts: Int
-    /// What the worker must have.
+    /// The labels and resources that the worker must have.
     public var needs: TaskNeeds
-    /// From 0 to 3, which goes first.
+    /// The priority, from 0 to 3. The highest priority goes first.
     public var priority: Int
-    /// Where it fails at last, it counts as left out, and the graph goes on.
+    /// Whether a permanent failure of the task counts as a skip, so that the graph continues.
     public var isOptional: Bool
 
-    /// Makes a task; what is not said is as most tasks have it.
+    /// Creates a task.
     public init(
         _ task: String? = nil, input: JSONValue = .null, queue: String = "default", after: [String] = [],
         condition: JSONValue? = nil, each: JSONValue? = nil, attempts: Int = 5,
@@ -63,11 +64,11 @@ public struct GraphTask: Hashable, Sendable {
 }
 
 extension JSONValue {
-    /// Stands in a graph for a result: of a task by its name, of the graph's `input`, or of the `item` of a list.
+    /// Returns a reference to a task's result, to the graph's `input`, or to the current `item` of a list.
     /// - Parameters:
-    ///   - path: the name, and members or positions behind it, such as "fetch.photos.0.url".
-    ///   - value: for what is missing; nil leaves a task out whose source was left out, and fails where a member is
-    ///     missing.
+    ///   - path: the name, followed by object keys or array indexes, such as "fetch.photos.0.url".
+    ///   - value: the default for a missing value. Without a default, a task is skipped if its source was skipped, and
+    ///     fails if a key is missing.
     public static func from(_ path: String, default value: JSONValue? = nil) -> JSONValue {
         var members: [String: JSONValue] = [GraphReference.member: .string(path)]
         members[GraphReference.defaultMember] = value

@@ -1,21 +1,21 @@
 import FlotillaIO
 import FlotillaValues
 
-/// One request of a job, and what came of it.
+/// One delivery attempt of a job, and its outcome.
 public struct JobAttempt: Codable, Hashable, Sendable {
-    /// When it began, in nanoseconds since 1970.
+    /// The start time, in nanoseconds since 1970.
     public var time: Int64
-    /// How long it took.
+    /// The duration of the request, in milliseconds.
     public var milliseconds: Int
-    /// The node that sent it.
+    /// The node that sent the request.
     public var node: UInt64
-    /// The answer's status; nil where there was none.
+    /// The HTTP status code, or nil if there was no response.
     public var status: Int?
-    /// Why there was no answer.
+    /// The reason why there was no response.
     public var error: String?
-    /// The first 4 KiB of the answer; nil where it is empty, or the same as the one before.
+    /// The first 4 KiB of the response body. Nil if the body is empty or the same as in the previous attempt.
     public var answer: String?
-    /// The answer is the same as the one before.
+    /// Whether the response body is the same as in the previous attempt.
     public var isSameAnswer: Bool?
 }
 

@@ -1,55 +1,58 @@
 public import FlotillaIO
 package import FlotillaValues
 
-/// An HTTP request that is sent at a certain time, or again and again, until it is answered; see `Node.jobs`.
+/// A webhook: a one-time or recurring HTTP request that is retried until it is delivered. See `Node.jobs`.
 public struct Job: Hashable, Sendable {
     /// When a job is due.
     public enum Time: Hashable, Sendable {
-        /// At once.
+        /// Immediately.
         case now
-        /// At a moment; at once where that is over.
+        /// At a given time, or immediately if that time has passed.
         case at(WallTime)
-        /// So long behind its creation.
+        /// After a delay, counted from the job's creation.
         case after(Duration)
-        /// Again and again, by the clock of a time zone; see `Schedule.cron`.
+        /// On a recurring cron schedule in a time zone. See `Schedule.cron`.
         case cron(String, timeZone: String = "UTC")
-        /// Again and again, so many seconds apart.
+        /// At a recurring interval, in seconds.
         case every(seconds: Int)
     }
 
-    /// http or https.
+    /// An http or https URL.
     public var url: String
-    /// GET, POST, PUT, PATCH or DELETE.
+    /// The HTTP method: GET, POST, PUT, PATCH or DELETE.
     public var method = "POST"
-    /// Sent as it is; `WorkflowLimits.inputBytesMax` bounds it.
+    /// The request body, which is sent unchanged. `WorkflowLimits.inputBytesMax` limits its size.
     public var body: [UInt8] = []
-    /// All values but those of `Content-Type`, `Accept` and `User-Agent` are secrets: they need nodes with payload keys,
-    /// and are not shown again.
+    /// The request headers.
+    ///
+    /// All values except those of `Content-Type`, `Accept` and `User-Agent` are treated as secrets. They require nodes
+    /// with payload keys, and are never displayed again.
     public var headers: [String: String] = [:]
-    /// What the requests are signed with, by Standard Webhooks: "whsec_" and base64. Two while one is replaced.
+    /// The Standard Webhooks signing secrets, each "whsec_" followed by base64. Pass two while you rotate a secret.
     public var secrets: [String] = []
-    /// When it is due.
+    /// When the job is due.
     public var time = Time.now
-    /// One that is due again and again is not due any more behind this moment; nil for no end.
+    /// The end of a recurring job's schedule, or nil for no end.
     public var until: WallTime?
-    /// Jobs that have to be delivered before. Where one of them is dead or cancelled, this one is dead as well.
+    /// The IDs of jobs that must be delivered first. If one of them is dead-lettered or cancelled, this job is
+    /// dead-lettered too.
     public var after: [String] = []
-    /// From 0 to 3. Where there is no room for all jobs that are due, those of a higher one go first.
+    /// The priority, from 0 to 3. If more jobs are due than can be sent, those with a higher priority go first.
     public var priority = 1
-    /// Tenants take turns where there is no room for all.
+    /// The job's tenant. If more jobs are due than can be sent, tenants are served round-robin.
     public var tenant = ""
-    /// How often it is tried, about 12 times in a day by default.
+    /// The maximum number of attempts. The default is 12, which takes about a day with backoff.
     public var attempts = JobRetries.attemptsDefault
-    /// For the whole exchange of one request.
+    /// The timeout of one request, including its response.
     public var timeout: Duration = .seconds(30)
-    /// How many redirects a request follows, up to 10; secret headers stay with the server that the URL names.
+    /// The maximum number of redirects to follow, up to 10. Secret headers are sent only to the server in `url`.
     public var redirects = 0
-    /// What lists find it by.
+    /// Keys and values by which you can filter lists.
     public var attributes: [String: String] = [:]
     /// What the body is put into, as the data of it; nil for nothing.
     package var envelope: JobOrder.Envelope?
 
-    /// A job that is due at once, and may be changed before it is created.
+    /// Creates a job that is due immediately. You can change its properties before you submit it.
     public init(_ url: String, body: [UInt8] = []) {
         self.url = url
         self.body = body

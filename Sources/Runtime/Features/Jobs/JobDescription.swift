@@ -2,89 +2,89 @@ import FlotillaIO
 package import FlotillaRuns
 import FlotillaValues
 
-/// How a job stands.
+/// The status of a job.
 public enum JobStatus: String, Codable, Sendable, CaseIterable {
-    /// It waits until it is due, or to be tried again, or is under way.
+    /// The job is waiting for its due time or for a retry, or a request is in flight.
     case open
-    /// Nothing is sent until it is resumed.
+    /// The job sends no requests until it is resumed.
     case paused
-    /// It was answered with 2xx.
+    /// The receiver responded with a 2xx status.
     case delivered
-    /// No attempt is left, or none would help. It can be retried.
+    /// The job is dead-lettered: it has no attempts left, or its failure is not retryable. You can retry it manually.
     case dead
-    /// It was asked to end before it was delivered.
+    /// The job was cancelled before it was delivered.
     case cancelled
 }
 
-/// A job, and what came of it. Times are in nanoseconds since 1970. Secrets are not in it.
+/// A job and its delivery status, without its secrets. Times are in nanoseconds since 1970.
 public struct JobDescription: Hashable, Sendable {
-    /// Of a job that is due again and again.
+    /// The schedule and the occurrences of a recurring job.
     public struct Recurrence: Hashable, Sendable {
-        /// When it is due, and the last moment of that.
+        /// The schedule, including its end time.
         public var schedule: Schedule
-        /// The next five times.
+        /// The next five due times.
         public var next: [Int64]
-        /// The ids of the last ten jobs that it has made, one for each time.
+        /// The IDs of the last ten occurrences. Each occurrence is a separate job.
         public var recent: [String]
-        /// How many it has made; nil once it is cancelled.
+        /// The number of occurrences so far, or nil if the recurring job was cancelled.
         public var made: Int?
     }
 
-    /// The job's id.
+    /// The job's ID.
     public var id: String
-    /// How it stands.
+    /// The job's status.
     public var status: JobStatus
-    /// Where it goes; in lists only scheme, host and port.
+    /// The job's URL. In lists, it contains only the scheme, host and port.
     public var url: String
-    /// When it is due, or was.
+    /// The job's due time.
     public var due: Int64?
-    /// When it was created.
+    /// The time when the job was created.
     public var createdAt: Int64
-    /// When it was delivered, died or was cancelled.
+    /// The time when the job was delivered, dead-lettered or cancelled.
     public var finishedAt: Int64?
-    /// What lists find it by.
+    /// Keys and values by which you can filter lists.
     public var attributes: [String: String] = [:]
-    /// Its tenant; empty without one.
+    /// The job's tenant, or an empty string if it has none.
     public var tenant = ""
 
     // What lists leave out.
 
-    /// GET, POST, PUT, PATCH or DELETE.
+    /// The HTTP method: GET, POST, PUT, PATCH or DELETE.
     public var method: String?
-    /// Oldest first, the last hundred at most.
+    /// The last 100 attempts at most, oldest first.
     public var attempts: [JobAttempt] = []
-    /// When it is tried again.
+    /// The time of the next retry.
     public var nextAttemptAt: Int64?
-    /// Why the last attempt failed, or what it waits for.
+    /// The reason why the last attempt failed, or what the job is waiting for.
     public var problem: String?
-    /// What was sent.
+    /// The request body.
     public var body: [UInt8] = []
-    /// Nil for a job that is due once.
+    /// The recurrence, or nil for a one-time job.
     public var recurrence: Recurrence?
 }
 
-/// A part of a list of jobs, in the order of their creation.
+/// A page of jobs, in creation order.
 public struct JobPage: Hashable, Sendable {
-    /// The jobs of this part.
+    /// The jobs on this page.
     public var jobs: [JobDescription]
-    /// Where to go on; nil at the end.
+    /// The cursor for the next page, or nil on the last page.
     public var next: String?
 }
 
-/// Which jobs a list shows: those for which all that is said here holds.
+/// A filter for job lists. A job must match all conditions.
 public struct JobFilter: Hashable, Sendable {
-    /// Only those that stand so; nil for all.
+    /// Matches jobs with this status. Nil matches any status.
     public var status: JobStatus?
-    /// Scheme, host and port, such as https://shop.example; nil for all.
+    /// Matches jobs with this scheme, host and port, such as https://shop.example. Nil matches any destination.
     public var destination: String?
-    /// Only the jobs that one which is due again and again has made.
+    /// Matches the occurrences of the recurring job with this ID.
     public var madeBy: String?
-    /// Only those of a tenant.
+    /// Matches the jobs of this tenant.
     public var tenant: String?
-    /// The values that attributes must have.
+    /// Matches jobs that have all of these attribute values.
     public var attributes: [String: String] = [:]
 
-    /// All jobs, but for what is named.
+    /// Creates a filter. Without arguments, it matches all jobs.
     public init(status: JobStatus? = nil, destination: String? = nil, attributes: [String: String] = [:]) {
         self.status = status
         self.destination = destination

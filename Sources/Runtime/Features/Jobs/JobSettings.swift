@@ -1,29 +1,31 @@
 import FlotillaIO
 
-/// How a node delivers jobs; each node counts for itself.
+/// The job delivery settings of a node. Each node applies its limits independently.
 public struct JobSettings: Hashable, Sendable {
     /// The node that sends a job's requests.
     public enum Sender: String, Sendable {
         /// The job's owner, so that all members of a cluster share the work.
         case members
-        /// The leader of the job's cluster, whose limits then hold for the whole cluster.
+        /// The leader of the job's cluster, whose limits then apply to the whole cluster.
         case leader
     }
 
-    /// The node that sends the requests of the jobs that this one owns.
+    /// The node that sends the requests of the jobs that this node owns.
     public var sender = Sender.members
-    /// Requests at the same time, in all.
+    /// The maximum number of concurrent requests.
     public var atOnce = 100
-    /// Requests at the same time to one destination: scheme, host and port.
+    /// The maximum number of concurrent requests to one destination (scheme, host and port).
     public var atOnceEach = 20
-    /// Requests in a second to one destination; nil for no limit.
+    /// The rate limit for one destination, in requests per second, or nil for no limit.
     public var perSecondEach: Double?
-    /// Networks inside that jobs may go to, such as 10.0.0.0/8. Without them they go to public addresses only.
+    /// The private networks that jobs may reach, such as 10.0.0.0/8. By default, only public addresses are allowed, to
+    /// prevent SSRF.
     public var allowed: [String] = []
-    /// A job that comes by this node is refused while so many of the cluster that would take it have not ended.
+    /// The maximum number of unfinished jobs in a cluster. At the limit, a job that arrives through this node is
+    /// rejected.
     public var openMax = 1_000_000
 
-    /// What nodes do by default.
+    /// Creates the default settings.
     public init() {}
 
     /// What is wrong with it; nil where nothing is.

@@ -3,9 +3,10 @@ import FlotillaRuns
 package import FlotillaValues
 public import FlotillaWorkflows
 
-/// State under a key with a single writer: calls to one key are carried out one after the other, each once, and what they
-/// change is replicated before they are answered. Register it as a workflow is registered; an object begins with the first
-/// call to its key.
+/// Durable state under a key, with a single writer.
+///
+/// Calls to one key are executed serially and exactly once. Their changes are replicated before they are answered.
+/// Register an object in the same way as a workflow. The first call to a key creates its instance.
 ///
 /// ```swift
 /// let add = ObjectMethod<Int, Int>("add")
@@ -17,11 +18,12 @@ public import FlotillaWorkflows
 /// let total = try await node.call(counter, "page-7", add, 1, callID: "request-81")      // from outside, by any node
 /// let total = try await context.call(counter, "page-7", add, 1)                          // from a workflow
 /// ```
-/// An object is a workflow that receives its calls as updates; its id is `object.counter/page-7`.
+/// An object is a workflow that receives its calls as updates. In this example, its workflow ID is
+/// `object.counter/page-7`.
 public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
     package typealias Method = @Sendable (_ state: inout State, _ input: JSONValue) throws -> JSONValue
 
-    /// The object's name, as it was made with.
+    /// The object's name.
     public let name: String
     package let type: WorkflowType
     let initial: State
@@ -29,11 +31,12 @@ public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
     /// After so many calls the state begins a new execution, with nothing recorded.
     package var callsPerExecution = 500
 
+    /// Declares a durable object.
     /// - Parameters:
     ///   - name: 1 to 200 bytes without "/".
-    ///   - version: from 1. An object moves to the newest version that a live node has at its next call, so that version
-    ///     must be able to decode the recorded state.
-    ///   - initial: what an object's state is before the first call.
+    ///   - version: the object's version, starting at 1. At its next call, an instance moves to the newest version on a
+    ///     live node, so that version must be able to decode the recorded state.
+    ///   - initial: the state of an instance before its first call.
     public init(_ name: String, version: Int, initial: State) {
         precondition(
             (1...200).contains(name.utf8.count) && !name.contains("/"),
@@ -46,10 +49,10 @@ public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
         type = WorkflowType(ObjectID.type(name), version: number)
     }
 
-    /// Says what a method does.
-    /// - Parameter body: short and without effects, because a call that was not answered yet runs again after a failover.
-    ///   It need not be deterministic: the state is recorded with the answer. If it throws, or leaves a state that cannot be
-    ///   recorded, the state stays as it was and the caller gets the error.
+    /// Returns the object with a handler for a method added.
+    /// - Parameter body: the handler. It must be short and have no side effects, because an unanswered call runs again
+    ///   after a failover. It need not be deterministic: the state is recorded with the answer. If it throws, or leaves
+    ///   a state that cannot be recorded, the state is unchanged and the caller gets the error.
     public func on<Input, Output>(
         _ method: ObjectMethod<Input, Output>,
         _ body: @escaping @Sendable (_ state: inout State, _ input: Input) throws -> Output
@@ -73,12 +76,13 @@ public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
     }
 }
 
-/// A method of a durable object: made once, and used by the object and by its callers.
+/// A method of a durable object. Declare it once, and use it in both the object and its callers.
 public struct ObjectMethod<Input: Codable & Sendable, Output: Codable & Sendable>: Sendable {
     /// The method's name.
     public let name: String
 
-    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes that do not begin with "$".
+    /// Declares a method.
+    /// - Parameter name: 1 to `WorkflowLimits.nameBytesMax` bytes. The name must not start with "$".
     public init(_ name: String) {
         preconditionIsName(name)
         self.name = name

@@ -79,12 +79,14 @@ extension ObjectCall.Answer {
 }
 
 extension WorkflowContext {
-    /// Calls a method of a durable object. It is carried out once, however often this run changes its owner, as long as the
-    /// object remembers the call: for a day, and while fewer than 20,000 others come. The answer is recorded as a step's
-    /// result is.
-    /// - Parameter name: calls that are made at the same time need different ones; nil takes the object's and the method's.
-    /// - Throws: as `step(_:_:)`, and `WorkflowError` with `rejected` and what the method threw, or with why it cannot be
-    ///   called.
+    /// Calls a method of a durable object, and records the answer like a step's result.
+    ///
+    /// The call is executed once, even if this run fails over, for as long as the object detects duplicates. It detects
+    /// them for one day, and as long as fewer than 20,000 other calls follow.
+    /// - Parameter name: the step's name. Concurrent calls need different names. Nil uses the names of the object and
+    ///   the method.
+    /// - Throws: the errors of `step(_:_:)`; `WorkflowError` with `rejected` if the method threw, or with another code
+    ///   if the object cannot be called.
     public func call<State, Input, Output>(
         _ object: DurableObject<State>, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
         name: String? = nil

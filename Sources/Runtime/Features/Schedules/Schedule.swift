@@ -2,46 +2,49 @@ import FlotillaIO
 import FlotillaRuns
 public import FlotillaValues
 
-/// What a firing does while the workflow of the one before has not ended.
+/// The overlap policy: what happens if a schedule fires while its previous run is still open.
 public enum ScheduleOverlap: String, Codable, Sendable, CaseIterable {
-    /// Nothing: the firing is left out.
+    /// Skips the firing.
     case skip
-    /// It waits until the one before has ended.
+    /// Starts the new run after the previous run has finished.
     case queue
-    /// It asks the one before to end, and begins then.
+    /// Cancels the previous run, and starts the new run after it has finished.
     case cancel
-    /// It begins all the same.
+    /// Starts the new run immediately.
     case allow
 }
 
-/// Which workflow is started when; see `Node.createSchedule`.
+/// A rule that starts a workflow on a cron expression or at an interval. See `Node.createSchedule`.
 public struct Schedule: Codable, Hashable, Sendable {
-    /// The type of the workflow that is started.
+    /// The name of the workflow to start.
     public var workflow: String
-    /// Nil takes the newest one at each firing.
+    /// The workflow's version. Nil uses the newest version at each firing.
     public var version: UInt32?
-    /// What each workflow is started with.
+    /// The input of each run.
     public var input: JSONValue = .null
-    /// What lists find each workflow by.
+    /// The attributes of each run, by which you can filter lists.
     public var attributes: [String: String] = [:]
-    /// Minute, hour, day of the month, month and day of the week, or one of @hourly, @daily, @weekly, @monthly, @yearly.
-    /// Months and days have names as well: "0 9 * * MON-FRI". Either this or `everySeconds` says when.
+    /// A cron expression: minute, hour, day of the month, month and day of the week.
+    ///
+    /// Months and weekdays also have names, as in "0 9 * * MON-FRI". The shorthands @hourly, @daily, @weekly, @monthly
+    /// and @yearly are accepted too. Set either this property or `everySeconds`.
     public var cron: String?
-    /// Whose clock `cron` goes by: a name such as "Europe/Berlin".
+    /// The time zone of `cron`, as an IANA name such as "Europe/Berlin".
     public var timeZone = "UTC"
-    /// The seconds between two firings, ten years at most.
+    /// The interval between firings in seconds, at most ten years.
     public var everySeconds: Int?
-    /// Each firing is put off by a part of this, always the same of one firing: so that many schedules of one time do not
-    /// fire together.
+    /// The maximum jitter, in seconds, which keeps schedules with the same time from firing together.
+    ///
+    /// Each firing is delayed by a fraction of this value. The fraction is always the same for a given firing.
     public var jitterSeconds = 0
-    /// What a firing does while the workflow of the one before has not ended.
+    /// What happens if the schedule fires while its previous run is still open.
     public var overlap = ScheduleOverlap.skip
-    /// Firings that come too late by more, because the cluster was down, are left out.
+    /// The catch-up window, in seconds. A firing that is later than this, for example after an outage, is skipped.
     public var catchUpSeconds = 3_600
-    /// The last moment of a firing, in nanoseconds since 1970; nil for no end.
+    /// The latest time of a firing, in nanoseconds since 1970, or nil for no end.
     public var until: Int64?
 
-    /// A schedule by the clock of a time zone. It is checked where it is given to a node.
+    /// Creates a cron schedule in a time zone. The schedule is validated when you submit it to a node.
     public init(_ workflow: String, cron: String, timeZone: String = "UTC", input: JSONValue = .null) {
         self.workflow = workflow
         self.cron = cron
@@ -49,7 +52,7 @@ public struct Schedule: Codable, Hashable, Sendable {
         self.input = input
     }
 
-    /// A schedule by an interval, which is counted from when it is given to a node.
+    /// Creates an interval schedule. The interval counts from the time when you submit the schedule to a node.
     public init(_ workflow: String, everySeconds: Int, input: JSONValue = .null) {
         self.workflow = workflow
         self.everySeconds = everySeconds
@@ -163,51 +166,51 @@ extension Schedule {
     }
 }
 
-/// What can be asked of a schedule.
+/// An operation on a schedule.
 public enum ScheduleCommand: Codable, Hashable, Sendable {
-    /// Nothing fires until it is resumed.
+    /// Stops the schedule from firing until it is resumed.
     case pause(note: String)
-    /// What would have fired meanwhile is left out.
+    /// Resumes the schedule. Firings that were due while it was paused are skipped.
     case resume
-    /// Other times, or another workflow; what was fired and left out stays counted.
+    /// Replaces the times or the workflow. The counts of started and skipped firings are kept.
     case replace(Schedule)
-    /// Fires now as well.
+    /// Fires once now, in addition to the regular firings.
     case trigger
-    /// Fires for what lies between two moments, in nanoseconds since 1970, one after the other unless overlaps are
-    /// allowed.
+    /// Fires for every scheduled time in a range, given in nanoseconds since 1970. The runs start one after another
+    /// unless overlaps are allowed.
     case backfill(from: Int64, to: Int64)
 }
 
-/// A schedule, and what came of it. Times are in nanoseconds since 1970.
+/// A schedule and its status. Times are in nanoseconds since 1970.
 public struct ScheduleDescription: Codable, Hashable, Sendable {
     /// A firing that has started a workflow.
     public struct Firing: Codable, Hashable, Sendable {
-        /// When it was due, without its jitter.
+        /// The scheduled time, without jitter.
         public var time: Int64
-        /// The workflow that it started.
+        /// The workflow ID of the run that it started.
         public var workflowID: String
     }
 
     /// The schedule's name.
     public var name: String
-    /// When it fires, and what that starts.
+    /// The schedule's definition.
     public var schedule: Schedule
-    /// It fires no more until it is resumed.
+    /// Whether the schedule is paused.
     public var isPaused: Bool
-    /// Why it is paused; empty where nobody said.
+    /// The reason for the pause, or an empty string if none was given.
     public var note: String
-    /// The next five, with their jitter; none while it is paused.
+    /// The next five firing times, including jitter. Empty while the schedule is paused.
     public var next: [Int64]
-    /// The workflow of the last firing, unless it has ended, or overlaps are allowed.
+    /// The workflow ID of the last firing's run. Nil if that run has finished, or if overlaps are allowed.
     public var running: String?
-    /// Firings that wait.
+    /// The number of queued firings.
     public var queued: Int
-    /// How many workflows it has started.
+    /// The number of runs that the schedule has started.
     public var fired: Int
-    /// Firings that were left out.
+    /// The number of skipped firings.
     public var skipped: Int
-    /// The last ten.
+    /// The last ten firings.
     public var recent: [Firing]
-    /// Why the last firing started nothing.
+    /// The reason why the last firing failed to start a run.
     public var problem: String?
 }

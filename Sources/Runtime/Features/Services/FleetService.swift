@@ -4,7 +4,7 @@ public import FlotillaRaft
 package import FlotillaValues
 public import FlotillaWorkflows
 
-/// Code that a fleet keeps running, in as many instances as a blueprint wants.
+/// Long-running code that the fleet keeps running, with as many instances as a blueprint specifies.
 ///
 /// ```swift
 /// let mailer = FleetService("mailer", version: 2) { service in
@@ -13,22 +13,25 @@ public import FlotillaWorkflows
 /// }
 /// ```
 ///
-/// A node starts the body when the fleet places an instance there, and cancels its task when it is to end: the body
-/// returns then, in the time that its blueprint gives it. A body that ends otherwise is started again.
+/// A node starts the closure when the fleet places an instance on it. To stop the instance, the node cancels its task,
+/// and the closure must return within the blueprint's stop timeout. A closure that ends for any other reason is
+/// restarted.
 public struct FleetService: Sendable {
-    /// What an instance does, from its beginning to its cancellation. On Swift's pool.
+    /// The code of an instance, which runs on Swift's cooperative thread pool until it is cancelled.
     public typealias Body = @Sendable (_ service: FleetServiceContext) async throws -> Void
 
-    /// By which blueprints know it.
+    /// The name by which blueprints refer to the service.
     public var name: String { type.name }
-    /// Which one it is of those with its name.
+    /// The service's version.
     public var version: Int { Int(type.version) }
     package let type: WorkflowType
     package let body: Body
 
+    /// Declares a service.
     /// - Parameters:
     ///   - name: 1 to 64 letters, digits, dots, hyphens and underscores.
-    ///   - version: from 1. The fleet replaces instances of the former one when a blueprint names another.
+    ///   - version: the service's version, starting at 1. If a blueprint names a different version, the fleet replaces
+    ///     the running instances.
     public init(_ name: String, version: Int, body: @escaping Body) {
         precondition(
             Blueprint.isName(name),
@@ -42,18 +45,19 @@ public struct FleetService: Sendable {
     }
 }
 
-/// What the body of a service is given: who it is, and how it tells the fleet of itself.
+/// The context of a service instance: its identity, and methods that report its state to the fleet.
 public struct FleetServiceContext: Sendable {
-    /// The instance's number. It rises over the whole fleet with each new instance, and only one instance has it: what
-    /// an instance writes elsewhere can carry it, so that a store refuses what comes from an earlier one.
+    /// The instance's number, which is unique in the fleet and increases with each new instance.
+    ///
+    /// Use it as a fencing token, so that an external store can reject writes from an earlier instance.
     public let number: UInt64
-    /// Where the instance runs.
+    /// The node that runs the instance.
     public let node: NodeID
-    /// The host by which others reach this node.
+    /// The host at which this node is reachable.
     public let host: String
-    /// The node's log; each line names the instance.
+    /// A logger that writes to the node's log, and names the instance in each line.
     public let logger: FlotillaLogger
-    /// The node's clock, by which simulations skip time.
+    /// The node's clock, which uses virtual time in a simulation.
     public let clock: NodeClock
 
     package let start: ServiceStart
@@ -69,33 +73,37 @@ public struct FleetServiceContext: Sendable {
         self.start = start
     }
 
-    /// Says that the instance works: from here on it counts, and others find it. Returns at once; the fleet knows it
-    /// as soon as a majority of its management does. Called again it replaces the address.
-    /// - Parameter address: where others reach it, such as "10.0.0.5:8080"; nil where nobody asks it.
+    /// Reports that the instance is ready, so that it counts as ready and can be discovered.
+    ///
+    /// This method returns immediately. The change takes effect when the management group has committed it. Calling the
+    /// method again replaces the address.
+    /// - Parameter address: the address at which the instance is reachable, such as "10.0.0.5:8080". Nil if it serves
+    ///   no requests.
     public func ready(at address: String? = nil) async { start.becomeReady(at: address) }
 
-    /// Where the instances of a service are that are ready now, as far as this node has heard.
+    /// Returns the endpoints of a service's ready instances. This node's view can be stale.
     public func endpoints(of service: String) -> [ServiceEndpoint] { start.endpoints(service) }
 
-    /// Counts something that the instance has done for others, or failed to do: releases look at the share of
-    /// failures.
+    /// Reports the success or failure of one request. Rollouts check the resulting error rate.
     public func report(succeeded: Bool) { start.outcomes.add(succeeded: succeeded) }
 
-    /// Says how busy the instance is, from 0 to 1: where a blueprint names a range, such as "2...5", the fleet goes by
-    /// what all of them said last.
+    /// Reports the instance's load, from 0 to 1.
+    ///
+    /// If the blueprint specifies a range of instances, such as "2...5", the fleet autoscales based on the latest load
+    /// of all instances.
     public func report(load: Double) { start.outcomes.set(load: load) }
 }
 
-/// A place where a service is reached.
+/// The address of a service instance.
 public struct ServiceEndpoint: Hashable, Codable, Sendable {
     /// The instance's number.
     public var instance: UInt64
-    /// The node's id.
+    /// The ID of the instance's node.
     public var node: UInt64
-    /// As the instance has said it.
+    /// The address that the instance reported.
     public var address: String
 
-    /// An instance by where it is.
+    /// Creates an endpoint.
     public init(instance: UInt64, node: UInt64, address: String) {
         self.instance = instance
         self.node = node

@@ -2,60 +2,60 @@ package import FlotillaFleet
 import FlotillaRaft
 import FlotillaValues
 
-/// How a service of the fleet is, as a node has heard of it.
+/// The status of a service, as one node sees it.
 public struct ServiceStatus: Hashable, Sendable {
-    /// One place where it runs, or is to run.
+    /// An instance that is running or has been placed on a node.
     public struct Instance: Hashable, Sendable {
-        /// What an instance is at.
+        /// The lifecycle phase of an instance.
         public enum Phase: String, Sendable {
-            /// Its node starts it.
+            /// The node is starting the instance.
             case starting
-            /// It counts, and is found by others.
+            /// The instance is ready and can be discovered.
             case ready
-            /// Its node ends it.
+            /// The node is stopping the instance.
             case stopping
-            /// Its node has given up; another place is looked for.
+            /// The node has given up on the instance, and the fleet is looking for another placement.
             case failed
         }
 
-        /// Rises over the whole fleet; no other instance has it.
+        /// The instance's number, which is unique in the fleet and increases with each new instance.
         public var number: UInt64
-        /// The node's id.
+        /// The ID of the instance's node.
         public var node: UInt64
-        /// Which version it runs.
+        /// The version that the instance runs.
         public var version: UInt32?
-        /// What it is at.
+        /// The instance's lifecycle phase.
         public var phase: Phase
-        /// Since when, in nanoseconds since 1970.
+        /// The time when the phase began, in nanoseconds since 1970.
         public var since: Int64
-        /// Where others reach it, as it has said.
+        /// The address that the instance reported.
         public var address: String?
-        /// How often its node has started it.
+        /// The number of times that the node has started the instance.
         public var starts: Int
-        /// Why it is on this node.
+        /// The reason why the instance was placed on this node.
         public var reason: String
-        /// What went wrong last, or why it ends; empty where nothing did.
+        /// The last error, or the reason why the instance is stopping. Empty if there is neither.
         public var trouble: String
     }
 
-    /// Its name.
+    /// The service's name.
     public var name: String
-    /// In which blueprint it stands.
+    /// The name of the blueprint that defines the service.
     public var blueprint: String
-    /// The version that is wanted.
+    /// The desired version.
     public var version: UInt32
-    /// How many instances are wanted.
+    /// The desired number of instances.
     public var wanted: Int
-    /// How many of the wanted version are ready.
+    /// The number of ready instances of the desired version.
     public var ready: Int { instances.count { $0.phase == .ready && $0.version == version } }
-    /// Whether a change of it waits until it is resumed.
+    /// Whether the service's rollout is paused.
     public var isPaused: Bool
-    /// What was said when it was changed by hand, or by itself.
+    /// The reason that was given for the last manual or automatic change, such as a pause or a rollback.
     public var note: String
-    /// Ascending by number, also those of a former version.
+    /// The instances in ascending order of number, including those of earlier versions.
     public var instances: [Instance]
 
-    /// Why it is not as it is wanted; nil where it is.
+    /// The reason why the service is not in its desired state, or nil if it is.
     public var problem: String?
 }
 

@@ -1,13 +1,13 @@
 package import FlotillaValues
 
-/// What a worker must have to be given a task.
+/// The labels and resources that a worker must have to be assigned a task.
 public struct TaskNeeds: Codable, Hashable, Sendable {
-    /// Labels that the worker has with these values, such as `["zone": "b"]`.
+    /// The label values that the worker must have, such as `["zone": "b"]`.
     public var labels: [String: String]
-    /// What the task takes of whatever a worker counts, such as `["gpu": 1, "memoryMB": 2_000]`.
+    /// The amounts of the worker's resources that the task uses, such as `["gpu": 1, "memoryMB": 2_000]`.
     public var resources: [String: Int]
 
-    /// Asks for labels and resources; without either, any worker does.
+    /// Creates a set of requirements. Without labels or resources, any worker qualifies.
     public init(labels: [String: String] = [:], resources: [String: Int] = [:]) {
         (self.labels, self.resources) = (labels, resources)
     }
@@ -130,16 +130,16 @@ package struct TaskOutcome: Codable, Hashable, Sendable {
     package static func failed(_ failure: TaskFailure) -> TaskOutcome { TaskOutcome(output: nil, failure: failure) }
 }
 
-/// Why a worker could not do a task.
+/// The error that a worker reported for a task.
 public struct TaskFailure: Error, Codable, Hashable, Sendable, CustomStringConvertible {
-    /// The worker's word for the kind of error.
+    /// The error's type, as named by the worker.
     public var type: String
-    /// What happened.
+    /// The error message.
     public var message: String
-    /// Whether another attempt can help.
+    /// Whether the task can be retried.
     public var isRetryable: Bool
 
-    /// Makes a failure, as a worker would tell it.
+    /// Creates a task failure.
     public init(type: String, message: String, isRetryable: Bool = true) {
         (self.type, self.message, self.isRetryable) = (type, message, isRetryable)
     }

@@ -3,7 +3,7 @@ import FlotillaValues
 public import FlotillaWorkflows
 
 extension RetryPolicy {
-    /// Five attempts, the second after a second, and then with pauses that double.
+    /// A policy of five attempts, with exponential backoff that starts at one second and doubles.
     public static var standard: RetryPolicy {
         var policy = RetryPolicy(attempts: 5)
         policy.delay = .seconds(1)
@@ -12,23 +12,25 @@ extension RetryPolicy {
 }
 
 extension WorkflowContext {
-    /// Has a worker do a task, and records what comes of it as a step's result: in whichever language, on whichever
-    /// machine.
+    /// Runs a task on a worker, and records the outcome like a step's result.
+    ///
+    /// The worker can be written in any language and run on any machine.
     ///
     /// ```swift
     /// let thumbnail = try await context.task("resize", input: photo, queue: "media", as: Image.self)
     /// ```
-    /// The assignment is on record before the worker begins. A worker that is lost has the task given to another one,
-    /// which does not count as an attempt; four times at most.
+    /// The assignment is recorded before the worker starts. If the worker is lost, the task is reassigned to another
+    /// worker, up to four times. A reassignment does not count as an attempt.
     /// - Parameters:
-    ///   - name: what workers know the task by; uses at the same time need names of their own for `step`.
-    ///   - queue: which workers look after it.
-    ///   - retry: what happens where the task fails; a worker may say that another attempt is of no use.
-    ///   - needs: labels and resources that the worker must have.
-    ///   - priority: from 0 to 3, which of the tenant's tasks goes first.
-    ///   - tenant: for whom it is done; tenants take turns where there is no room for all.
-    ///   - step: the name of the step; nil takes the task's.
-    /// - Throws: as `step(_:retry:_:)`, and `WorkflowError` with `invalidInput`.
+    ///   - name: the name under which workers know the task. Concurrent calls with one name need different `step`
+    ///     names.
+    ///   - queue: the queue whose workers execute the task.
+    ///   - retry: the retry policy. A worker can also mark a failure as non-retryable.
+    ///   - needs: the labels and resources that the worker must have.
+    ///   - priority: the priority among the tenant's tasks, from 0 to 3. The highest priority goes first.
+    ///   - tenant: the task's tenant. If workers are at capacity, tenants are served round-robin.
+    ///   - step: the step's name. Nil uses the task's name.
+    /// - Throws: the errors of `step(_:retry:_:)`; `WorkflowError` with `invalidInput`.
     public func task<Input: Encodable & Sendable, Output: Codable & Sendable>(
         _ name: String, input: Input, queue: String = "default", retry: RetryPolicy = .standard,
         needs: TaskNeeds = TaskNeeds(), priority: Int = 0, tenant: String = "",

@@ -197,19 +197,19 @@ package struct DeliveryGate: Sendable {
     }
 }
 
-/// How a destination of jobs stands with one node.
+/// The state of a job destination and its circuit breaker, as one node sees it.
 public struct JobDestination: Hashable, Codable, Sendable {
-    /// Scheme, host and port, such as https://shop.example.
+    /// The scheme, host and port, such as https://shop.example.
     public var destination: String
-    /// It failed so often that only one request at a time tries whether it is back.
+    /// Whether the circuit breaker is open. The node then sends only one probe request at a time.
     public var isDown: Bool
-    /// Requests that failed one after the other.
+    /// The number of consecutive failed requests.
     public var failures: Int
-    /// Requests that are under way.
+    /// The number of requests in flight.
     public var running: Int
-    /// Jobs that wait in this node's memory for their turn.
+    /// The number of jobs that are queued in this node's memory.
     public var waiting: Int
-    /// The seconds until the next request tries a destination that is down; nil while it is up.
+    /// The number of seconds until the next probe request, or nil if the destination is up.
     public var triesInSeconds: Int?
 }
 
