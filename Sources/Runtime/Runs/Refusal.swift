@@ -1,59 +1,59 @@
-/// Why a command was refused; the number stands in `Answer.code`, so a case keeps its number for ever.
+/// The reason why a command was rejected. The raw value is stored in `Answer.code`, so it must never change.
 public enum WorkflowRefusal: UInt32, Sendable {
-    /// The proposer does not own the run in this epoch any more.
+    /// The proposer no longer owns the run in this epoch.
     case staleOwner = 1
-    /// The id is taken by a run of another type, version or input.
+    /// The ID belongs to a run with a different type, version or input.
     case conflict = 2
     /// No node ever registered this type and version.
     case unknownWorkflow = 3
-    /// The timer's time has not come.
+    /// The timer is not due yet.
     case notYet = 4
-    /// There is no run of that id.
+    /// No run has this ID.
     case noSuchRun = 5
     /// The run has ended.
     case runEnded = 6
     /// The run has no such timer.
     case noSuchTimer = 7
-    /// A later life of the same node has registered.
+    /// A later boot of the same node has registered.
     case staleExecutor = 8
-    /// A checkpoint whose predecessor is not recorded.
+    /// The previous value of the checkpoint has not been recorded.
     case checkpointOutOfOrder = 9
-    /// The run's status does not allow it.
+    /// The run's status does not allow the command.
     case wrongState = 10
-    /// The group takes nothing any more; another one does.
+    /// The group is sealed and accepts nothing new. Use another group.
     case sealed = 32
-    /// The run is in another group, or on its way there.
+    /// The run has moved, or is moving, to another group.
     case moved = 33
-    /// A group that holds something is not sealed.
+    /// The group cannot be sealed because it is not empty.
     case notEmpty = 34
-    /// A transfer whose predecessor has not come.
+    /// The previous transfer has not arrived.
     case transferOutOfOrder = 35
-    /// Another group decides about the workflow id, or this one does not yet. Nothing is said about a run.
+    /// This group is not, or not yet, the home of the workflow ID. This says nothing about whether the run exists.
     case notHome = 36
-    /// The run is not here and will never begin here. Where the home of its id has only reserved the id for it, the id
-    /// can be reserved for another run instead.
+    /// The run is not in this group and will never start here. If the ID's home group has only reserved the ID for this
+    /// run, it can reserve the ID for another run instead.
     case notReserved = 37
-    /// As many runs as were allowed have not ended.
+    /// The limit on unfinished runs has been reached.
     case full = 38
-    /// A message whose predecessor from the same sender has not come.
+    /// The sender's previous message has not arrived.
     case messageOutOfOrder = 64
-    /// Too many messages wait for the run, or too large ones.
+    /// The run's pending messages exceed the limit on their number or size.
     case mailboxFull = 65
-    /// An answer to a message that the run has not received.
+    /// The reply is for a message that the run has not received.
     case noSuchMessage = 66
     /// No awakeable has this token.
     case wrongToken = 67
-    /// The awakeable was completed with something else.
+    /// The awakeable was already completed with a different outcome.
     case alreadyCompleted = 68
-    /// A run would have too many attributes.
+    /// The run would have too many attributes.
     case invalidAttribute = 70
-    /// A run has told others too much that has not arrived, or has too many children.
+    /// The run has too many undelivered outgoing messages, or too many children.
     case outboxFull = 71
-    /// As many runs as the start's limits allow have not ended. Nothing is said about a later one.
+    /// The start's limit on unfinished runs has been reached. A later start can still succeed.
     case overLimit = 80
-    /// A fork from a step that the run has not recorded.
+    /// The run has not recorded the step to fork from.
     case noSuchStep = 85
-    /// A fork that lacks steps of its source, which has gone on since they were read.
+    /// The fork is missing steps, because its source has advanced since the steps were read.
     case outdatedFork = 86
 }
 

@@ -2,23 +2,23 @@ package import FlotillaIO
 package import FlotillaRaft
 package import FlotillaValues
 
-/// The state of a run, from its start to its end.
+/// The status of a run.
 public enum WorkflowStatus: UInt8, Codable, Sendable, CaseIterable, CustomStringConvertible {
-    /// A live node owns it. Can transition to: all others.
+    /// A live node owns the run. Can transition to: all others.
     case running = 1
-    /// No live node has its type and version. Can transition to: running, paused, terminated.
+    /// No live node has registered the run's workflow type and version. Can transition to: running, paused, terminated.
     case parked = 2
-    /// Its body has returned.
+    /// The workflow function returned.
     case completed = 3
-    /// Its body threw. Can transition to: running, parked, when it is tried again.
+    /// The workflow function threw an error. Can transition to: running or parked, if the run is retried.
     case failed = 4
-    /// It was ended from outside, wherever its body was.
+    /// The run was stopped without running any more of its code.
     case terminated = 5
-    /// It was asked to end, and its body did.
+    /// The run was asked to stop, and its function ended.
     case cancelled = 6
-    /// It waits to be resumed. Can transition to: running, parked, terminated.
+    /// The run is waiting to be resumed. Can transition to: running, parked, terminated.
     case paused = 7
-    /// A former execution: its run goes on as a new one.
+    /// The run is an earlier execution of a workflow that called `continueAsNew`.
     case continued = 8
 
     public var description: String {
@@ -34,7 +34,8 @@ public enum WorkflowStatus: UInt8, Codable, Sendable, CaseIterable, CustomString
         }
     }
 
-    /// - Returns: nil unless `name` is one of the descriptions.
+    /// Creates a status from its `description`.
+    /// - Returns: nil if no status has that name.
     public init?(name: String) {
         guard let status = Self.allCases.first(where: { $0.description == name }) else {
             return nil
@@ -42,7 +43,7 @@ public enum WorkflowStatus: UInt8, Codable, Sendable, CaseIterable, CustomString
         self = status
     }
 
-    /// Whether it has ended; a failed run goes on when it is tried again.
+    /// Whether the run has finished. A failed run counts as finished, although a retry can reopen it.
     public var isFinished: Bool {
         switch self {
         case .running, .parked, .paused: false

@@ -2,7 +2,7 @@ import FlotillaValues
 
 /// Several tasks of a graph failed. A retry of the run redoes all of them.
 public struct TasksFailed: Error, Codable, Hashable, Sendable, CustomStringConvertible {
-    /// Each task with what it failed with.
+    /// Each failed task with its error.
     public var failures: [String]
 
     package init(_ failures: [String]) { self.failures = failures }

@@ -2,26 +2,27 @@ import FlotillaActors
 package import FlotillaIO
 import FlotillaValues
 
-/// What somebody did to a run as a whole, after they had said who they are.
+/// An audit event: an action that an authenticated caller performed on a run.
 public struct WorkflowDeed: Hashable, Codable, Sendable {
-    /// The number that it has in a run's record.
+    /// The kind of action. The raw value is stored in the run's record.
     public enum Kind: UInt8, Codable, Sendable, CaseIterable {
-        /// It was started.
+        /// The run was started.
         case start = 1
-        /// It was begun with a part of another run's record.
+        /// The run was forked from another run.
         case fork
-        /// It was asked to end.
+        /// Cancellation of the run was requested.
         case cancel
-        /// It was ended at once.
+        /// The run was terminated.
         case terminate
-        /// It was taken from its node.
+        /// The run was paused.
         case pause
-        /// It was let go on.
+        /// The run was resumed.
         case resume
-        /// It was run again from what had failed.
+        /// The failed run was retried.
         case retry
 
-        /// - Returns: nil unless `name` is a case's name.
+        /// Creates a kind from the name of its case.
+        /// - Returns: nil if no case has that name.
         public init?(name: String) {
             guard let kind = Self.allCases.first(where: { "\($0)" == name }) else { return nil }
             self = kind
@@ -38,11 +39,11 @@ public struct WorkflowDeed: Hashable, Codable, Sendable {
         }
     }
 
-    /// What was done.
+    /// The action.
     public var kind: Kind
-    /// "certificate:NAME", "token:ID:NAME" or "issuer:SUBJECT".
+    /// The caller: "certificate:NAME", "token:ID:NAME" or "issuer:SUBJECT".
     public var principal: String
-    /// The group's time in nanoseconds since 1970.
+    /// The time of the action by the group's clock, in nanoseconds since 1970.
     public var doneAt: Int64
 
     package init(_ kind: Kind, by principal: String, at time: Int64) {

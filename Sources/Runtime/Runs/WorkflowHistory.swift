@@ -1,27 +1,28 @@
 public import FlotillaRaft
 public import FlotillaValues
 
-/// What a run recorded, with its beginning and its end: all of it, or a page.
+/// A run's history, or one page of it, with the run's start and outcome.
 public struct WorkflowHistory: Hashable, Codable, Sendable {
-    /// Type and version, start and end, status.
+    /// The run's type, version, status, and start and end times.
     public var info: WorkflowInfo
-    /// The size of the input as it is recorded.
+    /// The recorded size of the input, in bytes.
     public var inputBytes: Int
-    /// Canonical JSON; nil where values were not asked for.
+    /// The input as canonical JSON, or nil if values were not requested.
     @Base64 public var input: [UInt8]? = nil
-    /// Nil unless it completed.
+    /// The recorded size of the output in bytes, or nil unless the run completed.
     public var outputBytes: Int?
-    /// JSON; nil where values were not asked for, and unless it completed.
+    /// The output as JSON, or nil if values were not requested or the run has not completed.
     @Base64 public var output: [UInt8]? = nil
-    /// Nil unless it failed.
+    /// The failure, or nil unless the run failed.
     public var failure: WorkflowFailure?
-    /// Who started and controlled it, in the order of time: its first deed, and the latest. Nil where nobody is known.
+    /// The audit events of the run in chronological order: the first event and the most recent ones. Nil if no caller
+    /// was authenticated.
     public var deeds: [WorkflowDeed]? = nil
-    /// The version of the engine's rules that the run is replayed by; nil means 1.
+    /// The version of the engine's replay rules that applies to the run. Nil means 1.
     public var semantics: Int? = nil
-    /// In the order of the group's time.
+    /// The events, ordered by the group's clock.
     public var events: [WorkflowEvent]
-    /// Where to go on, as `after` of the next page; nil at the end.
+    /// The cursor to pass as `after` for the next page, or nil on the last page.
     public var next: String?
 
     package init(
@@ -39,41 +40,43 @@ public struct WorkflowHistory: Hashable, Codable, Sendable {
     }
 }
 
-/// Something that a run recorded. Times are the group's, in nanoseconds since 1970.
+/// An event in a run's history. Times are by the group's clock, in nanoseconds since 1970.
 public struct WorkflowEvent: Hashable, Codable, Sendable {
-    /// What was recorded, by kind.
+    /// The kind of an event, and the data that is specific to that kind.
     public enum Detail: Hashable, Codable, Sendable {
-        /// `owner` recorded it, under the fencing token `epoch`, at its `attempt`, which took `duration`.
+        /// A step succeeded on attempt number `attempt`, which took `duration`. `owner` recorded it with the fencing
+        /// token `epoch`.
         case step(owner: NodeID, epoch: UInt64, attempt: Int, duration: Duration)
-        /// All attempts failed, which is recorded as its end.
+        /// A step failed permanently.
         case failedStep(owner: NodeID, epoch: UInt64, attempt: Int, duration: Duration, failure: WorkflowFailure)
-        /// `firedAt` is nil while it lasts.
+        /// A timer was started. `firedAt` is nil until it fires.
         case sleep(deadline: Int64, firedAt: Int64?)
-        /// The body recorded a value under a key.
+        /// The workflow function recorded a value under a key.
         case checkpoint
-        /// It was told something, by `sender`; what an awakeable was rejected with.
+        /// A message from `sender` arrived. `failure` is set if the message rejects an awakeable.
         case message(WorkflowMessageKind, sender: String, failure: WorkflowFailure?)
-        /// The body received the message with that number; nil where the time to wait for one was over.
+        /// The workflow function received the message with this number. The number is nil if the wait timed out.
         case receipt(WorkflowMessageKind, message: UInt64?)
-        /// The body answered an update.
+        /// The workflow function answered an update.
         case reply(failure: WorkflowFailure?)
-        /// It made an awakeable.
+        /// The workflow function created an awakeable.
         case awakeable
     }
 
-    /// A step's or a sleep's name, a checkpoint's key. Of messages kind and name, such as "signal/approval".
+    /// The name of the step or sleep, or the key of the checkpoint. For a message, its kind and name, such as
+    /// "signal/approval".
     public var name: String
-    /// Counts the uses of a name, from 0, of each kind apart. A reply has its message's.
+    /// Which use of the name this is, counted from 0 for each kind of event. A reply has the occurrence of its message.
     public var occurrence: UInt64
-    /// A sleep's is when it began.
+    /// The time of recording. For a sleep, this is its start.
     public var recordedAt: Int64
-    /// The size of the value as it is recorded.
+    /// The recorded size of the value, in bytes.
     public var bytes: Int
-    /// JSON; nil where values were not asked for, and of a sleep.
+    /// The value as JSON. Nil for a sleep, or if values were not requested.
     @Base64 public var value: [UInt8]? = nil
-    /// Who sent a message, as `WorkflowDeed.principal` names them; nil where nobody is known.
+    /// The authenticated sender of a message, in the format of `WorkflowDeed.principal`, or nil if it is unknown.
     public var principal: String? = nil
-    /// What it is, and what belongs to that.
+    /// The kind of the event, and the data that is specific to that kind.
     public var detail: Detail
 
     /// "step", "sleep", "checkpoint", "message", "receipt", "reply" or "awakeable".

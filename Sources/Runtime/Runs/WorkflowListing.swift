@@ -1,38 +1,38 @@
 public import FlotillaRaft
 public import FlotillaValues
 
-/// A run in a list. Times are the group's, in nanoseconds since 1970.
+/// The summary of a run, as shown in lists. Times are by the group's clock, in nanoseconds since 1970.
 public struct WorkflowInfo: Hashable, Codable, Sendable {
-    /// The user's name for the work.
+    /// The run's workflow ID.
     public var workflowID: String
-    /// Tells the run from others that had its id before.
+    /// The run's unique ID, which distinguishes it from earlier runs with the same workflow ID.
     public var runID: RunID
-    /// Counts the executions of the run, from 1; see `WorkflowContext.continueAsNew`.
+    /// The number of the current execution, starting at 1. See `WorkflowContext.continueAsNew`.
     public var execution: UInt64 = 1
-    /// The name of its workflow.
+    /// The name of the run's workflow.
     public var type: String
-    /// The version of its workflow, which stays.
+    /// The version of the run's workflow, which is fixed for the execution.
     public var version: UInt32
-    /// Whether it runs, waits for a node or has ended.
+    /// The run's status.
     public var status: WorkflowStatus
-    /// When its start was recorded.
+    /// The time when the start was recorded.
     public var startedAt: Int64
-    /// Nil while it has not ended.
+    /// The time when the run finished, or nil if it is open.
     public var finishedAt: Int64?
-    /// Nil while it is parked; the last owner once it has ended.
+    /// The node that owns the run. It is nil while the run is parked, and the last owner after the run has finished.
     public var owner: NodeID?
-    /// The worker that runs its body now; nil where its owner does, or nobody.
+    /// The worker that is executing the workflow function. Nil if the owner executes it, or if it is not executing.
     public var worker: String?
-    /// Why a parked run waits.
+    /// The reason why the run is parked.
     public var parkedReason: String?
-    /// Why it was terminated or paused, or else is to be cancelled; empty where nobody said why, nil where none of this
-    /// was asked.
+    /// The reason for the termination or pause, or else for the requested cancellation. It is empty if no reason was
+    /// given, and nil if none of these was requested.
     public var reason: String?
-    /// When it was asked to end, if it was.
+    /// The time when cancellation was requested, if it was.
     public var cancelRequestedAt: Int64?
-    /// Attributes that it was started with, and that its body has set since.
+    /// The attributes that the run was started with, including the changes that its function has made since.
     public var attributes: [String: String] = [:]
-    /// The workflow id of the run that started it, if one did.
+    /// The workflow ID of the parent, if the run is a child workflow.
     public var parent: String?
 
     package init(
@@ -65,23 +65,23 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
     }
 }
 
-/// All that is known of a run.
+/// The details of a run.
 public struct WorkflowDescription: Hashable, Codable, Sendable {
     /// A step that has a result.
     public struct Step: Hashable, Codable, Sendable {
         /// The step's name.
         public var name: String
-        /// Counts the uses of the name, from 0.
+        /// Which use of the name this is, counted from 0.
         public var occurrence: UInt64
-        /// JSON.
+        /// The result, as JSON.
         @Base64 public var value: [UInt8]
-        /// The fencing token of the owner that recorded it.
+        /// The fencing token of the owner that recorded the result.
         public var epoch: UInt64
-        /// In nanoseconds since 1970, by the group's time.
+        /// The time of recording by the group's clock, in nanoseconds since 1970.
         public var recordedAt: Int64
-        /// The node that recorded it.
+        /// The node that recorded the result.
         public var owner: NodeID
-        /// Counts the attempts of that owner, from 1.
+        /// The number of the successful attempt, starting at 1. Recorded failures count across all owners.
         public var attempt: Int
         /// How long the last attempt took.
         public var duration: Duration
@@ -100,15 +100,15 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
             self.duration = duration
         }
     }
-    /// A sleep.
+    /// The durable timer of a sleep.
     public struct Timer: Hashable, Codable, Sendable {
         /// The sleep's name.
         public var name: String
-        /// Counts the uses of the name, from 0.
+        /// Which use of the name this is, counted from 0.
         public var occurrence: UInt64
-        /// When it is over, in nanoseconds since 1970.
+        /// The time when the timer fires, in nanoseconds since 1970.
         public var deadline: Int64
-        /// Whether it is over.
+        /// Whether the timer has fired.
         public var hasFired: Bool
 
         package init(name: String, occurrence: UInt64, deadline: Int64, hasFired: Bool) {
@@ -118,45 +118,45 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
             self.hasFired = hasFired
         }
     }
-    /// A step that failed, or waits for another attempt.
+    /// A step that has failed permanently or is waiting for a retry.
     public struct FailedStep: Hashable, Codable, Sendable {
         /// The step's name.
         public var name: String
-        /// Counts the uses of the name, from 0.
+        /// Which use of the name this is, counted from 0.
         public var occurrence: UInt64
         /// How many attempts have failed.
         public var attempts: Int
-        /// When the last one failed, in nanoseconds since 1970.
+        /// The time of the last failure, in nanoseconds since 1970.
         public var failedAt: Int64
-        /// When the next attempt may begin; nil where there is none.
+        /// The earliest time of the next attempt, or nil if the step will not be retried.
         public var nextAt: Int64?
-        /// The last one's.
+        /// The failure of the last attempt.
         public var failure: WorkflowFailure
     }
-    /// How far a step is that has no result yet.
+    /// The progress of a step that has no result yet.
     public struct Progress: Hashable, Codable, Sendable {
         /// The step's name.
         public var name: String
-        /// Counts the uses of the name, from 0.
+        /// Which use of the name this is, counted from 0.
         public var occurrence: UInt64
-        /// In JSON, what its body told last of what is recorded.
+        /// The last recorded progress, as JSON.
         @Base64 public var value: [UInt8]
-        /// Which attempt told it, from 1.
+        /// The attempt that reported the progress, starting at 1.
         public var attempt: Int
-        /// The node of that attempt.
+        /// The node that ran that attempt.
         public var owner: NodeID
-        /// In nanoseconds since 1970, by the group's time.
+        /// The time of recording by the group's clock, in nanoseconds since 1970.
         public var recordedAt: Int64
     }
-    /// The last of the values recorded under a key.
+    /// The latest value that was recorded under a key.
     public struct Checkpoint: Hashable, Codable, Sendable {
         /// The key.
         public var key: String
         /// How many values the key has had.
         public var count: UInt64
-        /// The last one, in JSON.
+        /// The latest value, as JSON.
         @Base64 public var value: [UInt8]
-        /// When the last one was recorded, in nanoseconds since 1970.
+        /// The time when the latest value was recorded, in nanoseconds since 1970.
         public var recordedAt: Int64
 
         package init(key: String, count: UInt64, value: [UInt8], recordedAt: Int64) {
@@ -167,33 +167,35 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
         }
     }
 
-    /// The run as lists have it.
+    /// The run's summary, as shown in lists.
     public var info: WorkflowInfo
-    /// Why it does not go on, as far as that is recorded; empty where it computes, and once it has ended.
+    /// What the run is waiting for, according to its history. Empty while the run is computing, and after it has
+    /// finished.
     public var waits: [WorkflowWait]
-    /// The current fencing token; it rises with every change of the owner.
+    /// The current fencing token, which increases with every change of owner.
     public var epoch: UInt64
-    /// Canonical JSON.
+    /// The input, as canonical JSON.
     @Base64 public var input: [UInt8]
-    /// In the order of recording: those that are in memory, which of each name are the latest.
+    /// The completed steps that are in memory, in recording order. These are the latest steps of each name.
     public var steps: [Step]
-    /// How many more have a result; `history(of:after:limit:withValues:)` tells them all.
+    /// The number of completed steps that are not in `steps`. `history(of:after:limit:withValues:)` returns all of
+    /// them.
     public var earlierSteps: UInt64
-    /// By name.
+    /// The steps that have failed or are waiting for a retry, sorted by name.
     public var failedSteps: [FailedStep]
-    /// By name.
+    /// The progress of unfinished steps, sorted by name.
     public var progress: [Progress]
-    /// By name.
+    /// The timers, sorted by name.
     public var timers: [Timer]
-    /// By key; `checkpoints(_:of:from:limit:)` has the values before the last.
+    /// The latest checkpoint values, sorted by key. `checkpoints(_:of:from:limit:)` returns the earlier values.
     public var checkpoints: [Checkpoint]
-    /// JSON; nil unless it completed.
+    /// The output as JSON, or nil unless the run completed.
     @Base64 public var output: [UInt8]? = nil
-    /// Nil unless it failed.
+    /// The failure, or nil unless the run failed.
     public var failure: WorkflowFailure?
-    /// The trace that its start came with.
+    /// The trace context that the run was started with.
     public var trace: TraceContext?
-    /// The workflow id and the step that a fork was made from.
+    /// The workflow ID and the step that this run was forked from.
     public var forkedFrom: String?
 
     package init(_ run: Run, key: RunKey) {
@@ -280,15 +282,15 @@ extension WorkflowState {
     }
 }
 
-/// A part of a key's history.
+/// A page of the values that were recorded under a checkpoint key.
 public struct CheckpointPage: Hashable, Codable, Sendable {
     /// One of the values recorded under the key.
     public struct Checkpoint: Hashable, Codable, Sendable {
-        /// Counts the key's values, from 0.
+        /// The value's number within the key, counted from 0.
         public var number: UInt64
-        /// JSON.
+        /// The value, as JSON.
         @Base64 public var value: [UInt8]
-        /// In nanoseconds since 1970.
+        /// The time of recording, in nanoseconds since 1970.
         public var recordedAt: Int64
 
         package init(number: UInt64, value: [UInt8], recordedAt: Int64) {
@@ -297,9 +299,9 @@ public struct CheckpointPage: Hashable, Codable, Sendable {
             self.recordedAt = recordedAt
         }
     }
-    /// In the order of their recording.
+    /// The values, in recording order.
     public var checkpoints: [Checkpoint]
-    /// The number to go on from; nil at the end.
+    /// The number at which the next page starts, or nil on the last page.
     public var next: UInt64?
 
     package init(checkpoints: [Checkpoint], next: UInt64? = nil) {

@@ -3,7 +3,7 @@ import FlotillaIO
 public import FlotillaRaft
 public import FlotillaValues
 
-/// The workflows of one group. Confined to the group's loop.
+/// The replicated state machine that holds one group's workflows. It is confined to the group's event loop.
 public final class WorkflowStateMachine: StateMachine {
     public static let formatVersion = WorkflowSnapshot.formatVersion
 
@@ -139,19 +139,19 @@ public final class WorkflowStateMachine: StateMachine {
         observer?.groupDidStop()
     }
 
-    /// A snapshot refers to the history of everything that was applied.
+    /// Returns a snapshot view, which refers to the history of all applied commands.
     public func snapshotView() -> any SnapshotView {
         checkpoints.append(state.changes.checkpoints)
         state.changes.checkpoints = []
         return WorkflowSnapshot(state, checkpoints)
     }
 
-    /// Checkpoints that are not on the disk are in memory.
+    /// Whether there is room in memory for more checkpoints that have not been written to disk yet.
     public var isReadyToApply: Bool { checkpoints.hasRoom }
 
     public var companion: (any StateCompanion)? { checkpointCompanion }
 
-    /// A state as a snapshot held it.
+    /// The state that was decoded from a snapshot.
     public struct Decoded: Sendable {
         package let state: WorkflowState
     }
@@ -221,17 +221,17 @@ package protocol WorkflowObserver: AnyObject, Sendable {
 extension WorkflowStateMachine {
     /// A node that runs workflows.
     public struct Executor: Hashable, Sendable {
-        /// The node's id.
+        /// The node's ID.
         public var node: NodeID
-        /// The start of the node that registered it.
+        /// The boot number of the node when it registered.
         public var boot: UInt64
         /// Which of the node's registrations is current; see `WorkflowOperations.loseExecutor`.
         public var registration: UInt64
-        /// Whether the group holds it to be alive.
+        /// Whether the group considers the node alive.
         public var isAlive: Bool
-        /// Types that the node can run.
+        /// The workflow types that the node can run.
         public var capabilities: [WorkflowType]
-        /// How many running runs it owns.
+        /// The number of running runs that the node owns.
         public var ownedRuns: Int
     }
 
@@ -243,7 +243,7 @@ extension WorkflowStateMachine {
         }
     }
 
-    /// All nodes that ever registered, by id. Loop only.
+    /// All nodes that have ever registered, sorted by ID. Access it only on the event loop.
     public var executors: [Executor] {
         state.executors.map { node, executor in
             Executor(
@@ -254,9 +254,10 @@ extension WorkflowStateMachine {
         }
     }
 
-    /// How many runs there are of each status. Loop only.
+    /// Returns the number of runs with a status. Call it only on the event loop.
     public func count(of status: WorkflowStatus) -> Int { state.counts[status] ?? 0 }
 
-    /// Equal on replicas that applied the same commands. Takes time in proportion to the state.
+    /// A hash that is equal on replicas that applied the same commands. Its cost is proportional to the size of the
+    /// state.
     public var stateHash: UInt64 { StableHash.hash(snapshotView().serialize()) }
 }

@@ -2,30 +2,31 @@ import FlotillaActors
 public import FlotillaRaft
 import FlotillaValues
 
-/// A version of a workflow: who has it, and how many runs need it.
+/// A version of a workflow, with the nodes that have it and the number of runs that need it.
 public struct WorkflowVersion: Hashable, Codable, Sendable {
     /// The workflow's name.
     public var type: String
-    /// The version, from 1.
+    /// The version number, starting at 1.
     public var version: UInt32
-    /// The live nodes that have it. Where there is none, its runs are parked until one comes.
+    /// The live nodes that have this version. If there are none, its runs are parked until a node registers it.
     public var nodes: [NodeID]
-    /// How many runs of it a live node owns.
+    /// The number of running runs of this version.
     public var running: Int
-    /// How many runs of it wait for a node that has it.
+    /// The number of parked runs of this version.
     public var parked: Int
-    /// How many runs of it wait to be resumed.
+    /// The number of paused runs of this version.
     public var paused: Int
 
-    /// It can go from the code: no run needs it, except for a failed one that is run again.
+    /// Whether no open run needs this version, so that you can remove it from your code. Retrying a failed run would
+    /// still need it.
     public var isUnused: Bool { running + parked + paused == 0 }
 }
 
-/// The versions of workflows that the fleet knows.
+/// The workflow versions that the fleet knows.
 public struct WorkflowVersions: Hashable, Sendable {
-    /// By name and number.
+    /// The versions, sorted by name and version number.
     public var versions: [WorkflowVersion]
-    /// The clusters that did not answer: their nodes and runs are missing.
+    /// The clusters that did not answer. Their nodes and runs are missing from the result.
     public var unavailable: [String] = []
 
     package init(versions: [WorkflowVersion], unavailable: [String] = []) {

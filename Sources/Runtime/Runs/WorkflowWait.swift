@@ -2,45 +2,46 @@ import FlotillaActors
 import FlotillaIO
 public import FlotillaValues
 
-/// Something that a run waits for. It follows from what is recorded, so every node tells the same.
+/// Something that a run is waiting for. It is derived from the history, so every node reports the same.
 public struct WorkflowWait: Hashable, Codable, Sendable {
-    /// What kind of thing it waits for.
+    /// The kind of a wait.
     public enum Reason: String, Codable, Sendable {
-        /// A step has failed, and is tried again at `until`, or just now.
+        /// A step has failed. It will be retried at `until`, or is being retried now.
         case retry
-        /// The time that a sleep has to last, until `until`.
+        /// A sleep, which ends at `until`.
         case sleep
-        /// A message of the name, which has not come.
+        /// A signal that has not arrived.
         case signal
-        /// An update of the name, which has not come.
+        /// An update that has not arrived.
         case update
-        /// An outside system that has not completed it.
+        /// An awakeable that has not been completed.
         case awakeable
-        /// The body's own state, which does not fulfil the condition of the name yet.
+        /// A condition that the workflow's state does not satisfy yet.
         case condition
-        /// A child that has not ended, by its workflow id.
+        /// A child that has not finished. `name` is its workflow ID.
         case child
-        /// A message to another run, named by its workflow id, has not arrived.
+        /// A message to another run that has not been delivered. `name` is that run's workflow ID.
         case delivery
-        /// Somebody has paused it.
+        /// The run is paused.
         case paused
-        /// No live node has its type and version.
+        /// No live node has registered the run's workflow type and version.
         case noNode
     }
 
-    /// What kind of thing it waits for.
+    /// The kind of the wait.
     public var reason: Reason
-    /// The step's, the sleep's, and so on; of a paused run why it is, of one without a node its type.
+    /// The name of the step, sleep or other call. For `paused`, the reason for the pause. For `noNode`, the workflow
+    /// type.
     public var name: String
-    /// Counts the uses of the name, from 0.
+    /// Which use of the name this is, counted from 0.
     public var occurrence: UInt64 = 0
-    /// When it began; nil where that is not recorded.
+    /// The time when the wait began, or nil if that is not recorded.
     public var since: Int64?
-    /// When it is over by itself; nil where it is not.
+    /// The wait's deadline, or nil if it has none.
     public var until: Int64?
-    /// How many attempts at a step have failed.
+    /// The number of failed attempts of the step.
     public var attempts: Int?
-    /// How the last attempt at a step failed.
+    /// The failure of the step's last attempt.
     public var failure: WorkflowFailure?
 
     package init(_ reason: Reason, _ name: String, _ occurrence: UInt64 = 0, since: Int64? = nil, until: Int64? = nil) {

@@ -1,9 +1,9 @@
-/// What becomes of a child that has not ended when its parent's execution does.
+/// What happens to an open child workflow when its parent's execution ends.
 public enum ParentClosePolicy: UInt8, Codable, Sendable, CaseIterable {
-    /// It is ended at once.
+    /// The child is terminated.
     case terminate = 1
-    /// It is asked to end.
+    /// The child is cancelled.
     case cancel = 2
-    /// It goes on.
+    /// The child keeps running.
     case abandon = 3
 }

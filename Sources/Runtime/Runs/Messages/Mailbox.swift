@@ -1,12 +1,12 @@
 package import FlotillaValues
 
-/// What is told to a run from outside.
+/// The kind of a message that a run receives from outside.
 public enum WorkflowMessageKind: UInt8, Codable, Sendable, CaseIterable, CustomStringConvertible {
-    /// A value that the body receives.
+    /// A one-way message to the workflow function.
     case signal = 1
-    /// A value that the body receives and answers.
+    /// A request that the workflow function answers.
     case update = 2
-    /// What an outside system makes of an awakeable.
+    /// The completion of an awakeable by an external system.
     case awakeable = 3
 
     public var description: String {

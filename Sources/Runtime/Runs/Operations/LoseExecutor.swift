@@ -17,11 +17,11 @@ extension WorkflowOperation {
     }
 }
 
-/// The operations that others than the engine propose.
+/// The operations that components other than the engine propose.
 public enum WorkflowOperations {
-    /// Takes all runs away from a node that is dead or cut off and gives them to others.
-    /// - Parameter registration: the one that was current when the node was found lost, as in
-    ///   `WorkflowStateMachine.executors`; after a later registration the operation does nothing.
+    /// Returns an operation that reassigns all runs of a failed or partitioned node to other nodes.
+    /// - Parameter registration: the node's registration at the time when it was declared lost, as in
+    ///   `WorkflowStateMachine.executors`. If the node has registered again since, the operation has no effect.
     public static func loseExecutor(_ node: NodeID, registration: UInt64) -> Operation {
         WorkflowOperation.loseExecutor(node: node, registration: registration).encoded
     }

@@ -83,7 +83,7 @@ package struct Transfers: Sendable {
 }
 
 extension RunID: Comparable {
-    /// UUIDv7: in the order of their making.
+    /// Orders run IDs by creation time, which is the leading part of a UUIDv7.
     public static func < (a: RunID, b: RunID) -> Bool { (a.high, a.low) < (b.high, b.low) }
 
     /// When it was made, in milliseconds since 1970.
