@@ -2,46 +2,48 @@ import FlotillaActors
 import FlotillaRaft
 package import FlotillaValues
 
-/// How a cluster that has lost its majority for good is founded anew, and what that costs. Nodes by their ids.
+/// The plan for recovering a cluster that has permanently lost its quorum, and the data that is at risk.
+///
+/// Nodes are given by their IDs.
 public struct ClusterRecoveryPlan: Codable, Hashable, Sendable {
-    /// A member that has a replica of the cluster, and how far its log goes.
+    /// A member that has a replica of the cluster, and its log position.
     public struct Candidate: Codable, Hashable, Sendable {
-        /// The node's id.
+        /// The node's ID.
         public var node: UInt64
-        /// Of the cluster's life that the replica belongs to.
+        /// The incarnation of the cluster that the replica belongs to.
         public var incarnation: UInt64
-        /// Of the last entry in its log.
+        /// The term of the last entry in the replica's log.
         public var lastTerm: UInt64
-        /// The index of that entry.
+        /// The index of the last entry in the replica's log.
         public var lastIndex: UInt64
-        /// Up to where it knows that entries are committed.
+        /// The highest index that the replica knows to be committed.
         public var commitIndex: UInt64
-        /// Its disk has lost entries that it had acknowledged.
+        /// Whether the replica's disk has lost entries that it had acknowledged.
         public var isDamaged: Bool
     }
 
-    /// The cluster's id.
+    /// The cluster's ID.
     public var cluster: String
-    /// What the cluster's incarnation will be, or is if the plan is carried out.
+    /// The cluster's incarnation after the recovery.
     public var incarnation: UInt64
-    /// Whose log and state the cluster goes on with.
+    /// The node whose log and state the cluster continues from.
     public var survivor: UInt64
-    /// The best first.
+    /// The possible survivors, best first.
     public var candidates: [Candidate]
-    /// Members that do not answer: they leave the cluster.
+    /// The unreachable members, which are removed from the cluster.
     public var givenUp: [UInt64]
-    /// Those, and members whose replica has stopped: what they have is never used again.
+    /// The members whose data is never used again: those in `givenUp`, and those whose replica has stopped.
     public var lost: [UInt64]
-    /// Who belongs to the cluster then.
+    /// The cluster's members after the recovery.
     public var members: [UInt64]
-    /// How many entries the survivor has of which it does not know that they were committed. They count from then on.
+    /// The number of entries in the survivor's log that it does not know to be committed. The recovery commits them.
     public var unconfirmedEntries: UInt64
-    /// How many of the 4,096 parts of all workflow ids are at home there.
+    /// The number of hash slots that the cluster owns, out of the 4,096 into which workflow IDs are divided.
     public var slots: Int
-    /// Whether this has been done; otherwise it is what would be.
+    /// Whether the recovery was executed. If false, the plan is a dry run.
     public var isCarriedOut: Bool
 
-    /// What an operator has to know before it is carried out.
+    /// The consequences that an operator must know before executing the plan.
     public var consequences: [String] {
         let what =
             lost.isEmpty ? "What damaged logs do not hold any more" : "What only \(Self.nodes(lost)) had acknowledged"

@@ -1,18 +1,18 @@
 import FlotillaIO
 public import FlotillaValues
 
-/// What a node says of itself and of its groups. Times are UTC, ids are numbers as their operator gave them.
+/// The status of a node and its groups. Times are in UTC, and node IDs are the numbers that the operator assigned.
 public struct NodeStatus: Codable, Hashable, Sendable {
-    /// A member of the cluster, as the management group knows it.
+    /// A member of the fleet, as recorded by the management group.
     public struct Member: Codable, Hashable, Sendable {
-        /// The node's id.
+        /// The node's ID.
         public var id: UInt64
-        /// Where peers connect.
+        /// The address that peers connect to.
         public var address: String
-        /// Where its HTTP interface listens; empty if it has none.
+        /// The address of the node's HTTP API, or an empty string if it has none.
         public var http: String
 
-        /// A member by its id and its addresses.
+        /// Creates a member from its ID and addresses.
         public init(id: UInt64, address: String, http: String) {
             self.id = id
             self.address = address
@@ -24,35 +24,37 @@ public struct NodeStatus: Codable, Hashable, Sendable {
     public struct Group: Codable, Hashable, Sendable {
         /// The group's number: 1 for management, 2 for the common cluster.
         public var group: UInt64
-        /// What it replicates, such as "management" or "workflow".
+        /// The kind of state that the group replicates, such as "management" or "workflow".
         public var kind: String
-        /// The number of this replica, which the group gives once.
+        /// The replica's ID, which the group never reuses.
         public var replica: UInt64
-        /// "leader", "follower", "candidate", "preCandidate" or "learner".
+        /// The Raft role: "leader", "follower", "candidate", "preCandidate" or "learner".
         public var role: String
-        /// The replica's term of Raft.
+        /// The replica's Raft term.
         public var term: UInt64
-        /// The leader's node; nil while none is known.
+        /// The leader's node ID, or nil if no leader is known.
         public var leader: UInt64?
-        /// The last entry that this replica knows to be committed.
+        /// The index of the last entry that this replica knows to be committed.
         public var commitIndex: UInt64
-        /// The last entry that its state contains.
+        /// The index of the last entry that was applied to the state.
         public var appliedIndex: UInt64
-        /// The last entry of its log.
+        /// The index of the last entry in the log.
         public var lastIndex: UInt64
-        /// It has nothing to do, and sends nothing.
+        /// Whether the replica is quiescent: it is idle and sends no messages.
         public var quiet: Bool
-        /// Nodes.
+        /// The IDs of the voting nodes.
         public var voters: [UInt64]
-        /// Nodes whose majority counts as well until a change of the voters is complete; empty otherwise.
+        /// The previous voters during a membership change (joint consensus), whose majority is also required. Empty
+        /// otherwise.
         public var outgoingVoters: [UInt64]
         /// Nodes that receive the log and do not vote.
         public var learners: [UInt64]
-        /// Hexadecimal; equal on all replicas at one applied index. Only where it was asked for: it costs a walk over
-        /// the whole state.
+        /// A hexadecimal hash of the state, which is equal on all replicas at the same applied index.
+        ///
+        /// It is present only if requested, because it requires a scan of the whole state.
         public var stateHash: String?
 
-        /// A replica as its node says it stands.
+        /// Creates the status of a replica.
         public init(
             group: UInt64, kind: String, replica: UInt64, role: String, term: UInt64,
             leader: UInt64?,
@@ -76,28 +78,28 @@ public struct NodeStatus: Codable, Hashable, Sendable {
         }
     }
 
-    /// How many runs there are, as this node's replica knows them.
+    /// The number of runs by status, according to this node's replicas.
     public struct Workflows: Codable, Hashable, Sendable {
-        /// Those that a live node owns.
+        /// Runs that a live node owns.
         public var running: Int
-        /// Those that no live node has the type and version of.
+        /// Runs whose workflow type and version no live node has registered.
         public var parked: Int
-        /// Those whose body has returned.
+        /// Runs whose function returned.
         public var completed: Int
-        /// Those whose body threw.
+        /// Runs whose function threw an error.
         public var failed: Int
-        /// Those that were ended from outside.
+        /// Runs that were terminated.
         public var terminated: Int
-        /// Those that were asked to end, and did.
+        /// Runs that ended after a cancellation.
         public var cancelled: Int
-        /// Those that wait to be resumed.
+        /// Runs that are paused.
         public var paused: Int
-        /// Former executions of runs that go on as new ones.
+        /// Earlier executions of workflows that called `continueAsNew`.
         public var continued: Int
-        /// How many of the running ones this node runs.
+        /// Running runs that this node owns.
         public var owned: Int
 
-        /// So many of each.
+        /// Creates a set of counts.
         public init(
             running: Int = 0, parked: Int = 0, completed: Int = 0, failed: Int = 0, terminated: Int = 0,
             cancelled: Int = 0, paused: Int = 0, continued: Int = 0, owned: Int = 0
@@ -126,28 +128,28 @@ public struct NodeStatus: Codable, Hashable, Sendable {
         }
     }
 
-    /// This node's id.
+    /// This node's ID.
     public var node: UInt64
-    /// Hexadecimal; empty until this node belongs to a cluster.
+    /// The fleet's ID, in hexadecimal. It is empty until this node belongs to a fleet.
     public var cluster: String
-    /// How often this node was started on its data.
+    /// The number of times that this node has started on its data.
     public var boot: UInt64
-    /// Flotilla's.
+    /// The Flotilla version that this node runs.
     public var version: String
-    /// What commands the whole cluster understands.
+    /// The feature level, which determines the commands that all nodes of the fleet understand.
     public var featureLevel: UInt32
-    /// It has caught up with its groups and can be worked with.
+    /// Whether the node has caught up with its groups and can serve requests.
     public var ready: Bool
-    /// All members of the cluster, as this node knows them.
+    /// All members of the fleet, as this node sees them.
     public var nodes: [Member]
     /// This node's replicas.
     public var groups: [Group]
-    /// How many runs this node's groups have.
+    /// The number of runs in this node's groups.
     public var workflows: Workflows
-    /// What its operator should know, such as that nothing is kept on disk.
+    /// Warnings for the operator, such as that the node keeps no data on disk.
     public var warnings: [String]
 
-    /// A node as it says it stands.
+    /// Creates the status of a node.
     public init(
         node: UInt64, cluster: String, boot: UInt64, version: String = FlotillaVersion.current,
         featureLevel: UInt32,
