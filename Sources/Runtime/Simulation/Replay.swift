@@ -3,9 +3,11 @@ import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
-/// Runs a workflow against what a run of it has recorded, for debugging and before a change is deployed: its body gets
-/// the recorded results, and no step's body runs. It passes where the code asks for exactly what is recorded, and ends
-/// as the run ended; where the run had not ended, the code may go on behind the history.
+/// Replays a recorded history against a workflow's code, to debug a run or to check a change before you deploy it.
+///
+/// The workflow function gets the recorded results, and no step closure runs. The replay passes if the code makes
+/// exactly the recorded calls and ends with the same outcome. If the run had not finished, the code may continue past
+/// the end of the history.
 ///
 /// ```swift
 /// let history = try WorkflowHistory(json: bytes)  // of `flotilla workflow history order-17 --json`
@@ -13,9 +15,9 @@ import FlotillaWorkflows
 /// ```
 ///
 /// - Parameters:
-///   - history: whole and with its values: of `Node.wholeHistory(of:)`, or from a file.
-///   - workflow: any version of the type; whether it fits is what comes out.
-/// - Throws: `ReplayMismatch`; `WorkflowError` with `invalidInput` where the history cannot be replayed.
+///   - history: a complete history with values, from `Node.wholeHistory(of:)` or from a file.
+///   - workflow: the code to check. It can be any version of the run's workflow.
+/// - Throws: `ReplayMismatch`; `WorkflowError` with `invalidInput` if the history cannot be replayed.
 public func replay(history: WorkflowHistory, against workflow: any RegisterableWorkflow) async throws {
     let definition = workflow.definition
     guard definition.name == history.info.type else {
@@ -27,16 +29,18 @@ public func replay(history: WorkflowHistory, against workflow: any RegisterableW
         workflowID: history.info.workflowID, type: definition.type, lines: difference.lines, end: difference.end)
 }
 
-/// The code does not do what was recorded.
+/// An error that means that a workflow's code does not match a recorded history.
 public struct ReplayMismatch: Error, Hashable, Sendable, CustomStringConvertible {
-    /// Whose history it was.
+    /// The workflow ID of the replayed run.
     public var workflowID: String
-    /// Of the code.
+    /// The name and version of the code that was checked.
     public var type: WorkflowType
-    /// Each recorded step, sleep and checkpoint, in the order of time, and the first one that only the code has. Lines
-    /// begin with "- " where only the history has it, with "+ " where only the code asks for it.
+    /// A diff between the history and the code.
+    ///
+    /// It lists each recorded step, sleep and checkpoint in chronological order, and the first call that only the code
+    /// makes. A line starts with "- " if only the history has it, and with "+ " if only the code has it.
     public var lines: [String]
-    /// How the run ended and how the code ends, where they differ.
+    /// The outcomes of the recorded run and of the code, if they differ.
     public var end: String?
 
     public var description: String {

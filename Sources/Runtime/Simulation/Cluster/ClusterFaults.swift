@@ -6,19 +6,19 @@ import FlotillaRaft
 extension SimulatedCluster {
     // MARK: Network
 
-    /// Delay, loss, duplication and reordering of every link that has no conditions of its own.
+    /// The default delay, loss, duplication and reordering of links that have no conditions of their own.
     public var conditions: LinkConditions {
         get { world.links.conditions }
         set { world.links.conditions = newValue }
     }
 
-    /// Sets the frames from one node to another apart from the rest; nil takes that back.
+    /// Overrides the conditions for frames from one node to another. Nil removes the override.
     public func setConditions(_ conditions: LinkConditions?, from: Int, to: Int) {
         guard areNodes([from, to]) else { return }
         world.links.setConditions(conditions, from: id(from), to: id(to))
     }
 
-    /// Cuts the network between two sides, in both directions. Nodes of neither side reach both.
+    /// Partitions two sets of nodes from each other, in both directions. Nodes in neither set can reach both.
     public func partition(_ side: [Int], from other: [Int]) {
         guard areApart(side, other) else { return }
         note("partition of \(side) from \(other)", node: nil)
@@ -26,15 +26,16 @@ extension SimulatedCluster {
         cutAll(from: other, to: side)
     }
 
-    /// Cuts one direction: what `senders` send does not reach `receivers`, who are still heard.
+    /// Creates a one-way partition: frames from `senders` do not reach `receivers`. The opposite direction still works.
     public func cut(from senders: [Int], to receivers: [Int]) {
         guard areApart(senders, receivers) else { return }
         note("cut from \(senders) to \(receivers)", node: nil)
         cutAll(from: senders, to: receivers)
     }
 
-    /// Leaves each node only its neighbours in the given order: a chain, in which nobody reaches all, and of five
-    /// nodes only the one in the middle reaches a majority in one hop on both sides.
+    /// Partitions the nodes into a chain, in which each node reaches only its neighbors in the given order.
+    ///
+    /// In a chain of five, no node reaches all others, and each inner node reaches a bare majority, including itself.
     public func partitionIntoChain(_ chain: [Int]) {
         guard areNodes(chain) else { return }
         guard Set(chain).count == chain.count else { return fail("a node stands twice in the chain \(chain)") }
@@ -46,13 +47,13 @@ extension SimulatedCluster {
         }
     }
 
-    /// Takes back every cut and partition. Conditions stay as they are.
+    /// Removes all cuts and partitions. Link conditions are unchanged.
     public func heal() {
         note("network healed", node: nil)
         world.links.healAll()
     }
 
-    /// Closes the connections between two nodes, whose next ones find them as they were.
+    /// Closes the connections between two nodes. The nodes can reconnect under the same link conditions.
     public func resetConnections(between a: Int, and b: Int) {
         guard areApart([a], [b]) else { return }
         note("connections between \(a) and \(b) are reset", node: nil)
@@ -61,29 +62,31 @@ extension SimulatedCluster {
 
     // MARK: Machines
 
-    /// Stops a node's loop where it is, as a machine under memory pressure does. Its disk finishes what it was given;
-    /// the code of workflows goes on until it needs the node.
+    /// Freezes a node's event loop, as memory pressure can on a real machine.
+    ///
+    /// The node's disk finishes its pending work. Workflow code continues until it needs the node.
     public func pause(_ number: Int) {
         guard let process = process(number) else { return }
         note("paused", node: number)
         process.pause()
     }
 
-    /// Lets a paused node go on.
+    /// Resumes a paused node.
     public func resume(_ number: Int) {
         guard let process = process(number) else { return }
         note("goes on", node: number)
         process.resume()
     }
 
-    /// Moves a node's wall clock, for good. Its monotonic clock does not notice.
+    /// Permanently shifts a node's wall clock. Its monotonic clock is unaffected.
     public func jumpWallClock(of number: Int, by offset: Duration) {
         guard areNodes([number]) else { return }
         note("wall clock jumps by \(offset)", node: number)
         world.jumpWallClock(of: id(number), by: offset)
     }
 
-    /// Lets a node's clocks run at `rate` seconds per second of virtual time, for good; 1 is right.
+    /// Makes a node's clocks drift: from now on, they advance `rate` seconds per second of virtual time. A rate of 1
+    /// means no drift.
     public func setClockRate(of number: Int, to rate: Double) {
         guard areNodes([number]) else { return }
         note("clocks run at \(rate) times their speed", node: number)
@@ -92,9 +95,10 @@ extension SimulatedCluster {
 
     // MARK: Disks
 
-    /// A node's disk, which outlives its processes. Its members make it slow, full or failing, damage it, or put an old
-    /// copy of it back.
-    /// - Throws: `SimulationError` (`misuse`) where no node has the number.
+    /// Returns a node's disk, which persists across restarts.
+    ///
+    /// You can make the disk slow, full or faulty, corrupt it, or restore an old copy of it.
+    /// - Throws: `SimulationError` (`misuse`) if no node has that number.
     public func disk(_ number: Int) throws -> SimulatedDisk {
         guard nodes.contains(number) else { throw misuse(unknown(number)) }
         return world.disk(of: id(number))

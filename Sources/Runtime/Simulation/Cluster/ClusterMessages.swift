@@ -8,8 +8,8 @@ import FlotillaWorkflows
 // than once, to several nodes, and counts once.
 
 extension SimulatedCluster {
-    /// Sends a signal by whichever node takes it, and asks again until one has.
-    /// - Parameter sender: names the client and numbers its signals to the run, from 1.
+    /// Sends a signal through any available node, and retries until a node accepts it.
+    /// - Parameter sender: a sender ID and a sequence number, which starts at 1 for each run.
     /// - Throws: `WorkflowError` with `notFound`, `wrongState` or `messageOutOfOrder`.
     public func signal<Value>(
         _ id: String, _ signal: WorkflowSignal<Value>, _ value: Value, from sender: (name: String, number: UInt64)
@@ -26,7 +26,7 @@ extension SimulatedCluster {
         try await self.signal(id, signal, value, from: (sender, 1))
     }
 
-    /// Sends an update by whichever node takes it, until the body has answered.
+    /// Sends an update through any available node, and retries until the workflow function answers.
     /// - Throws: `WorkflowError` with `rejected`, `notFound`, `wrongState` or `conflict`.
     public func update<Input, Output>(
         _ id: String, _ update: WorkflowUpdate<Input, Output>, _ input: Input, updateID: String
@@ -44,7 +44,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Asks a workflow something by whichever node can answer.
+    /// Queries a run through any node that can answer.
     /// - Throws: `WorkflowError` with `notFound`, `unknownQuery` or `rejected`.
     public func query<Input, Output>(
         _ id: String, _ query: WorkflowQuery<Input, Output>, _ input: Input
@@ -52,7 +52,7 @@ extension SimulatedCluster {
         try await ask { node in try await node.query(id, query, input) }
     }
 
-    /// Completes an awakeable by whichever node takes it, and asks again until one has.
+    /// Completes an awakeable through any available node, and retries until a node accepts the request.
     /// - Throws: `WorkflowError` with `notFound` or `alreadyCompleted`.
     public func resolve<Value: Encodable & Sendable>(_ token: String, _ value: Value) async throws {
         try await ask { node in try await node.resolve(token, value) }

@@ -4,7 +4,7 @@ import FlotillaWorkflows
 
 // Steps that fail because the scenario says so.
 
-/// What a step of a simulation throws that was told to fail.
+/// The default error that `failStep` injects into a step.
 public struct StepFailedByScenario: Error, Hashable, Sendable, CustomStringConvertible {
     /// The step's name.
     public var step: String
@@ -12,18 +12,18 @@ public struct StepFailedByScenario: Error, Hashable, Sendable, CustomStringConve
 }
 
 extension SimulatedCluster {
-    /// Lets the next attempts at steps of a name fail, whichever node makes them.
+    /// Makes the next attempts of the steps with this name fail, on any node.
     ///
     /// ```swift
     /// simulation.failStep("charge", times: 2)                       // as if the bank did not answer
     /// simulation.failStep("charge", afterItsEffect: true)           // it did, and the answer is lost
     /// ```
-    /// A step with a `RetryPolicy` is tried again; of others the body of the workflow gets the error.
+    /// A step with a `RetryPolicy` is retried. Without a policy, the workflow function gets the error.
     /// - Parameters:
-    ///   - workflowID: whose steps; nil for those of any run.
-    ///   - times: how many attempts fail.
-    ///   - afterItsEffect: whether the step's body runs first, and what it returns is lost.
-    ///   - error: what is thrown; nil takes a `StepFailedByScenario`.
+    ///   - workflowID: the run whose steps fail. Nil matches any run.
+    ///   - times: the number of attempts that fail.
+    ///   - afterItsEffect: whether the step's closure runs first, after which its result is discarded.
+    ///   - error: the error to throw. Nil uses a `StepFailedByScenario`.
     public func failStep(
         _ name: String, of workflowID: String? = nil, times: Int = 1, afterItsEffect: Bool = false,
         throwing error: (any Error)? = nil

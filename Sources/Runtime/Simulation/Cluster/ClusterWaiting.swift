@@ -4,15 +4,17 @@ import FlotillaIO
 // What lets virtual time pass.
 
 extension SimulatedCluster {
-    /// Lets `duration` of virtual time pass, with everything that happens in it.
+    /// Advances virtual time by `duration`, and runs everything that happens in that time.
     public func advance(by duration: Duration) async {
         // Thrown only when the simulation is ending, which the caller's next step will find out.
         try? await world.sleep(for: duration)
     }
 
-    /// Lets the calendar of all machines go ahead by `duration`, however long, in a few seconds of virtual time: durable
-    /// sleeps, time limits, schedules and retention become due. Nothing else happens meanwhile, no heartbeat and no
-    /// timer of a step's own; who has not begun to wait yet waits from then on. `advance` lives through every second.
+    /// Moves the wall clocks of all nodes forward by `duration`, which takes only a few seconds of virtual time.
+    ///
+    /// Durable sleeps, timeouts, schedules and retention become due. Nothing else happens in the skipped time: there
+    /// are no heartbeats, and timers inside steps do not advance. A wait that has not started yet counts from the new
+    /// time. To simulate every second instead, use `advance`.
     public func skip(_ duration: Duration) async {
         for number in nodes { jumpWallClock(of: number, by: duration) }
         skipped += duration
@@ -20,10 +22,10 @@ extension SimulatedCluster {
         await advance(by: Self.wallClockCheckInterval * 2)
     }
 
-    /// Lets time pass until `condition` holds, looking every 50 ms of virtual time.
-    /// - Parameter what: names the condition in the error.
-    /// - Throws: `SimulationError` (`conditionNotMet`) after `limit`, with what each node says of itself; whatever the
-    ///   condition throws.
+    /// Advances virtual time until `condition` is true, checking it every 50 ms.
+    /// - Parameter what: a description of the condition, for the error message.
+    /// - Throws: `SimulationError` (`conditionNotMet`) after `limit`, with the status of each node; any error of the
+    ///   condition.
     public func wait(
         until what: String, within limit: Duration = .seconds(60), _ condition: () async throws -> Bool
     ) async throws {
@@ -36,8 +38,10 @@ extension SimulatedCluster {
         }
     }
 
-    /// Waits until all nodes run, are ready, and each group has as many voters as it can, an odd number, with no change of
-    /// them under way: in the management group as the policy has it, in others at most five.
+    /// Waits until all nodes are running and ready, and the membership of every group is stable.
+    ///
+    /// Each group then has the largest odd number of voters that it can have, and no membership change is in progress.
+    /// The policy limits the management group's voters. Other groups have at most five.
     public func untilFormed(within limit: Duration = .seconds(60)) async throws {
         let count = nodes.count
         try await wait(until: "a fleet of \(count) nodes with as many voters as its groups can have", within: limit) {

@@ -17,9 +17,11 @@ extension SimulatedCluster {
     /// How long the client waits for one node before it asks another.
     static let patience: Duration = .seconds(5)
 
-    /// Starts a workflow on whichever node takes it, and asks again until one has. Its handle finds the result on
-    /// whichever node has it: unlike the one that `Node.start` returns, it outlives every node.
-    /// - Throws: `WorkflowError` where the cluster refuses the start.
+    /// Starts a workflow through any available node, and retries until a node accepts it.
+    ///
+    /// The returned handle gets the result from any node. Unlike the handle from `Node.start`, it survives node
+    /// crashes.
+    /// - Throws: `WorkflowError` if the cluster rejects the start.
     @discardableResult
     public func submit<Input, Output>(
         _ workflow: Workflow<Input, Output>, id: String, input: Input
@@ -29,14 +31,15 @@ extension SimulatedCluster {
         return WorkflowRun(started) { timeout in try await self.result(of: id, as: Output.self, timeout: timeout) }
     }
 
-    /// The same for a workflow that takes no input.
+    /// Starts a workflow that takes no input, through any available node.
     @discardableResult
     public func submit<Output>(_ workflow: Workflow<NoInput, Output>, id: String) async throws -> WorkflowRun<Output> {
         try await submit(workflow, id: id, input: NoInput())
     }
 
-    /// Does something to a run by whichever node takes it, and asks again until one has: cancels, terminates, pauses or
-    /// resumes it, or runs a failed one again.
+    /// Cancels, terminates, pauses, resumes or retries a run through any available node.
+    ///
+    /// The request is resent until a node accepts it.
     /// - Throws: `WorkflowError` with `notFound` or `wrongState`.
     @discardableResult
     public func control(_ id: String, _ action: WorkflowAction, reason: String = "") async throws -> WorkflowInfo {
@@ -45,9 +48,10 @@ extension SimulatedCluster {
         return info
     }
 
-    /// Waits for a run's end, on whichever node knows it.
-    /// - Parameter timeout: nil waits as long as the simulation may take.
-    /// - Throws: `WorkflowError` with `failed`, `notFound`, `timedOut` or `undecodableResult`.
+    /// Waits on any available node for a run to finish, and returns its output.
+    /// - Parameter timeout: the maximum time to wait. Nil waits until the simulation reaches its limits.
+    /// - Throws: `WorkflowError` with `failed`, `cancelled`, `terminated`, `notFound`, `timedOut` or
+    ///   `undecodableResult`.
     public func result<Output: Decodable & Sendable>(
         of id: String, as type: Output.Type, timeout: Duration? = nil
     ) async throws -> Output {
@@ -65,7 +69,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Waits until no run of the cluster is left that has not ended.
+    /// Waits until all runs have finished.
     /// - Throws: `SimulationError` (`conditionNotMet`) after `limit`.
     public func runUntilComplete(within limit: Duration = .seconds(600)) async throws {
         try await wait(until: "all runs have ended", within: limit) {
@@ -80,15 +84,16 @@ extension SimulatedCluster {
         note("all runs have ended", node: nil)
     }
 
-    /// The node that runs a workflow now; nil while none does, and once it has ended.
+    /// Returns the number of the node that owns a run, or nil if the run's status is not `running`.
     /// - Throws: `WorkflowError` with `notFound`.
     public func owner(of id: String) async throws -> Int? {
         let info = try await ask { node in try await node.describe(id).info }
         return info.status == .running ? info.owner.map { Int($0.rawValue) } : nil
     }
 
-    /// Waits until all nodes that run have applied the same entries, and compares what they made of them.
-    /// - Throws: `SimulationError` (`conditionNotMet`) after `limit`, and `diverged` where two states differ at one index.
+    /// Waits until all running nodes have applied the same entries, and compares their state hashes.
+    /// - Throws: `SimulationError` with `conditionNotMet` after `limit`, or with `diverged` if two states differ at the
+    ///   same index.
     public func untilConverged(within limit: Duration = .seconds(60)) async throws {
         try await wait(until: "equal indexes on all running nodes", within: limit) {
             var hashes: [UInt64: [UInt64: (node: Int, hash: String?)]] = [:]

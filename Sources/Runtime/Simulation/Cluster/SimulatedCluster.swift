@@ -6,20 +6,23 @@ import FlotillaRaft
 import FlotillaWorkflows
 import Glibc
 
-/// Whole nodes in one simulated world: the node, groups, log and workflow engine of production, on virtual time and a
-/// simulated network and disk. `withSimulation` makes one.
+/// A fleet of complete nodes in a deterministic simulation. `withSimulation` creates one.
 ///
-/// Nodes are numbered from 1, in the order in which they were added; node 1 founds the cluster and the others join it.
+/// The node, Raft groups, log and workflow engine are the production code. They run on virtual time, with a simulated
+/// network and simulated disks.
 ///
-/// Use it from the tasks of its simulation only. What cannot be done (a crash of a node that does not run, a number
-/// that no node has) ends the simulation with `SimulationError.Code.misuse`, which says what was wrong, unless the
-/// method throws that error itself.
+/// Nodes are numbered from 1, in the order in which they were added. Node 1 bootstraps the fleet, and the others join
+/// it.
+///
+/// Use this object only from tasks of its simulation. An invalid call, such as crashing a node that is down or naming
+/// an unknown node, ends the simulation with `SimulationError.Code.misuse` and an explanation. Some methods throw that
+/// error instead.
 public final class SimulatedCluster: @unchecked Sendable {
     // Unchecked: all state is touched on the simulation's thread only, which the world's entry points check.
 
-    /// Time, chance, links and disks, for what the methods here do not cover.
+    /// The underlying time, randomness, links and disks, for anything that this class's methods do not cover.
     public let world: SimulationWorld
-    /// Changes the configuration of every node that starts from now on: thresholds, time limits and the like.
+    /// A closure that changes the configuration, such as limits and timeouts, of every node that starts from now on.
     public var configure: (@Sendable (inout NodeConfiguration) -> Void)?
     /// Sees every step of every group of the nodes that start from now on.
     package var observer: (any GroupObserver)?
@@ -29,7 +32,7 @@ public final class SimulatedCluster: @unchecked Sendable {
     /// Without workers, as in users' tests, nodes run the code that they would leave to them.
     package var hasWorkers = false
 
-    /// How busy each node says that its machine is, from 0 to 1.
+    /// The machine load that each node reports, from 0 to 1.
     public var machineLoad = 0.0 { didSet { sharedLoad.withLock { [machineLoad] in $0 = machineLoad } } }
     private let sharedLoad = Lock(0.0)
 
@@ -74,25 +77,25 @@ public final class SimulatedCluster: @unchecked Sendable {
     /// The numbers of all nodes, running or not.
     public var nodes: [Int] { workflows.keys.sorted() }
 
-    /// The numbers of the nodes whose processes run.
+    /// The numbers of the running nodes.
     public var runningNodes: [Int] { lives.keys.sorted() }
 
-    /// A running node, to start workflows on, wait for them and look at its status, as code beside a real node does.
+    /// Returns a running node, which you can use like a real one to start workflows, await results and read its status.
     ///
-    /// It is the node of one process: after a crash its calls throw, and the node that `restart` makes is another.
-    /// - Throws: `SimulationError` (`misuse`) where no node has the number, or it is down.
+    /// The node belongs to one process. After a crash, its calls throw, and `restart` creates a new node.
+    /// - Throws: `SimulationError` (`misuse`) if no node has that number, or if the node is down.
     public func node(_ number: Int) throws -> Node {
         guard let life = lives[number] else { throw misuse(whyDown(number)) }
         return life.node
     }
 
-    /// Adds a machine with an empty disk and starts its node. It is no member yet: `untilFormed` waits for that.
-    /// - Parameter workflows: what the node can run; none make it a voter that runs nothing.
-    /// - Returns: its number.
+    /// Adds a machine with an empty disk, and starts its node. Call `untilFormed` to wait until the node has joined.
+    /// - Parameter workflows: the workflows that the node can run. With none, the node votes but runs no workflows.
+    /// - Returns: the node's number.
     @discardableResult
     public func addNode(workflows: [any RegisterableWorkflow]) -> Int { addNode(workflows: workflows, services: []) }
 
-    /// The same with services.
+    /// Adds a machine whose node can also run services, and returns the node's number.
     @discardableResult
     public func addNode(workflows: [any RegisterableWorkflow], services: [FleetService]) -> Int {
         let number = (nodes.last ?? 0) + 1
@@ -105,14 +108,14 @@ public final class SimulatedCluster: @unchecked Sendable {
 
     // MARK: Ends and starts
 
-    /// Ends a node's process without warning.
-    /// - Parameter dropUnsynced: true is a power failure, after which the disk holds what was synced and nothing else;
-    ///   false is `kill -9`, after which it holds all that was written.
+    /// Crashes a node's process.
+    /// - Parameter dropUnsynced: true simulates a power failure, after which the disk holds only fsynced data. False
+    ///   simulates `kill -9`, after which the disk holds everything that was written.
     public func crash(_ number: Int, dropUnsynced: Bool = false) {
         end(number, dropUnsynced ? .powerLost(.dropped) : .killed)
     }
 
-    /// Lets the power of a node fail; `unsynced` says what becomes of the bytes that were not synced.
+    /// Simulates a power failure of a node. `unsynced` determines what happens to writes that were not fsynced.
     public func crash(_ number: Int, unsynced: UnsyncedFate) {
         end(number, .powerLost(unsynced))
     }
@@ -131,14 +134,14 @@ public final class SimulatedCluster: @unchecked Sendable {
         end(number, .killed)
     }
 
-    /// Starts a node that is down, on the disk that its previous life left.
-    /// - Parameter workflows: what it runs from now on; nil for what it ran before. A rolling upgrade gives other ones
-    ///   to one node after the other.
+    /// Restarts a node that is down, on its existing disk.
+    /// - Parameter workflows: the workflows that the node runs from now on. Nil keeps the previous ones. To simulate a
+    ///   rolling upgrade, restart one node after another with new workflows.
     public func restart(_ number: Int, workflows: [any RegisterableWorkflow]? = nil) {
         restart(number, workflows: workflows, services: nil)
     }
 
-    /// The same with other services; nil for those that it ran before.
+    /// Restarts a node with different services. Nil keeps the previous services.
     public func restart(_ number: Int, workflows: [any RegisterableWorkflow]? = nil, services: [FleetService]?) {
         guard self.workflows[number] != nil else { return fail(unknown(number)) }
         guard lives[number] == nil else { return fail("node \(number) runs; crash or stop it before its restart") }
@@ -160,8 +163,9 @@ public final class SimulatedCluster: @unchecked Sendable {
         try? await life.ended.wait()
     }
 
-    /// Why a node has ended by itself, and forgets it; nil if it has not. What is not taken, and not answered by a
-    /// restart, fails the simulation at its end.
+    /// Returns and clears the error with which a node exited by itself, or returns nil if it has not.
+    ///
+    /// If you neither take the error nor restart the node, the simulation fails at its end.
     public func takeFailure(of number: Int) -> (any Error)? { failures.removeValue(forKey: number) }
 
     private func end(_ number: Int, _ end: SimulatedProcess.End) {
@@ -276,11 +280,13 @@ public final class SimulatedCluster: @unchecked Sendable {
 
     // MARK: The event log
 
-    /// What has happened so far, a line each: the nodes' own log from `info` on, what was done to them, and what the
-    /// scenario has noted. Byte for byte the same for one seed.
+    /// The event log so far, with one line per event. The same seed produces a byte-identical log.
+    ///
+    /// It contains the nodes' log lines at level `info` and above, the injected faults and other actions, and the
+    /// scenario's notes.
     public var eventLog: String { log.text }
 
-    /// Writes a line of the scenario's own into the event log, and makes it part of the trace hash.
+    /// Writes a line to the event log, and includes it in the trace hash.
     public func note(_ text: String) { note(text, node: nil) }
 
     func note(_ text: String, node: Int?) {

@@ -2,11 +2,13 @@ public import Flotilla
 import FlotillaIO
 import FlotillaWorkflows
 
-/// Runs a scenario twice with one seed and compares the two histories: the event logs byte for byte, and the hashes of
-/// all decisions. Fails where the scenario, or a workflow, looks at something that the seed does not decide, such as
-/// the system's clock, the order of a `Dictionary` or an address.
-/// - Returns: the event log of both.
-/// - Throws: `SimulationError` (`notDeterministic`) with the first line that differs; whatever `withSimulation` throws.
+/// Runs a scenario twice with the same seed, and verifies that both runs are identical.
+///
+/// It compares the event logs byte for byte, and the hashes of all decisions. It fails if the scenario or a workflow
+/// depends on something that the seed does not control, such as the system clock, the order of a `Dictionary` or a
+/// memory address.
+/// - Returns: the event log, which is the same for both runs.
+/// - Throws: `SimulationError` (`notDeterministic`) with the first line that differs; any error of `withSimulation`.
 @discardableResult
 public func verifyDeterminism(
     seed: UInt64, nodes: Int = 3, workflows: [any RegisterableWorkflow], limits: SimulationLimits = SimulationLimits(),

@@ -3,8 +3,10 @@ import FlotillaIO
 import FlotillaNode
 import FlotillaWorkflows
 
-/// Runs a scenario on a cluster of simulated nodes: the nodes of production, on virtual time, with a simulated network
-/// and disk. The scenario begins when the nodes have formed a cluster.
+/// Runs a scenario on a fleet of simulated nodes.
+///
+/// The nodes run the production code on virtual time, with a simulated network and simulated disks. The scenario starts
+/// after the nodes have formed a fleet.
 ///
 /// ```swift
 /// try await withSimulation(seed: 42, nodes: 5, workflows: [orderProcessing]) { simulation in
@@ -18,21 +20,22 @@ import FlotillaWorkflows
 /// }
 /// ```
 ///
-/// One seed is one history, in every process and build. Time passes only while the scenario waits, and costs nothing;
-/// waiting for a result drives it, up to `limits`. Steps that wait do so by `StepContext.clock`: `Task.sleep`,
-/// `Task.yield` and `@MainActor` leave the simulation and end it with an error.
+/// The same seed produces the same execution in every process and build. Virtual time advances only while the scenario
+/// waits, and takes no real time. Waiting for a result advances it, up to `limits`. Steps must wait with
+/// `StepContext.clock`. `Task.sleep`, `Task.yield` and `@MainActor` escape the simulation, and end it with an error.
 ///
-/// The simulation runs on a thread of its own, so that many can run at the same time. What the scenario starts must
-/// have ended when it returns; the nodes end with it.
+/// Each simulation has its own thread, so many can run in parallel. Everything that the scenario starts must have
+/// finished when it returns. The nodes are then stopped.
 /// - Parameters:
-///   - seed: chooses every delay, order and random number. `Simulation.seeds` makes some for a random test.
-///   - nodes: how many there are at the beginning. With 0 the scenario adds its own.
-///   - workflows: what each of them can run.
-///   - limits: how far virtual time may go, an hour by default, and how many steps may be taken.
-///   - configure: changes each node's configuration before it starts; see `SimulatedCluster.configure`.
-/// - Returns: what `body` returned, and the hash of the history.
-/// - Throws: `SimulationError`, always with the seed: `bodyFailed` where `body` threw, and others where the scenario
-///   did not reach its end, left something behind, or did what cannot be done.
+///   - seed: determines every delay, ordering and random number. `Simulation.seeds` generates seeds for a randomized
+///     test.
+///   - nodes: the initial number of nodes. With 0, the scenario adds its own.
+///   - workflows: the workflows that each node can run.
+///   - limits: the maximum virtual time, one hour by default, and the maximum number of scheduler steps.
+///   - configure: changes each node's configuration before it starts. See `SimulatedCluster.configure`.
+/// - Returns: the result of `body`, and the trace hash of the execution.
+/// - Throws: `SimulationError`, which always includes the seed. The code is `bodyFailed` if `body` threw. Other codes
+///   mean that the scenario did not finish, left work pending, or made an invalid call.
 @discardableResult
 public func withSimulation<Value: Sendable>(
     seed: UInt64, nodes: Int = 3, workflows: [any RegisterableWorkflow], limits: SimulationLimits = SimulationLimits(),
@@ -43,7 +46,7 @@ public func withSimulation<Value: Sendable>(
         seed: seed, nodes: nodes, workflows: workflows, services: [], limits: limits, configure: configure, body)
 }
 
-/// The same for nodes that can run services as well.
+/// Runs a scenario on a fleet of simulated nodes that can also run services.
 @discardableResult
 public func withSimulation<Value: Sendable>(
     seed: UInt64, nodes: Int = 3, workflows: [any RegisterableWorkflow] = [], services: [FleetService],

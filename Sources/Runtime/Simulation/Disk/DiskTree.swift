@@ -34,7 +34,7 @@ final class DiskDirectory {
     }
 }
 
-/// A disk's durable content at some moment; see `SimulatedDisk.copy`.
+/// A snapshot of a disk's durable contents. See `SimulatedDisk.copy`.
 public struct DiskCopy: @unchecked Sendable {
     // Unchecked: never changed; it is copied again when it is put in place.
     let root: DiskDirectory

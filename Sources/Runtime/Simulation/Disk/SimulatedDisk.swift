@@ -2,65 +2,70 @@ import FlotillaIO
 public import FlotillaRaft
 import Glibc
 
-/// What becomes of changes that were not synced when the power fails.
+/// What happens to changes that were not fsynced when the power fails.
 public enum UnsyncedFate: Sendable {
-    /// None of them reached the disk.
+    /// All unsynced changes are lost.
     case dropped
-    /// Of each file, and of the directory entries, the first few did; the next write may be torn at a byte.
+    /// A prefix of each file's changes, and of the directory changes, survives. The next write can be torn at any byte.
     case prefixKept
-    /// Any of them did, in no order, some writes torn: what a page cache really does. Directory entries keep a prefix.
+    /// An arbitrary subset of the writes survives, and some are torn, as with a real page cache. A prefix of the
+    /// directory changes survives.
     case anyKept
 }
 
-/// One node's disk. It outlives the node's processes; they reach it by their `SimulatedFileSystem`.
+/// A node's simulated disk. It persists across the node's processes, which access it through a `SimulatedFileSystem`.
 ///
-/// File contents are durable after `File.sync`, directory entries (files made, renamed, removed) after
-/// `syncDirectory`; directories themselves at once, as `createDirectory` promises.
+/// File contents are durable after `File.sync`. The creation, renaming and removal of files are durable after
+/// `syncDirectory`. A new directory is durable immediately, as `createDirectory` guarantees.
 public final class SimulatedDisk: @unchecked Sendable {
     // Unchecked: touched on the simulation's thread only; the file system's calls check.
-    /// What a process does with the disk.
+    /// A kind of disk operation.
     public enum Operation: Sendable, Hashable {
-        /// Of a file's bytes.
+        /// A read from a file.
         case read
-        /// Of a file's bytes.
+        /// A write to a file.
         case write
-        /// Of a file or a directory.
+        /// An fsync of a file or a directory.
         case sync
     }
-    /// Calls made so far, failed ones included.
+    /// Counters of disk operations, including failed ones.
     public struct Counts: Sendable, Hashable {
-        /// Calls that read.
+        /// The number of reads.
         public var reads: UInt64 = 0
-        /// Calls that write.
+        /// The number of writes.
         public var writes: UInt64 = 0
-        /// Bytes that were written.
+        /// The number of bytes written.
         public var bytesWritten: UInt64 = 0
-        /// Syncs of files.
+        /// The number of file syncs.
         public var syncs: UInt64 = 0
-        /// Syncs of directories.
+        /// The number of directory syncs.
         public var directorySyncs: UInt64 = 0
-        /// Calls that failed because the scenario, a crash or a full disk said so.
+        /// The number of calls that failed because of an injected fault, a crash or a full disk.
         public var failures: UInt64 = 0
-        /// Calls made on a loop, which they would block. Should stay 0.
+        /// The number of calls that were made on an event loop, which they would block. It should stay 0.
         public var callsOnLoop: UInt64 = 0
     }
 
-    /// Whose disk it is.
+    /// The node that owns the disk.
     public let node: NodeID
     let world: SimulationWorld
-    /// What was done with it, by all processes of the node.
+    /// The operation counters, across all of the node's processes.
     public internal(set) var counts = Counts()
-    /// How long a worker's piece of work takes on this machine.
+    /// The range of durations of one blocking operation on this machine.
     public var latency: ClosedRange<Duration> = .microseconds(100)...(.milliseconds(2))
-    /// How much later than its end the node hears of a piece of work. What two workers do may end in one order and be
-    /// heard of in the other.
+    /// The delay between the end of an operation and the delivery of its completion to the node.
+    ///
+    /// The operations of two workers can therefore finish in one order and be reported in the other.
     public var completionDelay: ClosedRange<Duration> = .zero ... .zero
-    /// How many bytes fit on the disk; a write that would make the files larger fails with ENOSPC. Nil for no limit.
+    /// The disk's capacity in bytes, or nil for no limit. A write that would exceed it fails with ENOSPC.
     public var capacity: Int?
-    /// Whether what is written takes new room each time, as on btrfs and ZFS, so that a full disk refuses every write.
+    /// Whether the disk is copy-on-write, like btrfs and ZFS. Every write then needs new space, so a full disk rejects
+    /// overwrites too.
     public var copiesOnWrite = false
-    /// The probability that a call fails with EIO. A failed write has written a part; after a failed sync the changes
-    /// are lost, though a later sync succeeds.
+    /// The probability that each kind of operation fails with EIO.
+    ///
+    /// A failed write is partially applied. After a failed sync, the changes are lost, even though a later sync
+    /// succeeds.
     public var failureRate: [Operation: Double] = [:]
 
     private var plannedFailures: [Operation: (count: Int, errno: Int32)] = [:]
@@ -77,20 +82,23 @@ public final class SimulatedDisk: @unchecked Sendable {
 
     // MARK: Faults
 
-    /// Makes the next `count` calls of a kind fail; 5 is EIO. Replaces what was planned before; 0 takes it back.
+    /// Makes the next `count` operations of a kind fail. The default `errno` of 5 is EIO.
+    ///
+    /// This replaces earlier planned failures of that kind. A count of 0 clears them.
     public func failNext(_ operation: Operation, count: Int = 1, errno: Int32 = 5) {
         precondition(count >= 0, "\(count) calls cannot fail")
         plannedFailures[operation] = count > 0 ? (count, errno) : nil
     }
 
-    /// Lets the power fail in the middle of the `operations`-th write, truncation, sync or change of a directory from
-    /// now on: between the calls of one piece of work. Nil takes that back.
+    /// Schedules a power failure during the `operations`-th write, truncation, sync or directory change from now.
+    ///
+    /// The failure can fall between the calls of one unit of work. Nil cancels it.
     public func losePower(afterChanges operations: Int?, _ fate: UnsyncedFate = .dropped) {
         precondition(operations.map { $0 > 0 } ?? true, "the power fails at the first change at the earliest")
         plannedPowerLoss = operations.map { ($0, fate) }
     }
 
-    /// Turns one bit over, in the synced and in the cached bytes.
+    /// Flips one bit, in both the synced and the cached data.
     /// - Returns: false if there is no such byte.
     public func flipBit(_ bit: UInt8, at offset: Int, of path: String) -> Bool {
         guard case .file(let file)? = node(at: path), offset < file.current.count, bit < 8 else {
@@ -100,20 +108,19 @@ public final class SimulatedDisk: @unchecked Sendable {
         return true
     }
 
-    /// Loses everything, as a replaced disk has. Only while no process of the node is alive;
-    /// otherwise the simulation fails.
+    /// Erases the disk, as if it had been replaced. The node must be down, or the simulation fails.
     public func wipe() {
         replace(with: DiskCopy(root: DiskDirectory()))
     }
 
-    /// What would be found on the disk if the power failed now and every unsynced change were dropped.
+    /// Returns a snapshot of the data that would survive a power failure that drops all unsynced changes.
     public func copy() -> DiskCopy {
         var copied: [ObjectIdentifier: DiskFile] = [:]
         return DiskCopy(root: root.durableCopy(&copied))
     }
 
-    /// Puts an earlier copy of a disk, of this node or another, in place of what is there. Only while no process of the
-    /// node is alive; otherwise the simulation fails.
+    /// Replaces the disk's contents with an earlier copy of this or another node's disk. The node must be down, or the
+    /// simulation fails.
     public func replace(with copy: DiskCopy) {
         guard world.processes[node] == nil else {
             return world.fail(
@@ -133,13 +140,13 @@ public final class SimulatedDisk: @unchecked Sendable {
         return found
     }
 
-    /// A file's bytes as the process sees them; nil if there is none.
+    /// Returns a file's bytes as the process sees them, or nil if the file does not exist.
     public func contents(of path: String) -> [UInt8]? {
         guard case .file(let file)? = node(at: path) else { return nil }
         return file.current
     }
 
-    /// What would be left of a file if the power failed and every unsynced change were dropped.
+    /// Returns the bytes of a file that would survive a power failure that drops all unsynced changes.
     public func durableContents(of path: String) -> [UInt8]? {
         guard case .file(let file)? = node(at: path, \.durable) else { return nil }
         return file.durable

@@ -31,7 +31,7 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
         return try directory("list", path).current.keys.sorted()
     }
 
-    /// False once the process has ended.
+    /// Returns whether the path exists. Always returns false after the process has ended.
     public func exists(_ path: String) -> Bool {
         process.world.preconditionOnThread()
         return process.isAlive && disk.node(at: path) != nil

@@ -1,7 +1,9 @@
 public import FlotillaIO
 
-/// A thread for blocking calls, of which only the order and the time they take are left: each piece of work runs at
-/// once, after a delay drawn from its node's `SimulatedDisk.latency`, on no loop.
+/// A simulated thread for blocking calls, which models only their order and duration.
+///
+/// Each unit of work runs atomically, outside any event loop, after a delay drawn from the node's
+/// `SimulatedDisk.latency`.
 public final class SimulatedWorker: Worker, @unchecked Sendable {
     // Unchecked: touched on the simulation's thread only, which `world.at` checks.
     /// Outlives this: the world keeps every process until the run is over.
@@ -14,7 +16,7 @@ public final class SimulatedWorker: Worker, @unchecked Sendable {
 
     init(process: SimulatedProcess) { self.process = process }
 
-    /// Work given after `shutdown` is dropped, and its completion with it.
+    /// Queues a unit of work. Work that is submitted after `shutdown` is dropped, along with its completion.
     public func submit(
         _ work: @escaping @Sendable () -> Void, then completion: @escaping @Sendable () -> Void,
         on loop: any Loop

@@ -1,19 +1,19 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// How one direction of one link behaves.
+/// The network conditions of one direction of a link.
 public struct LinkConditions: Sendable {
-    /// Drawn for each frame.
+    /// The range from which each frame's delay is drawn.
     public var delay: ClosedRange<Duration>
-    /// The probability that a frame is lost without a sign.
+    /// The probability that a frame is silently dropped.
     public var loss: Double
     /// The probability that a frame arrives twice.
     public var duplication: Double
-    /// Whether a frame may overtake another; otherwise one connection keeps the order, as TCP does.
+    /// Whether frames can be reordered. If false, each connection preserves order, as TCP does.
     public var reorders: Bool
-    /// Bytes per second: how fast a write queue drains.
+    /// The rate at which a write queue drains, in bytes per second.
     public var bandwidth: UInt64
-    /// A fast network without faults, but for what is named.
+    /// Creates link conditions. The defaults describe a fast network without faults.
     public init(
         delay: ClosedRange<Duration> = .microseconds(100)...(.milliseconds(2)), loss: Double = 0,
         duplication: Double = 0, reorders: Bool = false, bandwidth: UInt64 = 1_000_000_000
@@ -27,17 +27,17 @@ public struct LinkConditions: Sendable {
     }
 }
 
-/// What lies between the nodes: conditions and cuts per direction, and who listens where.
+/// The simulated network between nodes: the conditions and cuts of each direction, and the listening addresses.
 public final class SimulatedLinks {
-    /// What happened to frames, in the whole world.
+    /// Counters of frames across the whole simulation.
     public struct Counts: Sendable, Hashable {
-        /// Those that a node gave to the network, each once.
+        /// The number of frames that nodes sent, not counting duplicates.
         public var sent: UInt64 = 0
-        /// Those that reached their node; those that arrive twice count twice.
+        /// The number of frames that were delivered. A duplicated frame counts twice.
         public var delivered: UInt64 = 0
-        /// By the loss rate or a cut.
+        /// The number of frames that were dropped by the loss rate or by a cut.
         public var lost: UInt64 = 0
-        /// Those that the network sent twice.
+        /// The number of frames that the network duplicated.
         public var duplicated: UInt64 = 0
     }
 
@@ -50,13 +50,14 @@ public final class SimulatedLinks {
         var port: UInt16
     }
 
-    /// A connection's `send` refuses while more than this many bytes wait, and reports when half of it is left.
+    /// The number of queued bytes above which a connection's `send` rejects frames. The connection reports when the
+    /// queue has drained to half of this limit.
     public var writeQueueLimit = 4 << 20
-    /// How long an attempt to connect waits for an answer that does not come.
+    /// The timeout of a connection attempt that gets no answer.
     public var connectTimeout: Duration = .seconds(1)
-    /// For every direction that has none of its own.
+    /// The default conditions, for every direction that has no override.
     public var conditions = LinkConditions()
-    /// What happened to frames so far.
+    /// The frame counters so far.
     public internal(set) var counts = Counts()
 
     /// Its world, which owns it.
@@ -71,18 +72,19 @@ public final class SimulatedLinks {
 
     // MARK: Faults
 
-    /// Sets one direction apart from the rest; nil takes that back.
+    /// Overrides the conditions of one direction. Nil removes the override.
     public func setConditions(_ conditions: LinkConditions?, from: NodeID, to: NodeID) {
         specialConditions[Direction(from: from, to: to)] = conditions
     }
 
-    /// Frames from one node do not reach the other any more, not even those under way. The way back stays open.
-    /// Connections stay: what was lost is lost, and neither side is told.
+    /// Drops all frames from one node to another, including those in flight. The opposite direction still works.
+    ///
+    /// Connections stay open. Dropped frames are not retransmitted, and neither side is notified.
     public func cut(from: NodeID, to: NodeID) {
         cuts.insert(Direction(from: from, to: to))
     }
 
-    /// Takes back a `cut` of that direction.
+    /// Removes the `cut` of one direction.
     public func heal(from: NodeID, to: NodeID) {
         cuts.remove(Direction(from: from, to: to))
     }
@@ -99,10 +101,10 @@ public final class SimulatedLinks {
         }
     }
 
-    /// Takes back every cut. Conditions stay as they are.
+    /// Removes all cuts. Link conditions are unchanged.
     public func healAll() { cuts = [] }
 
-    /// Closes the connections between two nodes; both sides hear `connectionLost`.
+    /// Closes the connections between two nodes. Both sides get `connectionLost`.
     public func reset(_ a: NodeID, _ b: NodeID) {
         world.preconditionOnThread()
         guard let process = world.processes[a] else { return }

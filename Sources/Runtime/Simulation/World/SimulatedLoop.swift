@@ -1,13 +1,14 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// A loop that exists only as a queue in its simulation: items of one loop run in order, and the seeded generator
-/// picks which loop goes next. Each start of a node gets a new one.
+/// A simulated event loop, which is a queue in its simulation.
 ///
-/// The loop of a process that has crashed goes on running, cut off from network and disk (see `SimulatedProcess`).
+/// The items of one loop run in order, and the seeded generator picks which loop runs next. A node gets a new loop at
+/// each start. The loop of a crashed process keeps running, but is disconnected from the network and the disk (see
+/// `SimulatedProcess`).
 public final class SimulatedLoop: Loop, @unchecked Sendable {
     // Unchecked: everything here is touched on the simulation's thread only; `enqueue`, `execute` and the rest check.
-    /// Whose loop it is.
+    /// The node that owns the loop.
     public let node: NodeID
     let world: SimulationWorld
     /// Whose death makes its timers unimportant.

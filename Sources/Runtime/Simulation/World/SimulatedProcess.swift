@@ -1,30 +1,30 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// One life of a node's process: what the node is given to live in. Made by `SimulationWorld.start`.
+/// A node's simulated process, from one start to its crash or stop. `SimulationWorld.start` creates one.
 ///
-/// **After its end** (a crash or a clean stop) a process is cut off, not frozen: its jobs and timers go on, so
-/// that its tasks can be cancelled and unwind, but nothing they do is seen by anybody. Its connections close with
-/// `connectionLost`, new ones fail, and every call on its files throws EIO, also while a new process of the same node
-/// runs on the same disk. Frozen jobs would leave tasks suspended for ever, and with them all who await them.
-/// Whoever ends a process cancels what ran in it and awaits that.
+/// **After it ends**, by a crash or a clean stop, a process is isolated, not frozen. Its jobs and timers keep running,
+/// so that its tasks can be cancelled and unwind, but they have no visible effect. Its connections close with
+/// `connectionLost`, and new connections fail. Every file operation throws EIO, even while a new process of the same
+/// node runs on the same disk. Freezing the jobs would leave their tasks, and all tasks that await them, suspended
+/// forever. If you end a process, cancel the tasks that ran in it and await them.
 public final class SimulatedProcess: @unchecked Sendable {
     // Unchecked: touched on the simulation's thread only, which the world's entry points check.
-    /// Whose process it is.
+    /// The node that the process belongs to.
     public let node: NodeID
-    /// Counts the node's starts, from 1.
+    /// The number of this start of the node, counted from 1.
     public let incarnation: UInt64
     let world: SimulationWorld
-    /// Whether it has neither crashed nor stopped.
+    /// Whether the process has neither crashed nor stopped.
     public private(set) var isAlive = true
-    /// Called once, at the process's end, in the middle of whatever ended it: only cancel and take notes.
+    /// Called once, synchronously, when the process ends. The closure should only cancel tasks and record state.
     public var didEnd: (@Sendable () -> Void)?
 
-    /// Its first loop.
+    /// The process's first event loop.
     public private(set) lazy var loop = makeLoop()
-    /// Its way to other nodes.
+    /// The process's access to the network.
     public private(set) lazy var network = SimulatedNetwork(process: self)
-    /// Its way to the node's disk.
+    /// The process's access to the node's disk.
     public private(set) lazy var fileSystem = SimulatedFileSystem(process: self)
     private(set) var loops: [SimulatedLoop] = []
 
@@ -43,15 +43,15 @@ public final class SimulatedProcess: @unchecked Sendable {
 
     /// How a process ends.
     public enum End: Sendable {
-        /// The process is killed, or stops by itself. What it wrote is in the system's cache and survives; its
-        /// connections are reset at once.
+        /// The process is killed or exits. Its writes survive in the page cache, and its connections are reset
+        /// immediately.
         case killed
-        /// The machine goes dark. What was not synced meets its fate; peers hear nothing until they send to a
-        /// process that runs there again.
+        /// The machine loses power. The `UnsyncedFate` determines which unsynced writes survive. Peers notice nothing
+        /// until they send to a restarted process on that machine.
         case powerLost(UnsyncedFate)
     }
 
-    /// Another loop of this process; `loop` is the first.
+    /// Creates an additional event loop for this process. `loop` is the first.
     public func makeLoop() -> SimulatedLoop {
         world.preconditionOnThread()
         let loop = SimulatedLoop(process: self)
@@ -59,19 +59,20 @@ public final class SimulatedProcess: @unchecked Sendable {
         return loop
     }
 
-    /// A thread for blocking calls.
+    /// Creates a simulated thread for blocking calls.
     public func makeWorker() -> SimulatedWorker {
         world.preconditionOnThread()
         return SimulatedWorker(process: self)
     }
 
-    /// Stops all loops where they are, as a machine under memory pressure does; the rest of the world goes on.
-    /// Tasks that run on no loop (user code) go on too.
+    /// Freezes all event loops of the process, as memory pressure can on a real machine.
+    ///
+    /// The rest of the simulation continues, including tasks that run on no loop (user code).
     public func pause() {
         for loop in loops { world.setPaused(true, loop) }
     }
 
-    /// Lets all loops go on where `pause` stopped them.
+    /// Resumes the event loops that `pause` froze.
     public func resume() {
         for loop in loops { world.setPaused(false, loop) }
     }
@@ -107,7 +108,7 @@ public final class SimulatedProcess: @unchecked Sendable {
 }
 
 extension SimulationWorld {
-    /// Boots a node's process, on the disk that its previous life left behind.
+    /// Starts a process for a node, on the node's existing disk.
     public func start(_ node: NodeID) -> SimulatedProcess {
         preconditionOnThread()
         precondition(processes[node] == nil, "\(node) runs already; end its process first")
@@ -119,10 +120,10 @@ extension SimulationWorld {
         return process
     }
 
-    /// The process that lives on a node now.
+    /// Returns the node's running process, or nil if the node is down.
     public func process(of node: NodeID) -> SimulatedProcess? { processes[node] }
 
-    /// A node's disk, which outlives its processes.
+    /// Returns a node's disk, which persists across its processes.
     public func disk(of node: NodeID) -> SimulatedDisk {
         preconditionOnThread()
         if let disk = disks[node] { return disk }

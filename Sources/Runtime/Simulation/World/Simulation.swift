@@ -9,16 +9,17 @@ public enum Simulation {
     /// What a scenario that failed gets to unwind, after its tasks were cancelled.
     static let unwindSteps: UInt64 = 100_000
 
-    /// Runs `body` and everything it starts on a thread of its own, deterministically, until the body has finished.
+    /// Runs `body` and everything that it starts deterministically, on a dedicated thread, until `body` finishes.
     ///
-    /// Several may run at the same time, one thread each. The body runs as a task of the simulation and inherits the
-    /// caller's task-local values (so that a test's expectations are counted for that test). It must reach the world
+    /// Several simulations can run in parallel, on one thread each. The closure runs as a task of the simulation. It
+    /// inherits the caller's task-local values, so expectations count toward the calling test. It must access the world
     /// only from tasks, timers and callbacks of this simulation.
     ///
-    /// On the way out the scenario must be at rest: no living loop's timer, no sleeper, no worker's call pending.
-    /// After an error the body's task and all sleepers are cancelled, paused processes go on, and everything gets a
-    /// bounded number of steps to unwind. Tasks that are still suspended then are lost, memory included.
-    /// - Throws: `SimulationError`, always with the seed.
+    /// When the closure returns, nothing may be pending: no timer of a live loop, no sleeping task and no worker call.
+    /// After an error, the closure's task and all sleeping tasks are cancelled, and paused processes resume. They get a
+    /// bounded number of steps to unwind. Tasks that are still suspended after that are leaked, along with their
+    /// memory.
+    /// - Throws: `SimulationError`, which always includes the seed.
     public static func run<Value: Sendable>(
         seed: UInt64, limits: SimulationLimits = SimulationLimits(),
         _ body: @escaping @Sendable (SimulationWorld) async throws -> Value
@@ -56,9 +57,10 @@ public enum Simulation {
         }
     }
 
-    /// The seeds for a random test: 1 to `count`, always the same, so that a test does not fail by luck. The
-    /// environment variable FLOTILLA_SEED replays one (`FLOTILLA_SEED=17`) or draws new ones (`FLOTILLA_SEED=random`);
-    /// FLOTILLA_FEWER_SEEDS leaves a third of them, for machines that run all tests for each change.
+    /// Returns the seeds for a randomized test. They are always 1 to `count`, so that the test is reproducible.
+    ///
+    /// Set the environment variable FLOTILLA_SEED to replay one seed (`FLOTILLA_SEED=17`) or to draw new ones
+    /// (`FLOTILLA_SEED=random`). Set FLOTILLA_FEWER_SEEDS to use a third of the seeds, for example in CI.
     public static func seeds(_ count: Int) -> [UInt64] {
         let count = getenv("FLOTILLA_FEWER_SEEDS") == nil ? count : (count + 2) / 3
         guard let text = getenv("FLOTILLA_SEED").map({ String(cString: $0) }) else { return Array(1...UInt64(count)) }

@@ -1,43 +1,43 @@
 public import FlotillaIO
 
-/// Why a simulation did not reach its end. The description names the seed: the same seed fails the same way.
+/// The reason why a simulation failed. The description includes the seed, which reproduces the failure.
 public struct SimulationError: Error, Sendable, CustomStringConvertible {
     /// What ended the simulation.
     public enum Code: String, Sendable {
-        /// Nothing can run, no timer is pending, and the body has not finished.
+        /// Nothing can run, no timer is pending, and the scenario has not finished.
         case deadlock
-        /// Virtual time came to `SimulationLimits.virtualTime`.
+        /// Virtual time reached `SimulationLimits.virtualTime`.
         case timeLimit
-        /// More ran than `SimulationLimits.steps`.
+        /// The number of scheduler steps exceeded `SimulationLimits.steps`.
         case stepLimit
-        /// The body finished, but a timer, a sleeper or a worker's call was still pending.
+        /// The scenario finished while a timer, a sleeping task or a worker call was still pending.
         case leftover
-        /// The body threw; `cause` is what.
+        /// The scenario threw an error, which is in `cause`.
         case bodyFailed
         /// A condition did not become true in time.
         case conditionNotMet
         /// No thread could be started for the simulation.
         case noThread
-        /// A task would leave for real time or another thread; the message says what to use instead.
+        /// A task tried to use real time or another thread. The message says what to use instead.
         case escape
-        /// The scenario asked for what cannot be done, such as a crash of a node that does not run.
+        /// The scenario made an invalid call, such as crashing a node that is down.
         case misuse
-        /// A node ended by itself, and the scenario neither started it again nor took note.
+        /// A node exited by itself, and the scenario neither restarted it nor took its error.
         case nodeFailed
-        /// Two replicas made different states of the same entries.
+        /// Two replicas have different states after applying the same entries.
         case diverged
-        /// Two runs with one seed made different histories.
+        /// Two runs with the same seed produced different executions.
         case notDeterministic
     }
-    /// For programs.
+    /// The machine-readable error code.
     public var code: Code
-    /// For people: what happened.
+    /// A human-readable description of the error.
     public var message: String
-    /// Repeats the simulation, with the same body.
+    /// The seed that reproduces the simulation with the same scenario.
     public var seed: UInt64
     /// Virtual time at the end.
     public var time: MonotonicTime
-    /// What the body threw; nil where something else ended the simulation.
+    /// The error that the scenario threw, or nil if the simulation failed for another reason.
     public var cause: (any Error)?
 
     public var description: String {
@@ -45,29 +45,29 @@ public struct SimulationError: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// Bounds that end a simulation with a named error instead of letting it run for ever.
+/// Limits that end a simulation with an error instead of letting it run forever.
 public struct SimulationLimits: Sendable {
-    /// How far virtual time may go.
+    /// The maximum virtual time.
     public var virtualTime: Duration
-    /// How many jobs, callbacks and timers may run.
+    /// The maximum number of jobs, callbacks and timers that can run.
     public var steps: UInt64
-    /// An hour of virtual time and twenty million steps, but for what is named.
+    /// Creates limits. The defaults are one hour of virtual time and 20 million steps.
     public init(virtualTime: Duration = .seconds(3600), steps: UInt64 = 20_000_000) {
         self.virtualTime = virtualTime
         self.steps = steps
     }
 }
 
-/// What a simulation that reached its end has to show.
+/// The result of a simulation that finished successfully.
 public struct SimulationResult<Value: Sendable>: Sendable {
-    /// What the body returned.
+    /// The value that the scenario returned.
     public var value: Value
-    /// What it ran with.
+    /// The seed of the simulation.
     public var seed: UInt64
-    /// Equal for two runs that made the same decisions in the same order at the same virtual times.
+    /// A hash that is equal for two runs that made the same decisions in the same order at the same virtual times.
     public var traceHash: UInt64
     /// How many jobs, callbacks and timers ran.
     public var steps: UInt64
-    /// Virtual time that passed.
+    /// The elapsed virtual time.
     public var elapsed: Duration
 }

@@ -1,21 +1,21 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// One simulated fleet: virtual time, one ready list from which a seeded generator picks, links, disks and processes.
+/// The environment of one simulated fleet: virtual time, a seeded scheduler, links, disks and processes.
 ///
-/// Made by `Simulation.run`. Confined to the simulation's own thread, which drives it; every call checks that, and
-/// traps when it comes from elsewhere. A task that would leave by `Task.sleep` or `@MainActor` ends it with an error.
+/// `Simulation.run` creates the world. It is confined to the simulation's thread, and a call from any other thread
+/// traps. A task that escapes through `Task.sleep` or `@MainActor` ends the simulation with an error.
 public final class SimulationWorld: @unchecked Sendable {
     // Unchecked: all state is touched on the simulation's thread only; entry points call `preconditionOnThread`.
-    /// What all chance in this world follows from.
+    /// The seed that determines all randomness in this world.
     public let seed: UInt64
     let limits: SimulationLimits
 
-    /// Virtual time. Moves only when nothing can run, and then to the next timer.
+    /// The current virtual time. It advances only when nothing can run, and then jumps to the next timer.
     public private(set) var now = SimulationWorld.start
     /// How many jobs, callbacks and timers have run.
     public private(set) var steps: UInt64 = 0
-    /// Covers every decision so far.
+    /// A hash of all decisions so far.
     public var traceHash: UInt64 { trace.hash }
     /// Delays, losses and partitions between the nodes.
     public private(set) lazy var links = SimulatedLinks(world: self)
@@ -67,27 +67,27 @@ public final class SimulationWorld: @unchecked Sendable {
 
     // MARK: Chance
 
-    /// A number in 0 ..< bound from the seed.
+    /// Returns a seeded random number in 0 ..< bound.
     public func random(below bound: UInt64) -> UInt64 {
         preconditionOnThread()
         return generator.next(below: bound)
     }
 
-    /// A duration in the range from the seed, to a nanosecond.
+    /// Returns a seeded random duration in the range, with nanosecond resolution.
     public func random(in range: ClosedRange<Duration>) -> Duration {
         let low = range.lowerBound.wholeNanoseconds
         let width = UInt64(range.upperBound.wholeNanoseconds - low)
         return width == 0 ? range.lowerBound : .nanoseconds(low + Int64(random(below: width + 1)))
     }
 
-    /// True with the given probability. 0 and 1 draw nothing.
+    /// Returns true with the given probability. Probabilities of 0 and 1 consume no random number.
     public func chance(_ probability: Double) -> Bool {
         guard probability > 0 else { return false }
         guard probability < 1 else { return true }
         return Double(random(below: 1 << 53)) < probability * Double(1 << 53)
     }
 
-    /// A seed for a generator of the caller's own, such as a node's election jitter.
+    /// Returns a seed for a separate generator, such as the one for a node's election jitter.
     public func nextSeed() -> UInt64 {
         preconditionOnThread()
         return generator.next()
@@ -95,9 +95,10 @@ public final class SimulationWorld: @unchecked Sendable {
 
     // MARK: Time
 
-    /// Suspends until virtual time has moved on by `duration`; zero lets whatever else is ready go first or not, as
-    /// the seed has it (use it instead of `Task.yield`).
-    /// - Throws: `CancellationError` when the task is cancelled, before or while it sleeps.
+    /// Suspends until virtual time has advanced by `duration`.
+    ///
+    /// With a duration of zero, the seed decides whether other ready work runs first. Use that instead of `Task.yield`.
+    /// - Throws: `CancellationError` if the task is cancelled before or during the sleep.
     public func sleep(for duration: Duration) async throws {
         preconditionOnThread()
         let sequence = timers.makeSequence()
@@ -119,8 +120,8 @@ public final class SimulationWorld: @unchecked Sendable {
         }
     }
 
-    /// Suspends until `condition` holds, looking once per `interval` of virtual time.
-    /// - Throws: `SimulationError` (`conditionNotMet`) naming `what` after `limit`; whatever the condition throws.
+    /// Suspends until `condition` is true, checking it once per `interval` of virtual time.
+    /// - Throws: `SimulationError` (`conditionNotMet`) that names `what` after `limit`; any error of the condition.
     public func wait(
         until what: String, within limit: Duration, every interval: Duration = .milliseconds(1),
         _ condition: () async throws -> Bool
@@ -134,7 +135,8 @@ public final class SimulationWorld: @unchecked Sendable {
         }
     }
 
-    /// Runs `work` outside every loop after `delay` of virtual time: faults, mostly. Dropped if the body ends first.
+    /// Runs `work` outside any event loop after `delay` of virtual time, typically to inject a fault. The work is
+    /// dropped if the scenario ends first.
     public func after(_ delay: Duration, _ work: @escaping @Sendable () -> Void) {
         at(now.advanced(by: max(delay, .zero)), work)
     }
@@ -144,14 +146,15 @@ public final class SimulationWorld: @unchecked Sendable {
         timers.insert(timers.makeSequence(), at: deadline, .world(work))
     }
 
-    /// Moves a node's wall clock, now and for the rest of the run. Its monotonic clock does not notice.
+    /// Shifts a node's wall clock for the rest of the simulation. Its monotonic clock is unaffected.
     public func jumpWallClock(of node: NodeID, by offset: Duration) {
         preconditionOnThread()
         clock(of: node).wallOffset += offset
     }
 
-    /// Lets a node's clocks, the monotonic one and the wall clock, run at `rate` seconds per second of virtual time,
-    /// from now on. Timers that are set already fire when its monotonic clock says so.
+    /// Makes a node's monotonic clock and wall clock advance `rate` seconds per second of virtual time from now on.
+    ///
+    /// Existing timers fire according to the node's monotonic clock.
     public func setClockRate(of node: NodeID, to rate: Double) {
         preconditionOnThread()
         let clock = clock(of: node)
@@ -167,7 +170,7 @@ public final class SimulationWorld: @unchecked Sendable {
         return clock
     }
 
-    /// Makes a value part of the trace hash, for instance a state machine's hash at the end.
+    /// Includes a value in the trace hash, such as the final hash of a state machine.
     public func note(_ value: UInt64) {
         preconditionOnThread()
         trace.add(.note, node: value, time: now)
