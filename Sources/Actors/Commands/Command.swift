@@ -1,7 +1,7 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// Which state machine a group runs.
+/// Identifies the state machine that a group runs.
 public struct GroupKind: Hashable, Sendable, CustomStringConvertible {
     public let rawValue: UInt32
     public init(_ rawValue: UInt32) { self.rawValue = rawValue }
@@ -18,10 +18,11 @@ public struct GroupKind: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Who asked, and how often: one session per boot of a replica, numbered requests within it.
+/// Identifies a request by its client session and sequence number. Each boot of a replica has its own session.
 public struct RequestID: Hashable, Sendable {
-    /// One life of one proposing replica. A node that was wiped and added again has another replica id, so it is never
-    /// taken for its former self.
+    /// One boot of one proposing replica.
+    ///
+    /// A node that was wiped and added again has a new replica ID, so it is never mistaken for its predecessor.
     public struct Client: Hashable, Comparable, Sendable {
         public var replica: ReplicaID
         public var boot: UInt64
@@ -33,7 +34,7 @@ public struct RequestID: Hashable, Sendable {
     }
     public var client: Client
     public var sequence: UInt64
-    /// The client has the answers of all its requests below this: they need not be remembered any more.
+    /// The client has received the answers to all requests below this number, so they can be discarded.
     public var acknowledgedBelow: UInt64
     public init(client: Client, sequence: UInt64, acknowledgedBelow: UInt64) {
         self.client = client
@@ -42,7 +43,7 @@ public struct RequestID: Hashable, Sendable {
     }
 }
 
-/// One of the things that a command does. What type and version mean is the state machine's business.
+/// One operation of a command. The state machine defines the meaning of its type and version.
 public struct Operation: Hashable, Sendable {
     public var type: UInt32
     public var version: UInt32
@@ -54,14 +55,14 @@ public struct Operation: Hashable, Sendable {
     }
 }
 
-/// The one envelope of everything that is replicated: a list of operations that are applied together or not at all.
+/// The envelope of all replicated data: a list of operations that are applied atomically.
 public struct Command: Hashable, Sendable {
     public var kind: GroupKind
-    /// The feature level that this command needs; never above what the cluster agreed on.
+    /// The feature level that this command requires. It never exceeds the level that the fleet has agreed on.
     public var featureLevel: UInt32
     public var namespace: String
     public var request: RequestID
-    /// The proposer's wall clock. A group's time is the maximum of what it has seen.
+    /// The proposer's wall-clock time. A group's clock is the highest timestamp that it has seen.
     public var timestamp: WallTimeNanoseconds
     /// The fencing token under which an owner acts; zero for commands that no owner issues.
     public var ownerEpoch: UInt64

@@ -5,7 +5,7 @@ import FlotillaRaft
 ///
 /// A field that this version does not know is an error: replicas that skipped it would diverge from those that did not.
 extension Command {
-    /// No command may be larger, so that one always fits a frame and an append message.
+    /// The maximum size of a command in bytes, so that a command always fits in a frame and an append message.
     public static let sizeLimit = 8 << 20
 
     public func encoded() -> [UInt8] {

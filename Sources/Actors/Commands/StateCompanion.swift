@@ -1,15 +1,16 @@
-/// What a state machine keeps on disk beside its replicated state, because it may outgrow memory and every snapshot. It
-/// follows from the commands that were applied, as the state does.
+/// Data that a state machine keeps on disk, because it can be too large for memory and for snapshots.
 ///
-/// A member that gets a snapshot asks others for what it lacks of it, question by question, before the snapshot counts
-/// as received. Calls block, so they are made on a worker.
+/// Like the replicated state, the data is derived from the applied commands. A member that receives a snapshot fetches
+/// the missing data from other members, one request at a time, before the snapshot counts as received. Calls block, so
+/// make them on a worker.
 public protocol StateCompanion: AnyObject, Sendable {
-    /// - Parameter state: what `SnapshotView.serialize` wrote.
-    /// - Returns: what to ask a member next that has applied this state; nil if nothing is missing here, and all of it is
-    ///   durable.
+    /// Returns the next request for data that is missing on this member.
+    /// - Parameter state: the output of `SnapshotView.serialize`.
+    /// - Returns: a request for a member that has applied this state, or nil if all data is present and durable.
     func question(for state: [UInt8], formatVersion: UInt32) throws(LogError) -> [UInt8]?
-    /// - Returns: a part of what was asked for, about a megabyte at most.
+    /// Answers another member's request.
+    /// - Returns: a part of the requested data, of at most about one megabyte.
     func answer(to question: [UInt8]) throws(LogError) -> [UInt8]
-    /// Takes in the answer to the last question.
+    /// Stores the answer to the last request.
     func take(_ answer: [UInt8]) throws(LogError)
 }

@@ -1,57 +1,65 @@
 public import FlotillaRaft
 
-/// What a group replicates. Confined to the group's loop; `apply` reads no clock and no randomness, so that every
-/// replica computes the same.
+/// The state that a group replicates.
+///
+/// A state machine is confined to the group's event loop. `apply` must be deterministic: it reads no clock and no
+/// randomness, so every replica computes the same state.
 public protocol StateMachine: AnyObject, SendableMetatype {
-    /// A state that was decoded and is not in force yet.
+    /// A state that was decoded but not yet installed.
     associatedtype Decoded: Sendable
 
-    /// The version of what `SnapshotView.serialize` writes.
+    /// The version of the format that `SnapshotView.serialize` writes.
     static var formatVersion: UInt32 { get }
 
-    /// Applies one command whole or, by answering an error code, not at all.
+    /// Applies one command atomically. If the answer is an error code, the command has no effect.
     /// - Parameters:
-    ///   - time: the group's time in nanoseconds since 1970, never falling.
-    /// - Throws: `ApplyError` when this version does not understand the command. The group stops on this node.
+    ///   - time: the group's clock, in nanoseconds since 1970. It never decreases.
+    /// - Throws: `ApplyError` if this version does not understand the command. The group then stops on this node.
     func apply(_ command: Command, at index: LogIndex, time: Int64) throws(ApplyError) -> Answer
 
-    /// Whether other members wait for this command as well as whoever proposed it, so that they are to hear at once that it
-    /// is committed. Otherwise they hear of it with the next command, or within a tick.
+    /// Returns whether members other than the proposer wait for this operation, and must learn of its commit
+    /// immediately.
+    ///
+    /// Otherwise, they learn of the commit with the next command, or within one tick.
     func isForOthers(_ operation: Operation) -> Bool
 
-    /// Whether the command makes the state smaller, or is needed so that others can: it is taken also where disks are nearly
-    /// full.
+    /// Returns whether the operation frees space, or enables others that do. Such an operation is accepted even if
+    /// disks are nearly full.
     func givesRoom(_ operation: Operation) -> Bool
 
-    /// Called on the loop after a batch of commands was applied, or the state was restored: the moment to wake those
-    /// who wait for what changed.
+    /// Called on the loop after a batch of commands was applied or the state was restored. Wake the waiters for changed
+    /// state here.
     func didApplyBatch()
 
-    /// Called on the loop when this replica becomes its group's leader, or is it no more.
+    /// Called on the loop when this replica gains or loses leadership.
     func roleDidChange(isLeader: Bool)
 
-    /// Called on the loop before the view is taken that the group's next incarnation begins with. The incarnation before
-    /// may have issued numbers in entries that are lost: the next one must not issue them again. May come twice.
+    /// Called on the loop before the snapshot is taken from which the group's next incarnation starts.
+    ///
+    /// The previous incarnation may have issued numbers in lost entries, and the next one must not reissue them. This
+    /// method can be called twice.
     func beginIncarnation(_ incarnation: UInt64)
 
-    /// Called once on the loop when the group ends on this node: nobody is to wait for anything in it any more.
+    /// Called once on the loop when the group stops on this node. Release all waiters here.
     func didStop()
 
-    /// The state as of now, to be serialised off the loop while commands go on. Must not copy in proportion to the
-    /// state.
+    /// Returns a view of the current state, which is serialized off the loop while commands continue to be applied.
+    ///
+    /// The cost of this call must not be proportional to the size of the state.
     func snapshotView() -> any SnapshotView
 
-    /// Reads what `SnapshotView.serialize` wrote. Called off the loop: it may take time in proportion to the state.
+    /// Decodes the output of `SnapshotView.serialize`. It is called off the loop, so its cost can be proportional to
+    /// the size of the state.
     static func decode(_ bytes: [UInt8], formatVersion: UInt32) throws(ApplyError) -> Decoded
 
-    /// Replaces the state, on the loop. Must not take time in proportion to it.
+    /// Replaces the state, on the loop. The cost of this call must not be proportional to the size of the state.
     func restore(_ state: Decoded)
 
-    /// What it keeps on disk beside the state; nil for nothing.
+    /// The data that the state machine keeps on disk, or nil if it keeps none.
     var companion: (any StateCompanion)? { get }
 
-    /// False while what it keeps on disk beside the state is too far behind: nothing more is applied then. Asked again
-    /// with every tick.
+    /// Whether commands can be applied. It is false while the on-disk data lags too far behind, and is checked again at
+    /// every tick.
     var isReadyToApply: Bool { get }
 }
 
@@ -64,7 +72,7 @@ extension StateMachine {
     public var isReadyToApply: Bool { true }
     public func roleDidChange(isLeader: Bool) {}
 
-    /// Both steps of a restoration at once, where nobody waits for the loop.
+    /// Decodes and restores a state in one call. Use it only if blocking the loop is acceptable.
     public func restore(_ bytes: [UInt8], formatVersion: UInt32) throws(ApplyError) {
         restore(try Self.decode(bytes, formatVersion: formatVersion))
     }
@@ -84,9 +92,10 @@ extension StateMachine {
     }
 }
 
-/// A frozen state. Equal states serialise to equal bytes.
+/// An immutable view of a state. Equal states serialize to equal bytes.
 public protocol SnapshotView: Sendable {
-    /// Makes durable what the state refers to, before a snapshot of it counts. Blocks; called off the loop.
+    /// Makes the data that the state refers to durable, before its snapshot is used. It blocks, and is called off the
+    /// loop.
     func prepare() throws(LogError)
     func serialize() -> [UInt8]
 }
@@ -97,7 +106,7 @@ extension SnapshotView {
 
 /// A state machine's answer to a command. Kept until the client has acknowledged it, so it should be small.
 public struct Answer: Hashable, Sendable {
-    /// Zero for success; else a code of the state machine's own.
+    /// Zero for success, or an error code that the state machine defines.
     public var code: UInt32
     public var body: [UInt8]
     public init(code: UInt32 = 0, body: [UInt8] = []) {
@@ -106,7 +115,7 @@ public struct Answer: Hashable, Sendable {
     }
 }
 
-/// A command, a field or a version that this binary does not know: to skip it would let replicas diverge.
+/// A command, field or version that this binary does not know. Skipping it would make replicas diverge.
 public struct ApplyError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
         case unknownCommand, unknownVersion, unknownField, featureLevelTooHigh, damagedCommand, unknownFormat

@@ -1,14 +1,15 @@
 public import FlotillaRaft
 
-/// Which state machine a group of each kind runs. A group of a kind that is not here is not hosted.
+/// Maps each kind of group to its state machine. A group of an unregistered kind is not hosted.
 public struct StateMachineRegistry: Sendable {
     private var factories: [GroupKind: @Sendable (GroupID) -> sending any StateMachine] = [:]
     private var types: [GroupKind: any StateMachine.Type] = [:]
 
     public init() {}
 
-    /// - Parameter type: of all machines that `make` returns, where a node is to decode their states before it has them; else
-    ///   its loop does that.
+    /// Registers the state machine for a kind of group.
+    /// - Parameter type: the type of all machines that `make` returns. It lets a node decode their states before it
+    ///   creates them. Without it, states are decoded on the loop.
     public mutating func register(
         _ kind: GroupKind, of type: (any StateMachine.Type)? = nil,
         _ make: @escaping @Sendable (GroupID) -> sending any StateMachine

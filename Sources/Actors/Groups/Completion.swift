@@ -1,8 +1,9 @@
 public import FlotillaIO
 
-/// One answer that one task waits for: a promise that can fail, and that knows when nobody wants its answer any more.
-/// The task suspends in its own context; whoever has the answer resumes it from any thread. Cancellation of the task
-/// ends the wait at once, also when it came before the wait began. Copies are the same answer.
+/// A single result that one task awaits: a promise that can fail, and that detects when its waiter is gone.
+///
+/// The task suspends in its own context, and any thread can resume it. Cancelling the task ends the wait immediately,
+/// even if the cancellation came before the wait. Copies share the same result.
 public struct Completion<Value: Sendable>: Sendable {
     @usableFromInline let promise = Promise<Result<Value, any Error>>()
     @usableFromInline let handler: (@Sendable (Result<Value, any Error>) -> Void)?
@@ -14,11 +15,11 @@ public struct Completion<Value: Sendable>: Sendable {
     /// - Parameter handler: called with it, once, by the thread that has it.
     init(_ handler: @escaping @Sendable (Result<Value, any Error>) -> Void) { self.handler = handler }
 
-    /// Whether there is an answer, or nobody who wants one.
+    /// Whether there is a result, or the waiter was cancelled.
     @inlinable
     public var isFinished: Bool { promise.value != nil }
 
-    /// Waits for the answer. To be called once.
+    /// Waits for the result. Call this method only once.
     @inlinable
     public func wait() async throws -> Value {
         do {
@@ -30,7 +31,7 @@ public struct Completion<Value: Sendable>: Sendable {
         }
     }
 
-    /// Gives the answer; the first one counts.
+    /// Sets the result. Only the first call has an effect.
     @inlinable
     public func finish(_ result: Result<Value, any Error>) {
         if promise.fulfill(result) { handler?(result) }

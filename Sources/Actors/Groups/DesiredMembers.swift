@@ -1,17 +1,20 @@
 public import FlotillaRaft
 
-/// Whom management wants in a group. Its leader gets there in steps; see `MembershipPlan`.
+/// The members that the management group wants a group to have. The leader converges on them in steps. See
+/// `MembershipPlan`.
 public struct DesiredMembers: Hashable, Sendable {
-    /// Ascending.
+    /// The desired members, in ascending order.
     public var nodes: [NodeID]
-    /// Those of them that may vote, ascending; the others follow as learners. Where it is empty nobody's vote changes.
+    /// The members that may vote, in ascending order. The others are learners. If the list is empty, no member's vote
+    /// changes.
     public var eligible: [NodeID]
-    /// At most so many of them vote, an odd number.
+    /// The maximum number of voters, which is odd.
     public var votersMax: Int
 
     public static let defaultVotersMax = 5
 
-    /// - Parameter eligible: who may vote; nil for all of `nodes`.
+    /// Creates a desired membership.
+    /// - Parameter eligible: the members that may vote. Nil means all of `nodes`.
     public init(
         _ nodes: [NodeID], eligible: [NodeID]? = nil, votersMax: Int = DesiredMembers.defaultVotersMax
     ) {

@@ -1,19 +1,22 @@
 public import FlotillaRaft
 
-/// What the layers above a group may ask of it, from any task. The real one is a node's handle of a Raft group.
+/// The interface of a group for higher layers, usable from any task. In production, it is a node's handle to a Raft
+/// group.
 public protocol GroupClient: Sendable {
-    /// The node that asks.
+    /// The node that makes the requests.
     var node: NodeID { get }
 
-    /// Replicates one command and waits until this node has applied it. Sent again by itself while the outcome is
-    /// unknown; it is applied at most once.
-    /// - Throws: `GroupError`; `CancellationError` when the task is cancelled (the command may still be applied).
+    /// Replicates one command, and waits until this node has applied it.
+    ///
+    /// The command is resent automatically while its outcome is unknown, and is applied at most once.
+    /// - Throws: `GroupError`; `CancellationError` if the task is cancelled, in which case the command may still be
+    ///   applied.
     func propose(_ operations: [Operation], ownerEpoch: UInt64) async throws -> Answer
 
     /// Waits until this node has applied everything that was committed before the call (read index).
     func barrier() async throws
 
-    /// Runs `body` on the group's loop with the state as it stands on this node. Must be short.
+    /// Runs `body` on the group's loop with this node's current state. The closure must be short.
     func withState<Result: Sendable>(_ body: @escaping @Sendable (any StateMachine) -> Result) async throws -> Result
 }
 
@@ -42,18 +45,18 @@ extension GroupProposer {
     }
 }
 
-/// Why a group did not do what was asked.
+/// An error from a request to a group.
 public struct GroupError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
-        /// Too many requests wait already; try again later.
+        /// Too many requests are pending. Retry later.
         case overloaded
-        /// The log's disk on this node is full. Nothing was done; other nodes may take it.
+        /// This node's log disk is full. The request had no effect, and another node may accept it.
         case diskFull
-        /// The command is larger than a group takes.
+        /// The command exceeds the size limit.
         case tooLarge
-        /// No answer within the time limit; the outcome is unknown.
+        /// The request timed out, and its outcome is unknown.
         case timedOut
-        /// The group stopped on this node: it met a command it does not know, its disk failed, or the node shuts down.
+        /// The group stopped on this node because of an unknown command, a disk failure or a shutdown.
         case stopped
         case unknownGroup
     }

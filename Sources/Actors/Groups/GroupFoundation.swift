@@ -1,12 +1,14 @@
 public import FlotillaRaft
 
-/// How a group begins: its first members start with the same configuration, which is the first entry of each one's log.
-/// So none of them has to be told of the others, and none can begin with fewer.
+/// The bootstrap configuration of a group.
+///
+/// All initial members start with this configuration as the first entry of their logs. They therefore need not discover
+/// each other, and none can start with a smaller membership.
 public struct GroupFoundation: Hashable, Sendable {
     public var group: GroupID
     public var incarnation: UInt64
     public var kind: GroupKind
-    /// Where its voters live, each node once. Their replica ids count from 1, in this order.
+    /// The nodes of the initial voters, without duplicates. Their replica IDs count from 1, in this order.
     public var voters: [NodeID]
 
     public init(group: GroupID, incarnation: UInt64, kind: GroupKind, voters: [NodeID]) {
@@ -17,7 +19,7 @@ public struct GroupFoundation: Hashable, Sendable {
         self.voters = voters
     }
 
-    /// The replica that a node hosts from the beginning, if it hosts one.
+    /// Returns the initial replica that a node hosts, or nil if it hosts none.
     public func replica(on node: NodeID) -> ReplicaIdentity? {
         voters.firstIndex(of: node).map {
             ReplicaIdentity(
@@ -34,7 +36,7 @@ public struct GroupFoundation: Hashable, Sendable {
     /// It is committed: all members have it, or never were.
     var hardState: HardState { HardState(term: Term(1), vote: nil, commit: LogIndex(1)) }
 
-    /// What a node finds of its replica's log when the first write is durable.
+    /// Returns a replica's log as it is after its first write is durable.
     public func log(of replica: ReplicaIdentity) -> RecoveredLog.Group {
         RecoveredLog.Group(replica: replica, hardState: hardState, outline: LogOutline(entries: [entry]))
     }

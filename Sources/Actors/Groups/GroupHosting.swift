@@ -136,10 +136,11 @@ struct PendingRecords {
 }
 
 extension NodeCore {
-    /// Brings this node's replica of a new group to life. Returns when the beginning of its log is on this disk. Does
-    /// nothing where that replica lives here, or has lived here and was removed.
-    /// - Throws: `GroupError` with `stopped` where the node has stopped or stops first, `unknownGroup` where this
-    ///   binary does not know the group's kind.
+    /// Bootstraps this node's replica of a new group, and returns after the start of its log is durable.
+    ///
+    /// This method has no effect if the replica already exists here, or existed here and was removed.
+    /// - Throws: `GroupError` with `stopped` if the node stops first, or with `unknownGroup` if this binary does not
+    ///   know the group's kind.
     public func found(_ foundation: GroupFoundation) async throws {
         guard let identity = foundation.replica(on: node) else {
             preconditionFailure("\(node) is no founder of \(foundation.group)")
@@ -165,9 +166,10 @@ extension NodeCore {
             "\(identity.group) is founded", ["kind": identity.kind.description, "replica": "\(identity.replica)"])
     }
 
-    /// Ends this node's replica of a group for good, and removes what it kept. Returns when that is durable. Whoever
-    /// waits for the group gets `reason`. Does nothing where no replica of it lives here.
-    /// - Throws: `GroupError` with `stopped` where the node has stopped or stops first.
+    /// Permanently removes this node's replica of a group and its data, and returns after the removal is durable.
+    ///
+    /// Callers that are waiting for the group get `reason`. This method has no effect if the node has no such replica.
+    /// - Throws: `GroupError` with `stopped` if the node stops first.
     public func remove(_ id: GroupID, because reason: GroupError) async throws {
         guard let group = hosted[id] else { return }
         let identity = group.identity

@@ -1,31 +1,31 @@
 public import FlotillaRaft
 
-/// What one replica knows of who belongs to its group.
+/// One replica's view of its group's membership.
 public struct GroupMembership: Codable, Hashable, Sendable {
     public var incarnation: UInt64
     /// The leader's node, if known.
     public var leader: NodeID?
-    /// Whether this is what the leader says; else it may be old.
+    /// Whether this is the leader's view. Any other view can be stale.
     public var isLeader: Bool
-    /// Of the last entry in this replica's log.
+    /// The term of the last entry in this replica's log.
     public var lastTerm: UInt64
     public var lastIndex: UInt64
-    /// Up to where this replica knows that entries are committed.
+    /// The highest index that this replica knows to be committed.
     public var commitIndex: UInt64
     public var appliedIndex: UInt64
-    /// Its log lacks what it may have acknowledged, so it takes no part in votes.
+    /// Whether the log lacks entries that the replica may have acknowledged. If so, the replica does not vote.
     public var isRecovering: Bool
-    /// The replicas of the configuration in force, with their nodes.
+    /// The replicas of the current configuration, with their nodes.
     public var members: [UInt64: NodeID]
     public var voters: [NodeID]
-    /// Those of the configuration that is being left; empty unless a change is under way.
+    /// The voters of the outgoing configuration. Empty unless a membership change is in progress.
     public var outgoingVoters: [NodeID]
     public var learners: [NodeID]
-    /// A change of the voters is under way.
+    /// Whether a change of voters (joint consensus) is in progress.
     public var isJoint: Bool
-    /// On the leader: members whose log is close enough to its own that they can vote.
+    /// On the leader, the members that have caught up enough to become voters.
     public var caughtUp: [NodeID]
-    /// Replica ids below were issued.
+    /// The next replica ID. All lower IDs have been issued.
     public var nextReplica: UInt64
 
     public init(
@@ -51,22 +51,23 @@ public struct GroupMembership: Codable, Hashable, Sendable {
         self.nextReplica = nextReplica
     }
 
-    /// Whether `usable` voters are a majority of those that there are, and of those that are being left.
+    /// Returns whether the `usable` voters form a majority of both the current and the outgoing voters.
     public func hasQuorum(where usable: (NodeID) -> Bool) -> Bool {
         func isMajority(of voters: [NodeID]) -> Bool { voters.count(where: usable) * 2 > voters.count }
         return isMajority(of: voters) && (outgoingVoters.isEmpty || isMajority(of: outgoingVoters))
     }
 
-    /// Whether a replica was issued and is no member any more. That never changes again, however old the answer is.
+    /// Returns whether a replica ID was issued and is no longer a member. A true result is final, even from a stale
+    /// view.
     public func excludes(_ replica: ReplicaID) -> Bool {
         replica.rawValue < nextReplica && members[replica.rawValue] == nil
     }
 }
 
 extension RaftGroup {
-    /// Runs `body` on the group's loop with the state and the index up to which it goes, if this replica leads. Must be
-    /// short.
-    /// - Returns: nil where it does not lead.
+    /// Runs `body` on the group's loop with the state and its applied index, if this replica is the leader. The closure
+    /// must be short.
+    /// - Returns: nil if this replica is not the leader.
     public nonisolated func asLeader<Result: Sendable>(
         _ body: @escaping @Sendable (any StateMachine, LogIndex) -> Result
     ) async throws -> Result? {

@@ -40,8 +40,10 @@ extension NodeCore {
     /// How long the entries that are in the log and not applied may take.
     private static let applyTimeLimit: Duration = .seconds(10)
 
-    /// Ends this node's part in a group's incarnation that management has given up. What the replica has stays: the next
-    /// incarnation may have to begin with it. Does nothing where no replica of an earlier one lives here.
+    /// Stops this node's participation in an incarnation of a group that the management group has abandoned.
+    ///
+    /// The replica's data is kept, because the next incarnation may have to start from it. This method has no effect if
+    /// the node has no replica of an earlier incarnation.
     public func withdraw(_ id: GroupID, before incarnation: UInt64) async {
         await onLoop { [self] in
             guard let group = hosted[id], group.identity.incarnation < incarnation else { return }
@@ -51,13 +53,15 @@ extension NodeCore {
 
     private static func foundedAnew(_ id: GroupID) -> GroupError { GroupError(.stopped, "\(id) is founded anew") }
 
-    /// Founds a group anew with what this node's replica has, its uncommitted entries included: they may have been
-    /// committed by those that are lost. Returns when the new replica's beginning is durable, in the same write that
-    /// ends the old replica. Does nothing where this incarnation lives here.
-    /// - Parameter incarnation: of the new group, as management has issued it.
-    /// - Throws: `GroupError` with `unknownGroup` where no older replica lives here, `stopped` where it has stopped or
-    ///   the node does, `timedOut` where its log is not applied in time: then this can be tried again. `LogError` where
-    ///   the state cannot be written, with which it is the same.
+    /// Bootstraps a new incarnation of a group from this node's replica.
+    ///
+    /// Uncommitted entries are included, because the lost members may have committed them. This method returns after
+    /// the start of the new replica is durable. The same write ends the old replica. The method has no effect if this
+    /// incarnation already exists here.
+    /// - Parameter incarnation: the new group's incarnation, as issued by the management group.
+    /// - Throws: `GroupError` with `unknownGroup` if this node has no older replica, `stopped` if the replica or the
+    ///   node has stopped, or `timedOut` if the log was not applied in time; `LogError` if the state cannot be written.
+    ///   You can retry after the last two.
     public func refound(_ id: GroupID, incarnation: UInt64) async throws {
         guard let group = hosted[id] else {
             throw GroupError(.unknownGroup, "no replica of \(id) lives here, so it cannot be founded anew from it")

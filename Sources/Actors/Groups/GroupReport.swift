@@ -1,7 +1,7 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// What one group looks like on one node, for operators.
+/// The status of one group on one node, for operators.
 public struct GroupReport: Sendable {
     public var group: GroupID
     public var incarnation: UInt64
@@ -16,26 +16,27 @@ public struct GroupReport: Sendable {
     public var isQuiet: Bool
     public var isRecovering: Bool
     public var voters: [NodeID]
-    /// Those of the configuration that is being left; empty unless the group is in the middle of a change.
+    /// The voters of the outgoing configuration. Empty unless a membership change is in progress.
     public var outgoingVoters: [NodeID]
     public var learners: [NodeID]
     /// Why the group stopped on this node; nil while it runs.
     public var stopReason: GroupError?
-    /// Why the group takes no proposals on this node for now; nil while it does.
+    /// The reason why the group currently rejects proposals on this node, or nil if it accepts them.
     public var proposalRefusal: GroupError?
-    /// Why the group takes none although this node could write; see `RaftGroup.stall(now:)`.
+    /// The reason why the group accepts no proposals although this node can write. See `RaftGroup.stall(now:)`.
     public var stall: GroupError?
     public var appliedEntries: UInt64
     public var pendingProposals: Int
     public var snapshotIndex: LogIndex
     public var snapshotsTaken: UInt64
     public var snapshotsInstalled: UInt64
-    /// Parts of snapshots that other members handed to this one.
+    /// The number of snapshot chunks that this replica fetched from other members.
     public var snapshotChunksFetched: UInt64
-    /// How many entries this replica, as the leader, has followed until a majority had them, and what that took in all.
+    /// The number of entries whose replication to a quorum this replica has timed as the leader. `quorumTime` is their
+    /// total time.
     public var quorumRounds: UInt64
     public var quorumTime: Duration
-    /// What the last snapshot that was taken here cost.
+    /// The cost of the last snapshot that this node took.
     public var lastSnapshot: SnapshotStore.SaveReport?
 }
 
@@ -62,8 +63,10 @@ extension RaftGroup {
             quorumTime: quorumTimer.total, lastSnapshot: metrics.lastSnapshot)
     }
 
-    /// A hash of everything that is replicated, and the index that it stands for. Equal on all replicas at equal index.
-    /// The serialisation runs on the caller's executor, not on the loop.
+    /// Returns a hash of the replicated state, and the index that it corresponds to.
+    ///
+    /// The hash is equal on all replicas at the same index. Serialization runs on the caller's executor, not on the
+    /// loop.
     public nonisolated func stateHash() async throws -> (index: LogIndex, hash: UInt64) {
         let (index, view) = try await perform { ($0.core.appliedIndex, $0.snapshotView()) }
         return (index, StableHash.hash(view.serialize()))

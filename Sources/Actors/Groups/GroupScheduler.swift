@@ -1,10 +1,12 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// Steps the groups of one loop, in phases: what tasks asked for and what arrived, then every dirty group, then one
-/// frame per peer, then one write for all groups, then what is committed is applied and its waiters resume.
+/// Drives the groups of one event loop.
 ///
-/// A group that has nothing to do is not visited: it has no timer of its own and sends nothing.
+/// Each pass has five phases. It takes in requests and messages, steps every dirty group, sends one frame per peer,
+/// makes one write for all groups, and then applies committed entries and resumes their waiters.
+///
+/// An idle group is skipped: it has no timer of its own and sends nothing.
 public actor GroupScheduler: LoopConfined {
     nonisolated let context: GroupContext
     public nonisolated let unownedExecutor: UnownedSerialExecutor

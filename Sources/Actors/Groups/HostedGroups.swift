@@ -1,8 +1,9 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// The groups that this node hosts, as tasks see them. A node that joins gets its replicas only when a leader has
-/// added them, so whoever needs one waits for it.
+/// The groups that this node hosts, accessible from any task.
+///
+/// A joining node gets a replica only after a leader has added it, so callers may have to wait for one.
 public final class HostedGroups: Sendable {
     private struct State {
         var groups: [GroupID: RaftGroup] = [:]
@@ -14,7 +15,9 @@ public final class HostedGroups: Sendable {
 
     private let state = Lock(State())
 
-    /// Tells one reader that groups have come or gone, and at first; several changes may be one. Ends with the node.
+    /// Notifies one reader initially, and whenever groups are added or removed.
+    ///
+    /// Several changes can be coalesced into one. The stream ends when the node stops.
     public let changes: AsyncStream<Void>
     private let changed: AsyncStream<Void>.Continuation
 
@@ -23,8 +26,9 @@ public final class HostedGroups: Sendable {
         changed.yield()
     }
 
-    /// The groups that came or went since the last call, ascending: for the reader of `changes`, who pays for those and
-    /// no others.
+    /// Returns the groups that were added or removed since the last call, in ascending order.
+    ///
+    /// This method is for the reader of `changes`. Its cost depends only on the number of changed groups.
     public func takeChanged() -> [GroupID] {
         state.withLock { state in
             defer { state.changed = [] }
@@ -32,7 +36,7 @@ public final class HostedGroups: Sendable {
         }
     }
 
-    /// In ascending order. Takes time in proportion to the groups: not for what happens often.
+    /// All hosted groups, in ascending order. The cost grows with the number of groups, so avoid it on hot paths.
     public var all: [RaftGroup] { state.withLock { $0.groups.sorted { $0.key < $1.key }.map(\.value) } }
 
     public subscript(id: GroupID) -> RaftGroup? { state.withLock { $0.groups[id] } }
@@ -70,7 +74,7 @@ public final class HostedGroups: Sendable {
         changed.yield()
     }
 
-    /// Nobody waits any longer.
+    /// Fails all waits for a group.
     public func close(_ failure: GroupError) {
         let waiters = state.withLock { state in
             state.failure = failure

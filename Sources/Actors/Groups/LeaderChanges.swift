@@ -1,12 +1,12 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// Who leads a group, as one node knows it.
+/// The leader of a group, as seen by one node.
 public struct LeaderChange: Hashable, Sendable {
     public var term: Term
-    /// The leader's node; nil while none is known.
+    /// The leader's node, or nil if no leader is known.
     public var leader: NodeID?
-    /// Whether it is the node that says so.
+    /// Whether the reporting node is the leader.
     public var isLocal: Bool
 }
 
@@ -42,9 +42,11 @@ struct LeaderWatchers {
 }
 
 extension RaftGroup {
-    /// The group's leader as this node knows it, now and with every change. Ends when the group stops on this node, at
-    /// once where it has stopped. A slow reader misses older changes, and never the newest.
-    /// - Throws: `GroupError` where the node has stopped; `CancellationError`.
+    /// Returns a stream of the group's leader as this node sees it: first the current leader, then every change.
+    ///
+    /// The stream ends when the group stops on this node, or immediately if it has already stopped. A slow reader can
+    /// miss older changes, but never the latest.
+    /// - Throws: `GroupError` if the node has stopped; `CancellationError`.
     public nonisolated func leaderChanges() async throws -> AsyncStream<LeaderChange> {
         try await perform { group in
             let (changes, watcher) = AsyncStream<LeaderChange>.makeStream(

@@ -32,13 +32,15 @@ extension RaftGroup {
 }
 
 extension NodeCore {
-    /// - Parameter handler: called on the loop when a group that leads here wants to add a member: `confirmMembers` is to
-    ///   follow with the same term, once `setDesired` has been called with what management wants then or later.
+    /// Sets the handler that confirms the desired members of a group.
+    /// - Parameter handler: called on the loop when a group that this node leads wants to add a member. Call
+    ///   `setDesired` with a desired membership that is at least as recent as this request, and then `confirmMembers`
+    ///   with the same term.
     public func setConfirmationHandler(_ handler: @escaping @Sendable (GroupID, Term) -> Void) {
         context.setConfirmationHandler(handler)
     }
 
-    /// What this node knows of management's wish is newer than the beginning of that term.
+    /// Confirms that this node's view of the desired members is newer than the start of the term.
     public func confirmMembers(of id: GroupID, in term: Term) {
         loop.execute { [hosted, scheduler] in
             guard let group = hosted[id] else { return }

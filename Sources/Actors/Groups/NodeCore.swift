@@ -1,8 +1,8 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// One node's consensus half: its loop's scheduler, its transport, and the groups that it hosts. The runtime above it
-/// decides what the groups mean.
+/// The consensus layer of one node: its scheduler, transport and hosted groups. The runtime above it defines what the
+/// groups mean.
 public final class NodeCore: Sendable {
     public let node: NodeID
     public let loop: any Loop
@@ -18,7 +18,7 @@ public final class NodeCore: Sendable {
     let removed = Lock<[ReplicaIdentity]>([])
     let logger: FlotillaLogger
 
-    /// What a core is made of.
+    /// The components of a core.
     public struct Parts: Sendable {
         public var identity: NodeIdentity
         public var boot: UInt64
@@ -27,7 +27,8 @@ public final class NodeCore: Sendable {
         public var network: any Network
         public var store: any LogStore
         public var logWorker: any Worker
-        /// Reads what is not in memory any more. Another one than the log's, whose fsyncs would hold it up.
+        /// Reads entries that are no longer in memory. It is separate from the log's worker, so that fsyncs do not
+        /// delay reads.
         public var readWorker: any Worker
         public var snapshots: SnapshotStore
         public var settings: GroupSettings
@@ -87,7 +88,7 @@ public final class NodeCore: Sendable {
         context.attach(scheduler)
     }
 
-    /// Runs `body` on the loop and waits for it. It is not cancelled with the task: clean-up needs it as well.
+    /// Runs `body` on the loop, and waits for it. It ignores task cancellation, so that cleanup code can use it.
     public func onLoop<Result: Sendable>(_ body: @escaping @Sendable () -> Result) async -> Result {
         await withCheckedContinuation { continuation in
             loop.execute { continuation.resume(returning: body()) }
@@ -96,8 +97,8 @@ public final class NodeCore: Sendable {
 
     // MARK: Life
 
-    /// Listens.
-    /// - Returns: the address in force.
+    /// Starts listening for peers.
+    /// - Returns: the bound address.
     public func start(listen address: String) async throws -> String {
         try await onLoop { [self] () -> Result<String, any Error> in
             Result {
@@ -109,7 +110,7 @@ public final class NodeCore: Sendable {
         }.get()
     }
 
-    /// Begins to step the recovered groups; from now on a leader may bring other replicas to life here.
+    /// Starts the recovered groups. From then on, leaders can create further replicas on this node.
     /// - Parameter snapshots: the bytes of each recovered group's snapshot.
     public func host(_ recovered: RecoveredLog, snapshots: [GroupID: [UInt8]]) async throws {
         // Not on the loop, which others wait for.
@@ -130,8 +131,8 @@ public final class NodeCore: Sendable {
         }.get()
     }
 
-    /// Waits until a group's replica here hears of a leader and has applied all of its log: a disk does not say whether
-    /// the last entries were committed. Returns as well where the replica stops, or `limit` is over.
+    /// Waits until this node's replica of a group knows a leader and has applied its whole log, or it stops, or `limit`
+    /// expires. The disk alone does not show whether the last entries were committed.
     public func untilCaughtUp(with id: GroupID, within limit: Duration) async {
         guard let group = hosted[id] else { return }
         await poll(until: loop.now.advanced(by: limit)) {
@@ -142,7 +143,7 @@ public final class NodeCore: Sendable {
         }
     }
 
-    /// Ends groups, timers and connections. Whoever waits for a group is told why.
+    /// Stops groups, timers and connections. Callers that are waiting for a group get an error with the reason.
     public func stop() async {
         let reason = GroupError(.stopped, "the node has shut down")
         hosted.close(reason)
@@ -188,7 +189,7 @@ public final class NodeCore: Sendable {
 
     // MARK: Cluster
 
-    /// Where other nodes may be found; the truth comes with their hello.
+    /// Adds address hints for other nodes. A peer's handshake overrides them.
     public func addPeers(_ addresses: [NodeID: String]) {
         loop.execute { [transport] in
             transport.assumeOnLoop { transport in
@@ -199,12 +200,12 @@ public final class NodeCore: Sendable {
         }
     }
 
-    /// Where nodes of the cluster may be found that this one knows nothing else of.
+    /// Sets the seed addresses of fleet nodes that this node knows nothing else about.
     public func setSeeds(_ addresses: [String]) {
         loop.execute { [transport] in transport.assumeOnLoop { $0.setSeeds(addresses) } }
     }
 
-    /// What the management group says: who belongs to the cluster, under which instance, and where.
+    /// Sets the fleet's members, with their instances and addresses, as recorded by the management group.
     public func setMembers(_ members: [NodeID: (instance: UInt64, address: String)]) {
         loop.execute { [transport] in
             transport.assumeOnLoop { transport in
@@ -216,13 +217,13 @@ public final class NodeCore: Sendable {
         }
     }
 
-    /// With whom this node exchanges heartbeats all the time, because either must notice the other's end at once; nil
-    /// for all peers. Others exchange one a second.
+    /// Sets the nodes with which this node exchanges frequent heartbeats, for fast failure detection. Nil means all
+    /// peers. Other peers exchange one heartbeat a second.
     public func setNeighbours(_ nodes: Set<NodeID>?) {
         loop.execute { [transport] in transport.assumeOnLoop { $0.setNeighbours(nodes) } }
     }
 
-    /// Whom management wants in these groups from now on; nil where it does not say. Others stay as they are.
+    /// Sets the desired members of these groups. Nil means that none are specified. Other groups are unchanged.
     public func setDesired(_ changed: [GroupID: DesiredMembers?]) {
         loop.execute { [scheduler] in scheduler.assumeOnLoop { $0.setDesired(changed) } }
     }
@@ -231,7 +232,7 @@ public final class NodeCore: Sendable {
         await onLoop { [transport] in transport.assumeOnLoop { $0.setCluster(cluster) } }
     }
 
-    /// A request of another node to become a member, and the way to answer it.
+    /// Another node's request to join the fleet, with methods to answer it.
     public struct JoinQuestion: Sendable {
         public let node: NodeID
         public let instance: UInt64
@@ -240,7 +241,7 @@ public final class NodeCore: Sendable {
         public let featureLevel: UInt32
         let answer: @Sendable (JoinResponse) -> Void
 
-        /// - Parameter refusal: nil when the node is a member now.
+        /// - Parameter refusal: the reason for a rejection, or nil if the node is now a member.
         public func reply(cluster: UInt64, refusal: String?) {
             answer(
                 JoinResponse(
@@ -269,7 +270,7 @@ public final class NodeCore: Sendable {
 
     public enum JoinOutcome: Sendable {
         case member(cluster: UInt64)
-        /// For good: another attempt would get the same answer.
+        /// The request was permanently rejected. A retry would get the same answer.
         case refused(String)
         case tryAgain(String)
     }
@@ -306,20 +307,20 @@ public final class NodeCore: Sendable {
         }
     }
 
-    /// How long nothing was heard of a node. Loop only.
+    /// Returns the time since the last message from a node. Loop only.
     public func silence(of node: NodeID) -> Duration? { transport.assumeOnLoop { $0.silence(of: node) } }
 
-    /// What this node has counted since it started.
+    /// Returns this node's counters since it started.
     public func counters() async -> (scheduler: SchedulerMetrics, transport: TransportMetrics) {
         await onLoop { [scheduler, transport] in
             (scheduler.assumeOnLoop { $0.counters() }, transport.assumeOnLoop { $0.metrics })
         }
     }
 
-    /// What an operator should know of nodes of other clusters that call this one; nil if none did.
+    /// Returns a warning about connections from nodes of other fleets, or nil if there were none.
     public func strangersCall() async -> String? { await onLoop { self.strangersCallNow } }
 
-    /// The same, on the loop only.
+    /// The warning about connections from nodes of other fleets, if any. Loop only.
     public var strangersCallNow: String? { transport.assumeOnLoop { $0.strangersCall } }
 
     /// - Parameter body: called on the loop with every tick.
@@ -327,13 +328,13 @@ public final class NodeCore: Sendable {
         await onLoop { [scheduler] in scheduler.assumeOnLoop { $0.onTick = body } }
     }
 
-    /// - Parameter handler: called on the loop when a group has other members. It must not block.
+    /// - Parameter handler: called on the loop when a group's members change. It must not block.
     public func setMembersHandler(_ handler: @escaping @Sendable (GroupID) -> Void) {
         context.setMembersHandler(handler)
     }
 
-    /// - Parameter handler: called on the loop when a group speaks to a later replica on this node than the one that it
-    ///   has; see `RaftGroup.hasSuccessor`. It must not block.
+    /// - Parameter handler: called on the loop when a group addresses a newer replica on this node than the one that
+    ///   the node hosts. See `RaftGroup.hasSuccessor`. It must not block.
     public func setSuccessorHandler(_ handler: @escaping @Sendable (GroupID) -> Void) {
         context.setSuccessorHandler(handler)
     }
@@ -343,8 +344,8 @@ public final class NodeCore: Sendable {
 
     // MARK: Handing over
 
-    /// Asks `isDone` on the loop, again and again, until it says so or `deadline` has passed. Runs on the loop alone,
-    /// so that it also works while the node's tasks are being cancelled.
+    /// Polls `isDone` on the loop until it returns true or `deadline` has passed. Polling uses only the loop, so it
+    /// also works while the node's tasks are being cancelled.
     public func poll(until deadline: MonotonicTime, _ isDone: @escaping @Sendable () -> Bool) async {
         await withCheckedContinuation { continuation in
             loop.execute { [self] in pollStep(deadline, isDone) { continuation.resume() } }
@@ -362,14 +363,14 @@ public final class NodeCore: Sendable {
 
     private static let pollInterval: Duration = .milliseconds(20)
 
-    /// Gives leadership of every group to another voter, and waits until it is gone or `deadline` has passed.
+    /// Transfers leadership of every group to another voter, and waits until that is done or `deadline` has passed.
     public func handOver(until deadline: MonotonicTime) async {
         await pollGroups(until: deadline) { [self] in handOver($0) }
     }
 
-    /// Asks `body` on the loop which of all groups are not done, and then about those, again and again. Where none is
-    /// left all are asked once more: a group may have got something to do meanwhile, such as to lead. Ends where none
-    /// is left of all, or `deadline` has passed; otherwise as `poll`.
+    /// Polls groups like `poll` until all are done. `body` returns the groups that are not done, and is then called
+    /// with those. When none remain, all groups are checked once more, because a group may have new work, such as
+    /// leadership.
     public func pollGroups(
         until deadline: MonotonicTime, _ body: @escaping @Sendable ([RaftGroup]) -> [RaftGroup]
     ) async {

@@ -1,10 +1,10 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// One replica of one group on this node: the core, its state machine, and those who wait for it.
+/// One replica of one group on this node: the Raft core, its state machine, and its waiting callers.
 ///
-/// It lives on its loop. The scheduler enters it there by `assumeOnLoop`, so the path of a command never awaits;
-/// tasks reach it through the `GroupClient` methods, which suspend in the caller's own context.
+/// The actor is confined to its loop. The scheduler enters it with `assumeOnLoop`, so the command path never awaits.
+/// Tasks use the `GroupClient` methods, which suspend in the caller's own context.
 public actor RaftGroup: LoopConfined {
     public nonisolated let identity: ReplicaIdentity
     nonisolated let context: GroupContext
@@ -37,8 +37,9 @@ public actor RaftGroup: LoopConfined {
     var appliesLater = false
     /// The term of the last applied entry.
     var appliedTerm = Term.zero
-    /// The group speaks to a later replica on this node, so that this one may be none of its members any more: a leader
-    /// that had added it lost power before it could write that down.
+    /// Whether the group addresses a newer replica on this node, so that this replica may no longer be a member.
+    ///
+    /// This happens if the leader that added this replica lost power before the change was durable.
     public private(set) var hasSuccessor = false
     /// Records that are to be written beside what the core asks for.
     var recordsToWrite: [LogBatch.Write] = []

@@ -270,11 +270,11 @@ extension RaftGroup {
         }
     }
 
-    /// On the loop: where this replica leads, looks at the state and proposes what `body` returns, one command each.
-    /// Nobody waits for the outcome.
-    /// - Parameter body: gets the members in force as well.
-    /// - Returns: whether something was proposed, and what else `body` had to say; nil where this replica does not
-    ///   lead.
+    /// If this replica is the leader, passes the state to `body` and proposes each returned operation as a command.
+    ///
+    /// Call this method on the loop. It does not wait for the outcome.
+    /// - Parameter body: also receives the current members.
+    /// - Returns: whether anything was proposed, and the other result of `body`. Nil if this replica is not the leader.
     public nonisolated func assumeIsolatedOnLeader<Result: Sendable>(
         _ body: @Sendable (any StateMachine, Configuration) -> (operations: [Operation], result: Result)
     ) -> (hasProposed: Bool, result: Result)? {
@@ -286,8 +286,8 @@ extension RaftGroup {
         }
     }
 
-    /// On the loop: proposes what `body` asks for, if anything.
-    /// - Returns: whether nothing is left to ask for, or this replica can no longer propose.
+    /// Proposes the operation that `body` returns, if any. Loop only.
+    /// - Returns: true if nothing is left to propose, or if this replica can no longer propose.
     public nonisolated func assumeIsolatedProposing(_ body: @Sendable (any StateMachine) -> Operation?) -> Bool {
         assumeOnLoop { group in
             guard group.stopReason == nil, group.withdrawal == nil, let operation = body(group.stateMachine) else {

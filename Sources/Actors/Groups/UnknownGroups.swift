@@ -30,7 +30,7 @@ struct UnknownGroupBackoff {
 /// Why a message could not be routed.
 public struct TransportError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
-        /// The receiver hosts no such group, or another life of it.
+        /// The receiver does not host the group, or hosts a different incarnation of it.
         case groupNotFound
     }
     public var code: Code

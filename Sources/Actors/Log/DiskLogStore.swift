@@ -1,16 +1,18 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// One log per node on its disk, shared by all its groups. LogFormat.swift describes the files.
+/// A node's on-disk log, which all its groups share. LogFormat.swift describes the files.
 ///
-/// Calls block and exclude each other; any thread may make them. After a write or an fsync has failed nobody knows what
-/// is on the disk (the kernel may have dropped the pages and call the next fsync a success), so nothing is retried:
-/// every later call throws `ioFailed`, and the log is verified when the node starts again. Room is made before a write
-/// begins, so a full disk is no such failure.
+/// Calls block, are mutually exclusive, and can be made from any thread.
+///
+/// After a failed write or fsync, the disk's contents are unknown: the kernel may have dropped the pages, and may
+/// report the next fsync as successful. Nothing is therefore retried. Every later call throws `ioFailed`, and the log
+/// is verified when the node restarts. Space is allocated before a write starts, so a full disk does not cause such a
+/// failure.
 public final class DiskLogStore: LogStore {
-    /// A segment is left once it has grown by this many bytes.
+    /// The default size in bytes after which the log rolls over to a new segment.
     public static let defaultSegmentSizeLimit: UInt64 = 64 << 20
-    /// Payloads of more bytes are kept in files of their own.
+    /// The default size in bytes above which a payload is stored in a separate file.
     public static let defaultPayloadFileLimit = 256 << 10
 
     private enum State {
@@ -38,16 +40,16 @@ public final class DiskLogStore: LogStore {
     /// Nil unless the files are the machine's, whose clock says nothing of others.
     private let pace: Lock<WritePace>?
 
-    /// Touches nothing yet.
+    /// Creates a store without accessing the disk.
     /// - Parameters:
-    ///   - segmentSizeLimit: in bytes; a segment is left once it has grown by so much. A small one is for tests.
-    ///   - payloadFileLimit: in bytes; the payload of an entry that is longer goes to a file of its own, so that the log
-    ///     stays dense. What was written under another limit stays as it is.
-    ///   - makeSegmentID: draws the number that binds records to their segment; a simulation gives its own.
-    ///   - firstBoot: what the count of boots begins with in a new directory; data that comes from elsewhere goes on
-    ///     with its own.
-    ///   - acceptsLoss: whether groups without other voters go on without damaged entries, and without everything behind
-    ///     them; otherwise such a log is refused. The operator's decision.
+    ///   - segmentSizeLimit: the size in bytes after which the log rolls over to a new segment. Small values are for
+    ///     tests.
+    ///   - payloadFileLimit: the size in bytes above which an entry's payload is stored in a separate file, which keeps
+    ///     the log compact. Data that was written under another limit is unchanged.
+    ///   - makeSegmentID: generates the number that binds records to their segment. A simulation supplies its own.
+    ///   - firstBoot: the initial boot count of a new directory. Migrated data continues with its own count.
+    ///   - acceptsLoss: whether groups without other voters drop damaged entries and all later ones. If false, such a
+    ///     log is rejected. This is the operator's decision.
     public init(
         directory: String, fileSystem: any FileSystem,
         segmentSizeLimit: UInt64 = DiskLogStore.defaultSegmentSizeLimit,
@@ -65,8 +67,9 @@ public final class DiskLogStore: LogStore {
         self.acceptsLoss = acceptsLoss
     }
 
-    /// - Throws: `inUse`, `damaged`, `missing`, `unknownVersion`, `ioFailed`; the store may then be opened again.
-    ///   Except for `ioFailed` nothing was changed.
+    /// Opens and verifies the log.
+    /// - Throws: `inUse`, `damaged`, `missing`, `unknownVersion` or `ioFailed`. You can then try to open the store
+    ///   again. Nothing was changed, except possibly after `ioFailed`.
     public func open() throws(LogError) -> RecoveredLog {
         try locked { state throws(LogError) in
             guard case .new = state else {
@@ -133,7 +136,8 @@ public final class DiskLogStore: LogStore {
         return try reader.read(LogKey(group: group, incarnation: incarnation), from: first, bytesMax: bytesMax)
     }
 
-    /// Releases the directory in any case; throws if the log is not marked as closed in order. Idempotent.
+    /// Closes the log. It always releases the directory, and throws if the clean-shutdown marker was not written.
+    /// Idempotent.
     public func close() throws(LogError) {
         try locked { state throws(LogError) in
             let previous = state

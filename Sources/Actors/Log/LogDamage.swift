@@ -23,19 +23,20 @@ public import FlotillaRaft
 // and it does not end by itself either: the operator puts one of the disks back as it was, or gives the group up. A
 // group without other voters has nobody to ask. Its node does not start, unless the operator accepts the loss.
 
-/// Entries that the log of a node does not hold any more as they were written.
+/// A range of corrupt or missing entries in a node's log.
 public struct LogDamage: Hashable, Sendable, CustomStringConvertible {
     /// The file.
     public var path: String
-    /// Of the batch that they were written in, in bytes; 0 of a payload's file.
+    /// The byte offset of the batch that contained the entries. It is 0 for a payload file.
     public var offset: UInt64
     public var group: GroupID
     public var incarnation: UInt64
     public var first: LogIndex
     public var last: LogIndex
-    /// False where a snapshot, later entries or a copy have taken their place: then nothing is lost.
+    /// Whether the entries are still needed. If false, a snapshot, later entries or a copy replaced them, and nothing
+    /// is lost.
     public var isNeeded: Bool
-    /// Whether the file is that of a payload, which is missing or damaged.
+    /// Whether the missing or damaged file is a payload file.
     public var isPayload = false
 
     var key: LogKey { LogKey(group: group, incarnation: incarnation) }

@@ -1,26 +1,28 @@
 public import FlotillaRaft
 
-/// The store in which a node keeps the logs of all its groups. The calls block; the log writer makes those that write,
-/// one at a time. A memory store keeps nothing beyond the process.
+/// The store in which a node keeps the logs of all its groups.
+///
+/// Calls block. The log writer makes all writing calls, one at a time. A memory store keeps nothing beyond the process.
 public protocol LogStore: AnyObject, Sendable {
-    /// Opens the store, reads and checks all that it holds, and returns everything but the entries themselves. Called
-    /// once, first.
+    /// Opens the store, verifies its contents, and returns everything except the entries. Call it once, before any
+    /// other method.
     func open() throws(LogError) -> RecoveredLog
 
-    /// Reads entries of one replica, from `first` on: at least that one, in all about as many as weigh `bytesMax`.
+    /// Reads a replica's entries starting at `first`: at least one, and about `bytesMax` bytes in total.
     ///
-    /// Any thread may call it, also beside a write, for whose fsync it does not wait. It gives what is durable, and not
-    /// what a write that is under way replaces.
-    /// - Returns: entries one behind the other; none if the log does not hold the first: it is compacted, or it was
-    ///   never written, or not yet.
-    /// - Throws: `damaged`, with file, place and group, where what was acknowledged cannot be read any more.
+    /// Any thread can call this method, even during a write, whose fsync it does not wait for. It returns durable
+    /// entries, except those that a write in progress replaces.
+    /// - Returns: consecutive entries. The result is empty if the log does not hold `first`, because that entry was
+    ///   compacted or has not been written.
+    /// - Throws: `damaged`, with the file, offset and group, if an acknowledged entry can no longer be read.
     func read(_ group: GroupID, incarnation: UInt64, from first: LogIndex, bytesMax: Int) throws(LogError) -> [Entry]
 
-    /// Records who this node is. Durable on return.
+    /// Records this node's identity. It is durable on return.
     func persistIdentity(_ identity: NodeIdentity) throws(LogError)
 
-    /// Writes everything in `batch` with one write and one fsync. Durable on return, and then only.
-    /// After `diskFull` nothing has changed: it may be tried again. After any other error nothing more may be written:
+    /// Writes `batch` with one write and one fsync. The batch is durable only after this method returns.
+    ///
+    /// After `diskFull`, nothing has changed and you can retry. After any other error, nothing more may be written, and
     /// the node fences its groups.
     func write(_ batch: LogBatch) throws(LogError)
 
@@ -28,16 +30,18 @@ public protocol LogStore: AnyObject, Sendable {
     /// thread, and never waits for a write.
     func isQuick(_ batch: LogBatch) -> Bool
 
-    /// The number of the last durable write, over all boots: it rises with each, and peers remember it, so that an older
-    /// copy of the data is not taken for this one. 0 where the store does not count. Any thread, and never waits for a
+    /// The sequence number of the last durable write, across all boots, or 0 if the store does not count writes.
+    ///
+    /// Peers remember this number to detect an older copy of the data. Any thread can read it, and it never waits for a
     /// write.
     var lastWrite: UInt64 { get }
 
-    /// Why nothing more is to be written but what gives room back: the disk is nearly full. Blocks, as `write`, behind each of
-    /// which it is asked.
+    /// Returns an error if the disk is nearly full, in which case only writes that free space should be made.
+    ///
+    /// This method blocks like `write`, and is called after each write.
     func shortage() -> LogError?
 
-    /// Leaves the marker of a clean shutdown and releases the directory. Nothing may be written afterwards.
+    /// Writes the clean-shutdown marker and releases the directory. Nothing may be written afterwards.
     func close() throws(LogError)
 }
 
@@ -47,12 +51,13 @@ extension LogStore {
     public func isQuick(_ batch: LogBatch) -> Bool { false }
 }
 
-/// Who a node is, for as long as its data lives.
+/// A node's identity, which lasts as long as its data.
 public struct NodeIdentity: Hashable, Sendable {
-    /// Zero until the node belongs to one.
+    /// The fleet's ID, or zero until the node belongs to a fleet.
     public var cluster: UInt64
     public var node: NodeID
-    /// Drawn at random when the data was created: tells a node from its wiped namesake.
+    /// A random number that was chosen when the data was created. It distinguishes a node from a wiped node with the
+    /// same ID.
     public var instance: UInt64
     public init(cluster: UInt64, node: NodeID, instance: UInt64) {
         self.cluster = cluster
@@ -80,23 +85,25 @@ public struct ReplicaIdentity: Hashable, Sendable {
     }
 }
 
-/// What one fsync makes durable, of all groups, in order.
+/// The ordered changes of all groups that one fsync makes durable.
 public struct LogBatch: Sendable {
     public struct Write: Sendable {
         public var group: GroupID
         public var incarnation: UInt64
-        /// The first write of a replica says who it is.
+        /// The replica's identity, which is part of its first write.
         public var created: ReplicaIdentity?
         public var hardState: HardState?
-        /// Replace the log from the first of these on.
+        /// Entries that replace the log from the first of their indexes on.
         public var entries: [Entry]
-        /// A snapshot that replaces the log up to its index; the snapshot store holds its bytes before the log names
-        /// it. Entries behind it stay if the log holds the snapshot's last entry, and are dropped otherwise.
+        /// A snapshot that replaces the log up to its index.
+        ///
+        /// The snapshot store holds its bytes before the log refers to it. Later entries are kept if the log holds the
+        /// snapshot's last entry, and are dropped otherwise.
         public var snapshot: SnapshotMetadata?
-        /// Where entries stay, they do from here on, for members that lag: also some that the snapshot covers. Nil: from
-        /// behind the snapshot on.
+        /// The first entry to keep for lagging members, if entries are kept. It can be covered by the snapshot. Nil
+        /// keeps only the entries after the snapshot.
         public var keptFrom: LogIndex?
-        /// The replica is gone from this node; its id stays known so that it is not taken up again.
+        /// Whether the replica was removed from this node. Its ID is remembered, so that it is not hosted again.
         public var isRemoved: Bool
         public init(
             group: GroupID, incarnation: UInt64, created: ReplicaIdentity? = nil, hardState: HardState? = nil,
@@ -118,7 +125,7 @@ public struct LogBatch: Sendable {
     public var isEmpty: Bool { writes.isEmpty }
 }
 
-/// What a store held when it was opened.
+/// The contents of a store when it was opened.
 public struct RecoveredLog: Sendable {
     public struct Group: Sendable {
         public var replica: ReplicaIdentity
@@ -126,8 +133,8 @@ public struct RecoveredLog: Sendable {
         public var snapshot: SnapshotMetadata?
         /// Which entries the store holds; `LogStore.read` gives them. It may begin before the snapshot's end.
         public var outline: LogOutline
-        /// The log lacks what it may have acknowledged: the replica takes no part in votes until a leader has brought
-        /// it past this index.
+        /// Set if the log lacks entries that it may have acknowledged. The replica does not vote until a leader has
+        /// brought it past this index.
         public var recoveringUntil: LogIndex?
         public init(
             replica: ReplicaIdentity, hardState: HardState = .init(), snapshot: SnapshotMetadata? = nil,
@@ -141,14 +148,15 @@ public struct RecoveredLog: Sendable {
         }
     }
     public var identity: NodeIdentity?
-    /// How often this data was opened, this time included.
+    /// The number of times that this data was opened, including this time.
     public var bootCounter: UInt64
     public var groups: [Group]
-    /// Replica ids that once lived here and were removed.
+    /// The replicas that were hosted here and then removed.
     public var removedReplicas: [ReplicaIdentity]
-    /// Bytes cut off as a torn write, for the log.
+    /// The number of bytes that were truncated as a torn write, for logging.
     public var tornBytes: UInt64
-    /// Entries that could not be read. Where they are needed their groups are recovering, if they have other voters.
+    /// Entries that could not be read. If they are still needed and their group has other voters, the replica is
+    /// recovering.
     public var damages: [LogDamage]
     /// Files with damage that were set aside; nothing reads them, and they can be deleted.
     public var keptFiles: [String]
@@ -167,10 +175,10 @@ public struct RecoveredLog: Sendable {
     }
 }
 
-/// Why the log cannot be used, and what to do.
+/// An error from the log, with its remedy.
 public struct LogError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
-        /// There is no room for a write. Nothing has changed, and the write can be made again.
+        /// There is no space for a write. Nothing has changed, and you can retry the write.
         case diskFull
         case inUse, ioFailed, damaged, unknownVersion, missing, closed, otherFormat, moved,
             notEmpty, recovering

@@ -1,8 +1,9 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// A log that lasts as long as this object: for nodes that were given no path. A node that restarts with it is a new
-/// one. It checks what it is given as the one on disk does. Any thread.
+/// An in-memory log for nodes without a data directory. It lasts as long as this object.
+///
+/// A node that restarts with it is a new node. It validates writes in the same way as the on-disk log. Thread-safe.
 public final class MemoryLogStore: LogStore {
     private struct State {
         var isOpen = false

@@ -1,7 +1,7 @@
-/// Who belongs to a group, and who counts.
+/// The members of a group, and which of them vote.
 ///
-/// While a joint configuration is in force `outgoingVoters` is not empty, and every decision needs a majority
-/// of both sets (thesis 4.3). The core changes it only by `Raft.applyConfiguration(_:)`.
+/// In a joint configuration, `outgoingVoters` is not empty, and every decision needs a majority of both sets (thesis
+/// 4.3). The core changes the configuration only in `Raft.applyConfiguration(_:)`.
 public struct Configuration: Hashable, Sendable {
     /// A replica and the node that hosts it.
     public struct Member: Hashable, Sendable {
@@ -19,7 +19,7 @@ public struct Configuration: Hashable, Sendable {
     public internal(set) var voters: [ReplicaID] = []
     /// The voters of the configuration that is being left; empty unless joint. Ascending.
     public internal(set) var outgoingVoters: [ReplicaID] = []
-    /// Members that receive the log and do not count. Ascending.
+    /// Members that receive the log but do not vote, in ascending order.
     public internal(set) var learners: [ReplicaID] = []
     /// Outgoing voters that become learners when the joint configuration is left. Ascending.
     public internal(set) var nextLearners: [ReplicaID] = []
@@ -30,7 +30,7 @@ public struct Configuration: Hashable, Sendable {
 
     public init() {}
 
-    /// Restores what was encoded; the parts must agree with each other.
+    /// Restores a decoded configuration. The parts must be consistent with each other.
     public init(
         members: [Member], voters: [ReplicaID], outgoingVoters: [ReplicaID], learners: [ReplicaID],
         nextLearners: [ReplicaID], leavesAutomatically: Bool, nextReplica: ReplicaID
@@ -49,7 +49,7 @@ public struct Configuration: Hashable, Sendable {
     public func replica(on node: NodeID) -> ReplicaID? { members.last { $0.node == node }?.replica }
 }
 
-/// What a configuration entry asks for. Several operations at once make a joint configuration necessary.
+/// The change in a configuration entry. A change with several operations requires a joint configuration.
 public struct ConfigurationChange: Hashable, Sendable {
     public enum Operation: Hashable, Sendable {
         /// Adds `node` as a learner, under the configuration's next replica id.
@@ -64,7 +64,7 @@ public struct ConfigurationChange: Hashable, Sendable {
     }
 
     public enum Transition: UInt8, Sendable {
-        /// A plain change where one voter moves, else joint with automatic leave.
+        /// A simple change if only one voter changes, or else a joint configuration that is left automatically.
         case automatic = 0
         /// Joint, left by the leader as soon as it is applied.
         case jointImplicit = 1
@@ -73,7 +73,7 @@ public struct ConfigurationChange: Hashable, Sendable {
     }
 
     public var transition: Transition
-    /// Empty: leave the joint configuration.
+    /// The operations. An empty list leaves the joint configuration.
     public var operations: [Operation]
 
     public init(_ operations: [Operation], transition: Transition = .automatic) {

@@ -253,8 +253,7 @@ extension [ReplicaID] {
 }
 
 extension Configuration {
-    /// The configuration that `change` makes of this one; nil where it does not fit. For whoever reads a log outside of
-    /// a group.
+    /// Returns the result of applying `change`, or nil if the change is invalid. Use it to read a log outside a group.
     public func applying(_ change: ConfigurationChange) -> Configuration? {
         let inflights = Inflights(countMax: 1, bytesMax: 1)
         let progress = members.map(\.replica).sorted().map { replica in

@@ -1,16 +1,19 @@
-/// What the shell has to do after it gave the core some input. The order is data:
-/// `messages` may leave at once; `persist.messagesWhenDurable` only after `persist` is on disk;
-/// `committed` may be applied at once (a majority holds it, perhaps without this replica's disk).
+/// The actions that the shell must perform after it gave the core an input.
+///
+/// The structure encodes their order. `messages` can be sent immediately. `persist.messagesWhenDurable` can be sent
+/// only after `persist` is on disk. `committed` can be applied immediately, because a quorum holds it, even if this
+/// replica's disk does not.
 public struct Effects: Sendable {
     public var messages: [Message] = []
     public var persist: Persist?
     /// A snapshot to install in the state machine, before `committed` is applied. It is in `persist` as well.
     public var restore: SnapshotMetadata?
     public var committed: [Entry] = []
-    /// Entries of this log that are wanted from the disk. Nothing else here waits for them.
+    /// Entries to read from this replica's disk. No other effect waits for them.
     public var reads: [LogRead] = []
     public var readStates: [ReadState] = []
-    /// Reads that were refused: no leader, or leadership was lost before they were confirmed. Ask again.
+    /// Reads that failed because there is no leader, or because leadership was lost before they were confirmed. Retry
+    /// them.
     public var failedReads: [UInt64] = []
     /// Present when role, leader or term changed.
     public var statusChange: Status?
@@ -46,8 +49,8 @@ public struct Persist: Sendable {
         self.receipt = receipt
     }
 
-    /// Names a write. The term guards against a completion of entries that were overwritten since (the ABA race
-    /// that etcd's asynchronous storage writes guard against).
+    /// Identifies a write. The term guards against the completion of entries that have since been overwritten (the ABA
+    /// race that etcd's asynchronous storage writes guard against).
     public struct Receipt: Hashable, Sendable {
         public var term: Term
         public var lastIndex: LogIndex
@@ -62,7 +65,7 @@ public struct Persist: Sendable {
     }
 }
 
-/// What an operator and the shell see of a replica.
+/// The status of a replica, for operators and the shell.
 public struct Status: Hashable, Sendable {
     public enum Role: String, Sendable {
         case follower, preCandidate, candidate, leader, learner

@@ -1,7 +1,7 @@
 /// One position of the replicated log.
 public struct Entry: Hashable, Sendable {
     public enum Kind: UInt8, Sendable {
-        /// What a new leader appends to commit its predecessors' entries (thesis 6.4).
+        /// The no-op that a new leader appends to commit its predecessors' entries (thesis 6.4).
         case empty = 0
         /// A command for the state machine; the core never looks inside.
         case command = 1
@@ -22,10 +22,10 @@ public struct Entry: Hashable, Sendable {
     }
 }
 
-/// What a replica must remember across restarts besides its log.
+/// The state that a replica must persist in addition to its log.
 public struct HardState: Hashable, Sendable {
     public var term: Term
-    /// Whom this replica voted for in `term`; it is kept until the term rises.
+    /// The candidate that this replica voted for in `term`. It is kept until the term increases.
     public var vote: ReplicaID?
     public var commit: LogIndex
 
@@ -36,7 +36,7 @@ public struct HardState: Hashable, Sendable {
     }
 }
 
-/// Which prefix of the log a snapshot stands for, and the configuration in force at its end.
+/// The log prefix that a snapshot covers, and the configuration at the end of that prefix.
 public struct SnapshotMetadata: Hashable, Sendable {
     public var index: LogIndex
     public var term: Term

@@ -1,4 +1,4 @@
-/// A machine of the fleet, named by its operator. It may host replicas of many groups.
+/// The ID of a node in the fleet, which its operator assigns. A node can host replicas of many groups.
 public struct NodeID: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -6,10 +6,10 @@ public struct NodeID: Hashable, Comparable, Codable, Sendable, CustomStringConve
     public static func < (a: NodeID, b: NodeID) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// One life of one member of one group.
+/// The ID of one member of one group.
 ///
-/// Each membership change that adds a member issues a new replica id, and none is used twice: a node that
-/// lost its data for a group is not that replica any more, and comes back under a new id.
+/// Each membership change that adds a member issues a new replica ID, and IDs are never reused. A node that lost its
+/// data for a group rejoins with a new ID.
 public struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -17,7 +17,7 @@ public struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible
     public static func < (a: ReplicaID, b: ReplicaID) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// A replicated log and the replicas that keep it.
+/// The ID of a Raft group: a replicated log and the replicas that hold it.
 public struct GroupID: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -25,7 +25,7 @@ public struct GroupID: Hashable, Comparable, Codable, Sendable, CustomStringConv
     public static func < (a: GroupID, b: GroupID) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// A reign: at most one leader is elected in each.
+/// A Raft term. At most one leader is elected in each term.
 public struct Term: Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -35,7 +35,7 @@ public struct Term: Hashable, Comparable, Sendable, CustomStringConvertible {
     public static func < (a: Term, b: Term) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// A position in a group's log. The first entry stands at 1; 0 means "before the first".
+/// A position in a group's log. The first entry has index 1, and 0 means "before the first".
 public struct LogIndex: Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -48,7 +48,7 @@ public struct LogIndex: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
     public static func < (a: LogIndex, b: LogIndex) -> Bool { a.rawValue < b.rawValue }
     public static func + (index: LogIndex, count: Int) -> LogIndex { LogIndex(index.rawValue + UInt64(count)) }
-    /// How many entries lie between two positions; `to` must not be the smaller one.
+    /// Returns the number of entries between two positions. `other` must not be the smaller one.
     public func distance(to other: LogIndex) -> Int {
         precondition(other >= self, "no distance from \(self) back to \(other)")
         return Int(other.rawValue - rawValue)

@@ -1,4 +1,4 @@
-/// A place in a log, and the term that stands there.
+/// A log index and the term of its entry.
 public struct LogPosition: Hashable, Sendable {
     public var index: LogIndex
     public var term: Term
@@ -9,20 +9,21 @@ public struct LogPosition: Hashable, Sendable {
     public static let zero = LogPosition(index: .zero, term: .zero)
 }
 
-/// What a replica must know of every entry of its log, wherever the entry itself is: its term, and whether it changes
-/// the configuration. Terms are runs, so a long log takes no more than its elections did.
+/// The metadata that a replica keeps for every log entry: its term, and whether it changes the configuration.
+///
+/// Terms are run-length encoded, so the size depends on the number of elections, not on the length of the log.
 public struct LogOutline: Hashable, Sendable {
     struct Run: Hashable, Sendable {
         var first: LogIndex
         var term: Term
     }
 
-    /// What stands right before the first entry.
+    /// The position immediately before the first entry.
     public private(set) var base: LogPosition
     public private(set) var last: LogIndex
     /// Ascending in both; the first one begins right behind `base`.
     private var runs: ContiguousArray<Run> = []
-    /// Where membership changes stand, ascending; fewer than that once a reader has forgotten some.
+    /// The indexes of membership changes, in ascending order. The list is incomplete after a reader has discarded some.
     public private(set) var configurations: [LogIndex] = []
 
     /// A log without entries.
@@ -31,7 +32,7 @@ public struct LogOutline: Hashable, Sendable {
         last = base.index
     }
 
-    /// The log that these make up, which follow `base`.
+    /// Creates the outline of the entries that follow `base`.
     public init(base: LogPosition = .zero, entries: some Sequence<Entry>) {
         self.init(base: base)
         for entry in entries { append(entry) }

@@ -1,4 +1,4 @@
-/// What replicas of one group say to each other.
+/// A message between the replicas of one group.
 public struct Message: Hashable, Sendable {
     public var from: ReplicaID
     public var to: ReplicaID
@@ -51,8 +51,8 @@ public struct Message: Hashable, Sendable {
         public var previousTerm: Term
         public var commit: LogIndex
         public var entries: [Entry]
-        /// It only tells the commit index, to a member that answers the entries which it was sent before: an answer would
-        /// say nothing, unless it is a refusal.
+        /// Whether the message only announces the commit index, to a member that will acknowledge earlier entries
+        /// anyway. The member answers only if it rejects the message.
         public var isNotice: Bool
         public init(
             previousIndex: LogIndex, previousTerm: Term, commit: LogIndex, entries: [Entry], isNotice: Bool = false
@@ -69,10 +69,11 @@ public struct Message: Hashable, Sendable {
         /// Accepted: the last index that is durable here and known to match. Rejected: the append's previous index.
         public var index: LogIndex
         public var isRejected: Bool
-        /// Rejected: where the logs may agree at best, and the term that stands there (etcd's hint).
+        /// For a rejection, the highest index at which the logs can match (etcd's hint). `hintTerm` is the term there.
         public var hintIndex: LogIndex
         public var hintTerm: Term
-        /// The follower lost an ambiguous tail and does not count until it has passed it.
+        /// Whether the follower lost a tail that it may have acknowledged. It does not count toward a quorum until it
+        /// has passed that tail.
         public var isRecovering: Bool
         public init(
             index: LogIndex, isRejected: Bool = false, hintIndex: LogIndex = .zero,
@@ -102,7 +103,7 @@ public struct Message: Hashable, Sendable {
     }
 
     public struct ReadRequest: Hashable, Sendable {
-        /// Chosen by the asking shell; comes back in the `ReadState`.
+        /// A value that the requesting shell chooses, and that the `ReadState` returns.
         public var context: UInt64
         public init(context: UInt64) { self.context = context }
     }

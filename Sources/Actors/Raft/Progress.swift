@@ -168,26 +168,26 @@ struct Progress: Sendable {
     }
 }
 
-/// What an operator sees of one member, on the leader.
+/// The leader's view of one member's replication progress, for operators.
 public struct MemberProgress: Hashable, Sendable {
     public enum State: String, Sendable {
         case probe, replicate, snapshot
     }
     public var replica: ReplicaID
-    /// Its disk is known to hold the log up to here.
+    /// The highest index that is known to be durable on the member.
     public var match: LogIndex
     /// The next entry to send.
     public var next: LogIndex
     public var state: State
-    /// It answered within the last election timeout.
+    /// Whether the member answered within the last election timeout.
     public var isActive: Bool
     public var isLearner: Bool
     public var isRecovering: Bool
-    /// Nothing but heartbeats goes out until it answers.
+    /// Whether the leader sends only heartbeats until the member answers.
     public var isPaused: Bool
-    /// The snapshot that it needs before the log helps it.
+    /// The index of the snapshot that the member needs before log replication can resume.
     public var pendingSnapshot: LogIndex?
-    /// Appends without an acknowledgement yet, and whether there may be no more.
+    /// The number of unacknowledged appends. `isWindowFull` says whether it has reached the limit.
     public var inFlight: Int
     public var isWindowFull: Bool
 }

@@ -1,13 +1,15 @@
-/// The Raft consensus core of one replica of one group: a value that takes messages, ticks, proposals and storage
-/// completions, and gives back `Effects`. It knows no clock, no disk and no network, and never waits.
+/// The Raft consensus core of one replica of one group.
 ///
-/// The algorithm is that of Ongaro's thesis (2014) in the form that etcd-io/raft gave it: pre-vote, check-quorum,
-/// joint consensus with configurations that take effect when they are *applied*, learners, batched read index,
-/// flow control per follower, and storage writes that complete later (thesis 10.2.1).
+/// The core is a value that takes messages, ticks, proposals and storage completions, and returns `Effects`. It has no
+/// clock, disk or network, and never waits.
 ///
-/// Whoever owns it calls one method at a time, then `takeEffects()`, and acts on them in the order that `Effects`
-/// states. Safety rules are preconditions, also in release builds: a violated one means that a peer, or this
-/// replica's disk, broke its promises, and that going on would lose data.
+/// The algorithm follows Ongaro's thesis (2014) as implemented by etcd-io/raft: pre-vote, check-quorum, joint consensus
+/// with configurations that take effect when they are *applied*, learners, batched read index, flow control per
+/// follower, and asynchronous storage writes (thesis 10.2.1).
+///
+/// The owner calls one method at a time, then calls `takeEffects()`, and performs the effects in the order that
+/// `Effects` specifies. Safety rules are preconditions, even in release builds. A violation means that a peer or this
+/// replica's disk broke its guarantees, and that continuing would lose data.
 public struct Raft: ~Copyable, Sendable {
     enum Role: Hashable, Sendable {
         /// Can transition to: `preCandidate`, `candidate`.
@@ -57,7 +59,7 @@ public struct Raft: ~Copyable, Sendable {
     var leasePromiseTicks = 0
 
     // MARK: Members
-    /// Who belongs to the group, as far as this replica has applied the log.
+    /// The group's membership, as of the last entry that this replica applied.
     public internal(set) var configuration: Configuration
     /// One per member, ascending by replica id; empty where this replica does not lead.
     var progress: ContiguousArray<Progress> = []
@@ -89,9 +91,11 @@ public struct Raft: ~Copyable, Sendable {
     /// What `takeEvents()` hands out next.
     var events: [RaftEvent] = []
 
-    /// Starts a replica with what its disk holds. The configuration is the snapshot's, or empty; committed entries
-    /// behind the snapshot are handed out again.
-    /// - Parameter randomSeed: one seed, one history of election timeouts. The replica's id is mixed in.
+    /// Starts a replica from its persisted state.
+    ///
+    /// The configuration is the snapshot's, or empty. Committed entries after the snapshot are returned again for
+    /// applying.
+    /// - Parameter randomSeed: determines the sequence of election timeouts. The replica's ID is mixed in.
     public init(
         _ id: ReplicaID, randomSeed: UInt64, _ sharedOptions: RaftOptions.Shared, restored: RestoredReplica
     ) {
@@ -137,7 +141,7 @@ public struct Raft: ~Copyable, Sendable {
 
     // MARK: Inputs (the others are in the files named after their topic)
 
-    /// Time has passed. Many ticks at once count like one long silence: at most one heartbeat, check or campaign.
+    /// Advances time. Several ticks in one call cause at most one heartbeat, quorum check or campaign.
     public mutating func tick(_ count: Int = 1) {
         if isFenced || (isQuiet && !mutated(.quietReplicaCountsTicks)) || count <= 0 { return }
         expireForwardedReads(count)
@@ -188,7 +192,7 @@ public struct Raft: ~Copyable, Sendable {
         }
     }
 
-    /// The state machine has applied everything up to `index`, a snapshot that was to be restored included.
+    /// Reports that the state machine has applied everything up to `index`, including any pending snapshot.
     public mutating func applied(through index: LogIndex) {
         if isFenced { return }
         if role == .leader { releaseUnappliedBytes(through: index) }
@@ -199,7 +203,8 @@ public struct Raft: ~Copyable, Sendable {
         checkInvariants()
     }
 
-    /// The disk failed: this replica cannot keep a promise any more. It steps down and takes part in nothing.
+    /// Reports a disk failure. The replica can no longer guarantee durability, so it steps down and stops
+    /// participating.
     public mutating func storageFailed() {
         if isFenced { return }
         outbox.removeAll()
@@ -209,8 +214,10 @@ public struct Raft: ~Copyable, Sendable {
         isFenced = !mutated(.votesAfterStorageFailure)
     }
 
-    /// This replica is to take no further part: it steps down. From now on the shell hands on nothing of what it says,
-    /// nothing that others say to it, and no ticks; what is committed is still applied.
+    /// Withdraws this replica from the group, and makes it step down.
+    ///
+    /// From then on, the shell must pass on no outgoing messages, incoming messages or ticks. Committed entries are
+    /// still applied.
     public mutating func withdraw() {
         if isFenced { return }
         wake()
@@ -218,9 +225,10 @@ public struct Raft: ~Copyable, Sendable {
         outbox.removeAll()
     }
 
-    /// The group is given up for another one that begins with the state of this replica, which has withdrawn: all that is
-    /// in its log counts as committed, whoever else has it.
-    /// - Returns: the last entry, up to which the shell applies.
+    /// Commits this withdrawn replica's whole log, whether or not other replicas have it.
+    ///
+    /// Use this method when the group is replaced by a new one that starts from this replica's state.
+    /// - Returns: the index of the last entry, up to which the shell applies.
     public mutating func commitOwnLog() -> LogIndex {
         if isFenced { return log.applied }
         log.advanceCommit(to: log.lastIndex)
@@ -246,17 +254,17 @@ public struct Raft: ~Copyable, Sendable {
         return HardState(term: term, vote: vote, commit: commit)
     }
     public var lastIndex: LogIndex { log.lastIndex }
-    /// Of the last entry.
+    /// The term of the last entry.
     public var lastTerm: Term { log.lastTerm }
     public var commitIndex: LogIndex { log.commit }
     public var appliedIndex: LogIndex { log.applied }
-    /// The disk holds the log up to here.
+    /// The highest index that is durable on this replica's disk.
     public var durableIndex: LogIndex { log.durable }
     /// The first index that is still in the log.
     public var firstIndex: LogIndex { log.firstIndex }
     public var snapshot: SnapshotMetadata? { log.snapshot }
     public var isRecovering: Bool { recoveringUntil != nil }
-    /// Whether it takes part in nothing any more, because its storage failed.
+    /// Whether the replica has stopped participating because its storage failed.
     public var isStopped: Bool { isFenced }
     /// The term of an entry, or nil where it is compacted or not there yet.
     public func term(at index: LogIndex) -> Term? { log.term(at: index) }

@@ -10,7 +10,7 @@ extension Raft {
             || log.needsPage(onlyDurable: options.appliesOnlyDurable)
     }
 
-    /// Hands out what has to be done, each thing once.
+    /// Returns the pending effects. Each effect is returned once.
     public mutating func takeEffects() -> Effects {
         var effects = Effects()
         if !isFenced {

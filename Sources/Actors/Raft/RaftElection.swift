@@ -7,8 +7,10 @@ extension Raft {
 
     // MARK: Inputs
 
-    /// Tries to become leader now. Nothing happens on a leader, on a replica that may not lead, or while a committed
-    /// membership change is not applied; nor where reads by lease bind this replica to a leader.
+    /// Starts an election now.
+    ///
+    /// This method has no effect on a leader or on a replica that may not lead. It also has none while a committed
+    /// membership change is unapplied, or while a read lease binds this replica to a leader.
     public mutating func campaign() {
         if isFenced { return }
         wake()
@@ -20,8 +22,10 @@ extension Raft {
         checkInvariants()
     }
 
-    /// The node of the leader is known to be dead: forgets the leader, and with it the lease that would withhold
-    /// votes, and campaigns after a short random delay, so that two followers rarely do so at once.
+    /// Reports that the leader's node is dead.
+    ///
+    /// The replica forgets the leader and its lease, which would withhold votes. It campaigns after a short random
+    /// delay, so that two followers rarely campaign at the same time.
     public mutating func leaderLost() {
         if isFenced || role == .leader { return }
         wake()
@@ -36,7 +40,7 @@ extension Raft {
         checkInvariants()
     }
 
-    /// Forgets who leads, without a campaign: votes are granted again, and the election timer goes on.
+    /// Forgets the leader without campaigning. Votes are granted again, and the election timer keeps running.
     public mutating func forgetLeader() {
         guard !isFenced, role == .follower else { return }
         if options.reads == .lease {

@@ -1,5 +1,6 @@
-/// A decision of the core, in the order it was taken. Collected only where `RaftOptions.recordsEvents` is set; a
-/// scenario, or an operator who wants to know why a group behaves as it does, reads them as a trace.
+/// A decision of the core. Events are collected in order, and only if `RaftOptions.recordsEvents` is set.
+///
+/// Tests and operators read them as a trace that explains a group's behavior.
 public enum RaftEvent: Sendable {
     // MARK: Roles
     case becameFollower(Term)
@@ -20,16 +21,17 @@ public enum RaftEvent: Sendable {
     case campaignWaitsForChange(Term)
     case requestedVote(of: ReplicaID, isPreVote: Bool, lastIndex: LogIndex, lastTerm: Term, term: Term)
     case countedVote(of: ReplicaID, isPreVote: Bool, isGranted: Bool, term: Term, granted: Int, refused: Int)
-    /// Someone asked for a vote; what the voter had then, and what it answered.
+    /// A vote was granted (or, in `refusedVote`, refused), with the request and the voter's state at that time.
     case votedFor(Message, VoterState)
     case refusedVote(Message, VoterState)
-    /// A leader was heard from within the shortest election timeout, which ends after so many ticks.
+    /// A vote was withheld because a leader was heard within the minimum election timeout, which ends in `ticksLeft`
+    /// ticks.
     case withheldVote(Message, VoterState, ticksLeft: Int)
 
     // MARK: Terms
     case receivedLaterTerm(Message, own: Term)
     case ignoredEarlierTerm(Message, own: Term)
-    /// Only the sender's being in the group makes an answer worth a look.
+    /// An acknowledgement was ignored because it came from a replica that is not a member of the group.
     case ignoredStranger(ReplicaID)
 
     // MARK: Proposals
@@ -37,12 +39,13 @@ public enum RaftEvent: Sendable {
     case changeRefused(ChangeRefusal, Configuration)
 
     // MARK: Replication
-    /// The receiver has `ownTerm` at the position that the append follows; nil where it has no entry there.
+    /// An append was rejected. `ownTerm` is the receiver's term at the append's previous index, or nil if it has no
+    /// entry there.
     case refusedAppend(Message.Append, from: ReplicaID, ownTerm: Term?)
     case appendWasRefused(Message.AppendResponse, by: ReplicaID)
     case movedBack(MemberProgress)
     case unreachable(MemberProgress)
-    /// The leader's entries replace what stands here from `index` on. Everything before `firstNotDurable` is on disk.
+    /// The leader's entries replaced the log's tail from an index on. Everything before `firstNotDurable` is on disk.
     case replacedTail(from: LogIndex, ownTerm: Term, leaderTerm: Term, firstNotDurable: LogIndex)
     case completionOfEarlierTerm(Term, own: Term)
 
@@ -52,7 +55,7 @@ public enum RaftEvent: Sendable {
     case caughtUpAfterSnapshot(MemberProgress)
     case restoring(SnapshotMetadata, RestoredLog)
     case restored(SnapshotMetadata, commit: LogIndex)
-    /// The log holds all that the snapshot stands for.
+    /// The log already holds all entries that the snapshot covers.
     case fastForwarded(to: SnapshotMetadata, commit: LogIndex, lastIndex: LogIndex, lastTerm: Term)
     case snapshotNotNeeded(SnapshotMetadata, commit: LogIndex)
 
@@ -62,7 +65,8 @@ public enum RaftEvent: Sendable {
 
     // MARK: Transfer
     case transferStarted(to: ReplicaID, Term)
-    /// The target has the whole log: it is told to campaign. `isAtOnce` if that was so when the transfer began.
+    /// The transfer target has the whole log, and was told to campaign. `isAtOnce` is true if it had the log when the
+    /// transfer began.
     case toldToCampaign(ReplicaID, isAtOnce: Bool)
     case transferIgnored(to: ReplicaID, Term, TransferRefusal)
     case transferReplaced(ReplicaID, Term)

@@ -4,8 +4,10 @@
 extension Raft {
     // MARK: Inputs
 
-    /// Proposes a membership change, which the shell has encoded as the entry's payload: no bytes for a change without
-    /// operations. A leader takes one at a time; a follower passes it on, without any promise.
+    /// Proposes a membership change, which the shell has encoded as the entry's payload.
+    ///
+    /// A change without operations has an empty payload. A leader accepts one change at a time. A follower forwards the
+    /// change, with no guarantee of delivery.
     public mutating func proposeChange(
         _ change: ConfigurationChange, encoded: [UInt8]
     ) -> ProposalOutcome {
@@ -61,10 +63,11 @@ extension Raft {
         return .invalidChange(problem.explanation)
     }
 
-    /// The shell applies a `.configuration` entry: the change takes effect here. An entry without payload means a
-    /// change without operations, which leaves the joint configuration.
-    /// - Parameter change: nil where the entry cannot be read; it then changes nothing, on any replica.
-    /// - Returns: the configuration that is in force now. A change that does not fit changes nothing.
+    /// Applies a `.configuration` entry, at which point the change takes effect.
+    ///
+    /// An entry without a payload is a change without operations, which leaves the joint configuration.
+    /// - Parameter change: nil if the entry cannot be decoded. It then changes nothing on any replica.
+    /// - Returns: the current configuration. An invalid change has no effect.
     public mutating func applyConfiguration(_ change: ConfigurationChange?) -> Configuration {
         guard let change else { return configuration }
         return applyConfiguration {

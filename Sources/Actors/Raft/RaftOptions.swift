@@ -4,30 +4,34 @@ public struct RaftOptions: Sendable {
     public var electionTicks = 10
     /// Ticks between two heartbeats of a leader. Less than `electionTicks`.
     public var heartbeatTicks = 1
-    /// Whether a campaign asks first whether it could win, without touching anyone's term (thesis 9.6). With this and
-    /// `checksQuorum` both off, a voter that campaigned among former members may be ahead of the leader's term for ever:
-    /// nobody tells the leader.
+    /// Whether a candidate first checks that it could win, without changing any term (pre-vote, thesis 9.6).
+    ///
+    /// If this and `checksQuorum` are both off, a voter that campaigned among former members can stay ahead of the
+    /// leader's term forever, because the leader never learns of it.
     public var usesPreVote = true
     /// Whether a leader steps down that did not hear from a quorum for `electionTicks`, and whether votes are
     /// withheld while a leader is heard from (thesis 6.2, 4.2.3).
     public var checksQuorum = true
-    /// Bytes of entries in one append; an entry that is larger goes alone.
+    /// The maximum size of the entries in one append, in bytes. A larger entry is sent alone.
     public var maxAppendBytes = 1 << 20
-    /// Appends on their way to one follower. At the limit, the rest waits for an acknowledgement.
+    /// The maximum number of in-flight appends per follower. At the limit, further appends wait for an acknowledgement.
     public var maxAppendsInFlight = 4
-    /// Bytes on their way to one follower. A message may overshoot it; the next one then waits.
+    /// The maximum number of in-flight bytes per follower. One message can exceed the limit, and the next one then
+    /// waits.
     public var maxInFlightBytes = 8 << 20
     /// Bytes of this leader's payloads that are not applied yet. At the limit, proposals are refused.
     public var maxUncommittedBytes = 64 << 20
     /// Bytes of committed entries that are handed out and not applied yet; at the limit, no more are handed out.
     public var maxCommittedBytesPerEffects = 4 << 20
-    /// Bytes of entries that stay in memory although they are applied and on disk, for members that lag a little; what
-    /// lies before them is read from the disk. The default is one full append: a member that keeps up is hardly ever
-    /// further behind, and a thousand busy groups take no more than a gibibyte.
+    /// The number of bytes of entries that stay in memory after they are applied and durable, for members that lag
+    /// slightly.
+    ///
+    /// Older entries are read from disk. The default is one full append. A member that keeps up is rarely further
+    /// behind, and 1,000 busy groups use at most 1 GiB.
     public var windowBytes = 1 << 20
-    /// Ticks without anything to do after which a group goes quiet; 0 never.
+    /// The number of idle ticks after which a group becomes quiescent. 0 disables quiescence.
     public var quietAfterTicks = 3
-    /// What becomes of a leader that a change removed or demoted, once it applied the change.
+    /// The behavior of a leader after it applies a change that removes or demotes it.
     public var removedLeader = RemovedLeader.stepsDownWhenReplaceable
     /// A leader announces a pending snapshot again after this many ticks without an answer; 0 never. The
     /// announcement, or the report of its failure, may have been lost.
@@ -36,12 +40,12 @@ public struct RaftOptions: Sendable {
     /// of its own wants that: otherwise a crash could leave it ahead of its log.
     public var appliesOnlyDurable = false
     public var reads = ReadConsistency.quorum
-    /// Whether `takeEvents()` tells of every decision. Costs nothing where it is off.
+    /// Whether `takeEvents()` reports every decision. It has no cost if it is off.
     public var recordsEvents = false
-    /// Whether a member to which an append went since the last heartbeat gets none: the append told it as much. Reads by
-    /// lease need every heartbeat.
+    /// Whether to skip the heartbeat for a member that was sent an append since the last heartbeat. Lease reads need
+    /// every heartbeat.
     public var skipsHeartbeatsBesideAppends = false
-    /// Whether members need not answer an append that brings nothing but the commit index.
+    /// Whether members can skip the response to an append that carries only the commit index.
     public var sparesAnswersToNotices = false
     /// Whether membership changes are checked against the present configuration when they are proposed. An
     /// unsuitable change is harmless without it as well: it does nothing when it is applied.
@@ -49,44 +53,47 @@ public struct RaftOptions: Sendable {
 
     public init() {}
 
-    /// Options that many replicas have in common, once for all of them: a process may have thousands.
+    /// One copy of the options that many replicas share, because a process can have thousands of replicas.
     public final class Shared: Sendable {
         public let options: RaftOptions
         public init(_ options: RaftOptions) { self.options = options }
     }
 }
 
-/// What becomes of a leader that is no voter any more.
+/// The behavior of a leader that is no longer a voter.
 public enum RemovedLeader: Sendable {
-    /// It goes on leading, without counting itself, until something else ends its reign.
+    /// The leader keeps leading, without counting itself, until something else ends its term.
     case stays
-    /// It steps down as soon as it applied the change, whatever the others have of its log.
+    /// The leader steps down as soon as it has applied the change, however far the others have replicated its log.
     case stepsDownAtOnce
-    /// It steps down as soon as one of the voters has all of its log, so that this one can follow it at once.
+    /// The leader steps down as soon as a voter has its whole log, so that this voter can succeed it immediately.
     case stepsDownWhenReplaceable
 }
 
-/// How a leader makes sure that nobody else leads when it answers a read.
+/// How a leader confirms that it is still the leader when it serves a read.
 public enum ReadConsistency: Sendable {
-    /// By a round of heartbeats that a quorum answers. Needs no clock.
+    /// A quorum acknowledges a round of heartbeats. This does not depend on clocks.
     case quorum
-    /// By its lease: a quorum answered heartbeats that were sent within the last `electionTicks`. Rests on all
-    /// members' ticks being equally long, and on `checksQuorum`; a paused process or a slow clock can make such a read
-    /// stale. Where the lease has run out, the read takes a round of heartbeats.
+    /// The leader holds a lease: a quorum acknowledged heartbeats that were sent within the last `electionTicks`.
+    ///
+    /// This depends on `checksQuorum`, and on all members having ticks of equal length. A paused process or a slow
+    /// clock can make a read stale. If the lease has expired, the read uses a round of heartbeats.
     case lease
 }
 
-/// What a replica starts with. A new group starts with its founding configuration, which is either the snapshot's
-/// (at index 1 or later, so that no member can get the log without it) or the log's first entry.
+/// The persisted state from which a replica starts.
+///
+/// A new group starts with its bootstrap configuration. That is either the log's first entry, or the configuration of a
+/// snapshot at index 1 or later, so that no member can get the log without it.
 public struct RestoredReplica: Sendable {
     public var hardState: HardState
     public var snapshot: SnapshotMetadata?
     /// All entries that the disk holds. It may begin before the snapshot's end.
     public var outline: LogOutline
-    /// The last of those entries, as many as are to be in memory at once. The others are read when they are needed.
+    /// The last entries of the log, which are kept in memory. The others are read on demand.
     public var entries: [Entry]
-    /// The log ended in damage that may have been acknowledged: no votes, and not counted, until a leader has brought
-    /// this replica past here.
+    /// Set if the log's tail was damaged and may have been acknowledged. The replica neither votes nor counts toward a
+    /// quorum until a leader has brought it past this index.
     public var recoveringUntil: LogIndex?
 
     /// A replica whose log is on disk.
@@ -101,8 +108,9 @@ public struct RestoredReplica: Sendable {
         self.recoveringUntil = recoveringUntil
     }
 
-    /// A replica whose log is in memory.
-    /// - Parameter entries: contiguous, from just behind the snapshot (or 1) on; those that it covers do not count.
+    /// Creates the state of a replica whose log is in memory.
+    /// - Parameter entries: contiguous entries that start immediately after the snapshot, or at index 1. Entries that
+    ///   the snapshot covers are ignored.
     public init(
         hardState: HardState = .init(), snapshot: SnapshotMetadata? = nil, entries: [Entry] = [],
         recoveringUntil: LogIndex? = nil
@@ -116,22 +124,22 @@ public struct RestoredReplica: Sendable {
     }
 }
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 public enum ProposalOutcome: Hashable, Sendable {
-    /// Appended here, as leader. Another leader may still overwrite it: whoever waits compares the term as well.
+    /// The leader appended the proposal. Another leader can still overwrite it, so a waiter must also compare the term.
     case appended(first: LogIndex, last: LogIndex)
-    /// Passed on to the leader, without any promise.
+    /// The proposal was forwarded to the leader, with no guarantee of delivery.
     case forwarded(to: ReplicaID)
     case refused(ProposalRefusal)
 }
 
-/// Why a proposal was not taken. Nothing was appended.
+/// The reason why a proposal was rejected. Nothing was appended.
 public enum ProposalRefusal: Hashable, Sendable {
-    /// No leader is known. Ask again after an election.
+    /// No leader is known. Retry after an election.
     case noLeader
-    /// Leadership is being handed over; ask again.
+    /// A leadership transfer is in progress. Retry later.
     case transferring
-    /// `maxUncommittedBytes` are waiting to be applied; ask again later.
+    /// `maxUncommittedBytes` are waiting to be applied. Retry later.
     case tooManyUncommitted
     /// This leader was removed from the group.
     case notMember

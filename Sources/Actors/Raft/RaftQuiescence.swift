@@ -2,7 +2,7 @@
 // other; the shell calls `wake()` or `leaderLost()` when a node's liveness epoch changes or a node dies.
 
 extension Raft {
-    /// Ends the quiet: ticks count again. Any message, proposal or read does so as well.
+    /// Ends quiescence, so that ticks count again. Any message, proposal or read also ends it.
     public mutating func wake() {
         if !isQuiet { return }
         isQuiet = false
@@ -12,8 +12,9 @@ extension Raft {
         heartbeatElapsed = options.heartbeatTicks
     }
 
-    /// Gives back what only a busy replica needs: called by the shell once nothing happens here for now. Entries that are
-    /// applied and on disk are read from there from then on.
+    /// Frees the memory that only a busy replica needs. The shell calls this method when the replica becomes idle.
+    ///
+    /// Entries that are applied and durable are then read from disk.
     public mutating func shrink() {
         if !isQuiet { return }
         log.shrink(through: neededThrough)
@@ -32,8 +33,9 @@ extension Raft {
             ?? log.lastIndex
     }
 
-    /// The epoch of this node's liveness; a leader states it when it proposes to go quiet. A new one wakes a leader,
-    /// so that the group can agree on it.
+    /// Sets this node's liveness epoch, which a leader includes when it proposes quiescence.
+    ///
+    /// A new epoch wakes a leader, so that the group can agree on it.
     public mutating func setLivenessEpoch(_ epoch: UInt64) {
         if epoch == livenessEpoch { return }
         livenessEpoch = epoch

@@ -61,9 +61,10 @@ struct ReadQueue: Sendable {
 }
 
 extension Raft {
-    /// Asks from which index on a read is linearizable. The answer is a `ReadState` with the same context, or the
-    /// context among `failedReads`: no leader, leadership lost, an answer that did not come within an election
-    /// timeout, or too many reads waiting.
+    /// Requests the index from which a read is linearizable.
+    ///
+    /// The result is a `ReadState` with the same context. The context appears in `failedReads` instead if there is no
+    /// leader, leadership is lost, no answer arrives within an election timeout, or too many reads are pending.
     public mutating func readIndex(context: UInt64) {
         if isFenced {
             outbox.failedReads.append(context)

@@ -3,9 +3,10 @@
 extension Raft {
     // MARK: Inputs
 
-    /// Proposes commands. A leader appends them all or none; a follower passes them on to the leader.
-    /// - Parameter isUrgent: whether other members wait for these as well: then a leader tells them at once what is
-    ///   committed. Otherwise they hear of it with the next append or heartbeat, which spares a message each.
+    /// Proposes commands. A leader appends all of them or none, and a follower forwards them to the leader.
+    /// - Parameter isUrgent: whether other members also wait for these commands. If so, the leader announces their
+    ///   commit immediately. Otherwise, members learn of it with the next append or heartbeat, which saves one message
+    ///   each.
     public mutating func propose(_ payloads: [[UInt8]], isUrgent: Bool = true) -> ProposalOutcome {
         precondition(!payloads.isEmpty, "a proposal has at least one payload")
         if isFenced { return .refused(.fenced) }
@@ -353,7 +354,7 @@ extension Raft {
 
     // MARK: What an operator sees
 
-    /// What this leader knows of a member; nil on others, and for strangers.
+    /// Returns the leader's view of a member. Nil if this replica is not the leader, or if the ID is not a member.
     public func progress(of replica: ReplicaID) -> MemberProgress? {
         guard role == .leader, let member = position(of: replica) else { return nil }
         return memberProgress(member)

@@ -3,16 +3,18 @@
 extension Raft {
     // MARK: Inputs
 
-    /// This replica's own snapshot at `metadata.index`, which was applied, is stored. The log drops what the snapshot
-    /// covers, except for the last `keepingEntriesBehind` entries, which spare a member that lags a little the
-    /// snapshot. A snapshot that is older than the known one changes nothing.
+    /// Reports that this replica has stored its own snapshot at the applied index `metadata.index`.
+    ///
+    /// The log drops the entries that the snapshot covers, except for the last `keepingEntriesBehind`. Those let a
+    /// member that lags slightly catch up without the snapshot. A snapshot that is older than the current one has no
+    /// effect.
     public mutating func snapshotTaken(_ metadata: SnapshotMetadata, keepingEntriesBehind kept: Int) {
         if isFenced { return }
         log.compact(metadata, keeping: kept)
         checkInvariants()
     }
 
-    /// A member has, or has not, received the snapshot that was announced to it.
+    /// Reports whether a member received the snapshot that was announced to it.
     public mutating func reportSnapshot(_ replica: ReplicaID, succeeded: Bool) {
         guard !isFenced, role == .leader, let member = position(of: replica) else { return }
         guard case .snapshot = progress[member].state else { return }

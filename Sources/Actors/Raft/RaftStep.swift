@@ -1,6 +1,8 @@
 extension Raft {
-    /// Takes a message from a peer. Messages may be lost, late, repeated and out of order; those that make no
-    /// sense here (for another replica, malformed, of an earlier term) change nothing.
+    /// Processes a message from a peer.
+    ///
+    /// Messages can be lost, delayed, duplicated and reordered. A message that is malformed, is for another replica or
+    /// has an earlier term changes nothing.
     public mutating func step(_ message: Message) {
         if isFenced || message.to != id || message.from == id { return }
         if case .append(let append) = message.body, !isWellFormed(append, term: message.term),

@@ -9,11 +9,11 @@ public struct LogRead: Hashable, Sendable {
     }
 
     public var purpose: Purpose
-    /// The first entry that is wanted. At least this one has to be read.
+    /// The first entry to read. At least this entry must be returned.
     public var first: LogIndex
-    /// About as many bytes are enough.
+    /// The approximate maximum number of bytes to read.
     public var bytesMax: Int
-    /// The term in which it was asked for.
+    /// The term in which the read was requested.
     public var term: Term
 
     public init(purpose: Purpose, first: LogIndex, bytesMax: Int, term: Term) {
@@ -25,11 +25,13 @@ public struct LogRead: Hashable, Sendable {
 }
 
 extension Raft {
-    /// The shell has read entries of this replica's own log from its disk. What is not wanted any more is dropped: the
-    /// reign is over, the member has gone on without them, a snapshot has replaced them.
-    /// - Parameter entries: from `read.first` on, in order; empty where the disk does not hold it.
-    /// - Returns: false if the disk lacks entries that this replica's log contains: it has lost what it acknowledged,
-    ///   and the replica must stop.
+    /// Delivers entries that the shell read from this replica's disk.
+    ///
+    /// Entries are dropped if they are no longer needed: the term has ended, the member has advanced without them, or a
+    /// snapshot has replaced them.
+    /// - Parameter entries: the entries from `read.first` on, in order. Empty if the disk does not hold that entry.
+    /// - Returns: false if the disk lacks entries that this replica's log contains. The replica has then lost
+    ///   acknowledged data, and must stop.
     public mutating func readCompleted(_ read: LogRead, entries: [Entry]) -> Bool {
         if isFenced { return true }
         defer { checkInvariants() }

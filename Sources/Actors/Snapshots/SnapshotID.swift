@@ -1,7 +1,8 @@
 public import FlotillaRaft
 
-/// Names a snapshot: the state of a group, in one of its lives, right after one entry. Every member that takes a
-/// snapshot there gets the same bytes.
+/// Identifies a snapshot: the state of one incarnation of a group immediately after one entry.
+///
+/// Every member that takes a snapshot at that entry gets the same bytes.
 public struct SnapshotID: Hashable, Sendable {
     public var group: GroupID
     public var incarnation: UInt64

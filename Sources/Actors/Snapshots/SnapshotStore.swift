@@ -1,18 +1,19 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// The snapshots of all groups of one node, in files of one directory. Its calls block, so it lives on a worker; see
-/// `SnapshotLayout.swift` for the files.
+/// The snapshots of all of a node's groups, as files in one directory. `SnapshotLayout.swift` describes the files.
 ///
-/// A snapshot counts only once the log names it, which it does after `save` or `finishFetch` has returned.
+/// Calls block, so the actor runs on a worker. A snapshot takes effect only when the log refers to it, which happens
+/// after `save` or `finishFetch` has returned.
 public actor SnapshotStore {
-    /// How snapshots are cut and stored.
+    /// The chunking and compression of snapshots.
     public struct Options: Sendable {
-        /// What a follower fetches at a time, and what is verified by itself.
+        /// The size of a chunk in bytes. A follower fetches and verifies one chunk at a time.
         public var chunkBytes = 1 << 20
-        /// What of a chunk travels in one frame. A frame occupies the loops at both ends, so it is short.
+        /// The number of bytes of a chunk that are sent in one frame. It is small, because a frame occupies the event
+        /// loops at both ends.
         public var pieceBytes = 64 << 10
-        /// Stores own snapshots compressed by Zstandard. What is fetched is stored as it came.
+        /// Whether this node compresses its own snapshots with Zstandard. Fetched snapshots are stored as received.
         public var isCompressed = false
         public init() {}
     }
@@ -20,16 +21,16 @@ public actor SnapshotStore {
     /// A complete snapshot.
     public struct Metadata: Hashable, Sendable {
         public var id: SnapshotID
-        /// Of the state.
+        /// The size of the state, in bytes.
         public var sizeBytes: UInt64
         /// CRC-32C of the state.
         public var checksum: UInt32
         public var chunkBytes: Int
-        /// What its file takes.
+        /// The size of the file, in bytes.
         public var storedBytes: UInt64
     }
 
-    /// What it cost to store a snapshot.
+    /// The cost of storing a snapshot.
     public struct SaveReport: Sendable {
         public var sizeBytes: UInt64
         public var storedBytes: UInt64
@@ -53,7 +54,7 @@ public actor SnapshotStore {
     /// More open files than followers commonly fetch from at once are not kept.
     private static let readersMax = 16
 
-    /// Touches nothing yet.
+    /// Creates a store without accessing the disk.
     public init(directory: String, files: any FileSystem, executor: WorkerExecutor, options: Options = Options()) {
         self.directory = directory
         self.files = files
@@ -80,9 +81,10 @@ public actor SnapshotStore {
 
     // MARK: Life
 
-    /// Takes over what the directory holds, and removes what nobody needs any more. Once, first.
-    /// - Returns: the state that each group of the log starts from.
-    /// - Throws: `missing` if a snapshot that the log names is not there; `damaged`, `unknownVersion`, `ioFailed`.
+    /// Opens the directory, and deletes files that are no longer needed. Call it once, before any other method.
+    /// - Returns: the state from which each group in the log starts.
+    /// - Throws: `missing` if a snapshot that the log refers to does not exist; `damaged`, `unknownVersion` or
+    ///   `ioFailed`.
     public func open(for log: RecoveredLog) throws(LogError) -> [GroupID: [UInt8]] {
         let named = log.groups.compactMap { group in group.snapshot.map { SnapshotID(group.replica, $0) } }
         let names = try io { () throws(FileError) in
@@ -113,7 +115,7 @@ public actor SnapshotStore {
 
     // MARK: Saving and reading
 
-    /// Stores a state. Durable on return; until then nothing of it is to be seen under its name.
+    /// Stores a state atomically. It is durable on return, and is not visible under its name until it is complete.
     public func save(_ bytes: [UInt8], as id: SnapshotID) throws(LogError) -> SaveReport {
         let start = executor.loop.now
         let header = SnapshotHeader(
@@ -168,7 +170,8 @@ public actor SnapshotStore {
         throw FileError.noRoom("write", path)
     }
 
-    /// - Throws: `missing`, `damaged`, `unknownVersion`, `ioFailed`; the store goes on.
+    /// Returns a snapshot's metadata.
+    /// - Throws: `missing`, `damaged`, `unknownVersion` or `ioFailed`. The store remains usable.
     public func metadata(_ id: SnapshotID) throws(LogError) -> Metadata {
         let reader = try reader(id)
         return Metadata(
@@ -206,8 +209,10 @@ public actor SnapshotStore {
 
     // MARK: Removing
 
-    /// Removes what `id`, which the log names durably, makes superfluous: of the same group and life all that is older,
-    /// except for the newest `keep - 1` of them, which followers may be fetching.
+    /// Deletes the snapshots of the same group and incarnation that are older than `id`.
+    ///
+    /// The log must already refer to `id` durably. The newest `keep - 1` older snapshots are kept, because followers
+    /// may be fetching them.
     public func compact(_ id: SnapshotID, keep: Int = 2) throws(LogError) {
         let older = complete.filter { $0.isOlder(than: id) }.sorted().dropLast(keep - 1)
         let stale = complete.filter { $0.group == id.group && $0.incarnation < id.incarnation }
@@ -227,8 +232,8 @@ public actor SnapshotStore {
         }
     }
 
-    /// Removes all that is kept of a group that has left this node.
-    /// - Parameter incarnation: only of lives before this one.
+    /// Deletes all snapshots of a group that has left this node.
+    /// - Parameter incarnation: only earlier incarnations are deleted.
     public func removeAll(of group: GroupID, before incarnation: UInt64 = .max) throws(LogError) {
         for id in complete where id.group == group && id.incarnation < incarnation { forget(id) }
         parts[group] = nil

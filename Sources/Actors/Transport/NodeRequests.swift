@@ -14,18 +14,18 @@ struct NodeAnswer: Hashable, Sendable {
     var body: [UInt8]?
 }
 
-/// Why a question to another node has no answer.
+/// An error from a request to another node.
 public struct NodeRequestError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
-        /// There is no connection: nothing was asked.
+        /// There is no connection. The request was not sent.
         case notConnected
-        /// The other node takes no requests: nothing was done.
+        /// The other node does not accept requests. The request had no effect.
         case refused
-        /// More bytes than one frame takes.
+        /// The request does not fit in one frame.
         case tooLarge
-        /// Too many questions wait for an answer: nothing was asked.
+        /// Too many requests are pending. The request was not sent.
         case overloaded
-        /// The connection broke, or the time is over. What was asked may have been done.
+        /// The connection broke or the request timed out. The request may have been executed.
         case unknownOutcome
     }
     public var code: Code
@@ -119,21 +119,21 @@ extension Transport {
     }
 }
 
-/// What another node asks, and the way to answer it.
+/// A request from another node, with a closure to answer it.
 public struct NodeQuestion: Sendable {
     public let node: NodeID
     public let body: [UInt8]
-    /// Answers; nil says that it is not taken. To be called once, from any thread.
+    /// Sends the response, or rejects the request if it is nil. Call it once, from any thread.
     public let answer: @Sendable ([UInt8]?) -> Void
 }
 
 extension NodeCore {
-    /// What a question and its answer may take.
+    /// The maximum size of a request or a response, in bytes.
     public static let requestBytesMax = Transport.requestBytesMax
 
-    /// Asks another node, and waits for its answer.
-    /// - Parameter timeout: after which the outcome counts as unknown.
-    /// - Throws: `NodeRequestError`; `CancellationError`, and then the outcome is unknown too.
+    /// Sends a request to another node, and waits for the response.
+    /// - Parameter timeout: the time after which the outcome is considered unknown.
+    /// - Throws: `NodeRequestError`; `CancellationError`, after which the outcome is also unknown.
     public func ask(_ node: NodeID, _ body: [UInt8], timeout: Duration) async throws -> [UInt8] {
         let completion = Completion<[UInt8]>()
         loop.execute { [transport, loop] in
@@ -144,7 +144,8 @@ extension NodeCore {
         return try await completion.wait()
     }
 
-    /// - Parameter handler: called on the loop for each question; must not block. Nil ends that.
+    /// Sets the handler for requests from other nodes.
+    /// - Parameter handler: called on the loop for each request. It must not block. Nil removes the handler.
     public func setRequestHandler(_ handler: (@Sendable (NodeQuestion) -> Void)?) async {
         await onLoop { [transport] in transport.assumeOnLoop { $0.requestHandler = handler } }
     }

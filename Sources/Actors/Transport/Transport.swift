@@ -1,9 +1,11 @@
 import FlotillaIO
 import FlotillaRaft
 
-/// The connections of one node: one per peer for consensus, whatever the number of groups, and one more while
-/// snapshots or large commands move. Says hello, watches who is alive, and hands what arrives to the scheduler. Lives on
-/// its loop.
+/// The peer connections of one node.
+///
+/// There is one consensus connection per peer, regardless of the number of groups, and a second one while snapshots or
+/// large commands are transferred. The transport performs handshakes, tracks the liveness of peers, and passes incoming
+/// messages to the scheduler. It is confined to its loop.
 public actor Transport: LoopConfined {
     nonisolated let loop: any Loop
     public nonisolated let unownedExecutor: UnownedSerialExecutor
@@ -389,16 +391,16 @@ public actor Transport: LoopConfined {
 public struct TransportMetrics: Sendable {
     public var framesIn: UInt64 = 0
     public var framesOut: UInt64 = 0
-    /// Of the frames that were sent: heartbeats, and questions between nodes with their answers.
+    /// The number of sent heartbeat frames. `requestsOut` counts requests between nodes and their responses.
     public var heartbeatsOut: UInt64 = 0
     public var requestsOut: UInt64 = 0
     public var bytesIn: UInt64 = 0
     public var bytesOut: UInt64 = 0
-    /// In bytes.
+    /// The size of the largest sent frame, in bytes.
     public var largestFrameOut: UInt64 = 0
     public var connectionsOpened: UInt64 = 0
     public var connectionsClosed: UInt64 = 0
     public var connectionsRefused: UInt64 = 0
-    /// Frames whose checksum matched and whose content did not make sense.
+    /// The number of frames that had a valid checksum but could not be decoded.
     public var framesUnreadable: UInt64 = 0
 }

@@ -6,14 +6,15 @@ public import FlotillaRaft
 
 /// What a decoder does with a field that this version does not know.
 public enum UnknownFields: Sendable {
-    /// Throws `unknownField`: replicated and stored data, where skipping would let replicas diverge.
+    /// Throws `unknownField`. Use it for replicated and stored data, where skipping a field would make replicas
+    /// diverge.
     case reject
-    /// Passes over it: messages from a newer peer.
+    /// Skips the field. Use it for messages from a newer peer.
     case skip
 }
 
 extension ProtobufReader {
-    /// Deals with the field that `next()` named and that no case matched.
+    /// Handles an unknown field that `next()` returned, according to the policy.
     public mutating func unknown(in what: String, _ policy: UnknownFields) throws(WireError) {
         switch policy {
         case .reject: throw unknownField(in: what)
@@ -44,7 +45,7 @@ extension Entry {
         encode(into: &writer)
     }
 
-    /// An index or a term of zero is let through: forwarded proposals have neither yet.
+    /// Decodes an entry. An index or a term of zero is accepted, because forwarded proposals have neither yet.
     public init(from reader: inout ProtobufReader, unknownFields policy: UnknownFields)
         throws(WireError)
     {
@@ -122,7 +123,7 @@ extension ConfigurationChange {
     /// How many operations one change may hold; a longer one is refused when decoded.
     public static let maximumOperations = 1024
 
-    /// The change that leaves a joint configuration (no operations) is no bytes at all.
+    /// Encodes the change. The change that leaves a joint configuration has no operations, and encodes to no bytes.
     public func encode(into writer: inout ProtobufWriter) {
         writer.varint(1, UInt64(transition.rawValue))
         for operation in operations {

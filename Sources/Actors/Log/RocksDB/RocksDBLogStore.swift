@@ -1,12 +1,13 @@
 import FlotillaIO
 public import FlotillaRaft
 
-/// The logs of all groups in one RocksDB database; RocksDBLogKeys.swift describes it. The yardstick of `DiskLogStore`,
-/// and for those who know how to look after RocksDB.
+/// The logs of all groups in one RocksDB database. RocksDBLogKeys.swift describes the keys.
 ///
-/// Calls block and exclude each other; any thread may make them. After a write has failed every later one throws, and
-/// the database is verified when the node starts again. RocksDB reaches the disk by itself, so a simulation cannot
-/// stand in for it.
+/// This store is the baseline for `DiskLogStore`, and an option for operators who know RocksDB.
+///
+/// Calls block, are mutually exclusive, and can be made from any thread. After a failed write, every later write
+/// throws, and the database is verified when the node restarts. RocksDB accesses the disk directly, so it cannot be
+/// simulated.
 public final class RocksDBLogStore: LogStore {
     private enum State {
         /// Can transition to: open; closed.
@@ -22,16 +23,16 @@ public final class RocksDBLogStore: LogStore {
     /// Apart from the state, which a write holds through its fsync. Reads exclude each other, and the end of the database.
     private let reader = Lock<RocksDBLogReader?>(nil)
 
-    /// Touches nothing yet.
-    /// - Parameter firstBoot: what the count of boots begins with in a new directory; data that comes from elsewhere
-    ///   goes on with its own.
+    /// Creates a store without accessing the disk.
+    /// - Parameter firstBoot: the initial boot count of a new directory. Migrated data continues with its own count.
     public init(directory: String, firstBoot: UInt64 = 1) {
         self.directory = directory
         self.firstBoot = firstBoot
     }
 
-    /// - Throws: `inUse`, `damaged`, `unknownVersion`, `otherFormat`, `moved`, `ioFailed`; the store may then be opened
-    ///   again.
+    /// Opens and verifies the database.
+    /// - Throws: `inUse`, `damaged`, `unknownVersion`, `otherFormat`, `moved` or `ioFailed`. You can then try to open
+    ///   the store again.
     public func open() throws(LogError) -> RecoveredLog {
         try locked { state throws(LogError) in
             guard case .new = state else {
@@ -73,7 +74,7 @@ public final class RocksDBLogStore: LogStore {
         return try result.get()
     }
 
-    /// Idempotent.
+    /// Closes the database. Idempotent.
     public func close() throws(LogError) {
         try locked { state throws(LogError) in
             defer { state = .closed }

@@ -1,20 +1,21 @@
 public import FlotillaIO
 
-/// How a node keeps its log on disk.
+/// The on-disk format of a node's log.
 public enum StorageFormat: String, Hashable, Sendable, CaseIterable, CustomStringConvertible {
-    /// One log of Flotilla's own for all groups.
+    /// Flotilla's own log format, with one log for all groups.
     case log
     /// A RocksDB database.
     case rocksDB = "rocksdb"
 
     public var description: String { rawValue }
 
-    /// A store of this format, not opened yet.
+    /// Returns an unopened store of this format.
     /// - Parameters:
-    ///   - files: RocksDB takes the machine's own in any case.
-    ///   - segmentSizeLimit: of the log, in bytes.
-    ///   - payloadFileLimit: of the log, in bytes: longer payloads go to files of their own. RocksDB keeps all of them.
-    ///   - firstBoot: what the count of boots begins with in a new directory.
+    ///   - files: the file system. RocksDB always uses the machine's own.
+    ///   - segmentSizeLimit: the size of a log segment, in bytes.
+    ///   - payloadFileLimit: the size in bytes above which the log stores a payload in a separate file. RocksDB ignores
+    ///     it.
+    ///   - firstBoot: the initial boot count of a new directory.
     public func store(
         in directory: String, files: any FileSystem, segmentSizeLimit: UInt64 = DiskLogStore.defaultSegmentSizeLimit,
         payloadFileLimit: Int = DiskLogStore.defaultPayloadFileLimit, firstBoot: UInt64 = 1
@@ -37,17 +38,18 @@ public enum StorageFormat: String, Hashable, Sendable, CaseIterable, CustomStrin
     }
 }
 
-/// What the data directories of all formats have in common: one process at a time, one format, and no second life of
-/// data that was moved elsewhere.
+/// The rules that data directories of all formats share.
+///
+/// A directory has one format and is used by one process at a time. It cannot be reused after its data was migrated.
 public enum DataDirectory {
     static let lockName = "LOCK"
     /// Where the data went, written by `StorageMigration`.
     static let movedName = "moved-to"
 
-    /// Where the snapshots of all formats are.
+    /// Returns the path of the snapshots, which is the same for all formats.
     public static func snapshotDirectory(of directory: String) -> String { "\(directory)/snapshots" }
 
-    /// Where the history of checkpoints is, which the runtime keeps beside the log.
+    /// Returns the path of the checkpoint history, which the runtime keeps separately from the log.
     public static func historyDirectory(of directory: String) -> String { "\(directory)/checkpoints" }
 
     /// The format of the data in a directory; nil if there is none.

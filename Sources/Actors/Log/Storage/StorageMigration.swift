@@ -1,12 +1,12 @@
 public import FlotillaIO
 import FlotillaRaft
 
-/// Moves a node's data to another directory in a format of choice, while the node is stopped.
+/// Moves a stopped node's data to another directory, in a format of your choice.
 ///
-/// The data is in one place at any time: two nodes on the two copies would break each other's promises. So the new
-/// directory is written aside and compared first; then the old one is marked as moved, for good; then the new one gets
-/// its name. A folder that is there already, such as a volume's, gets the files one by one, since nothing can take its
-/// name. Whatever ends the process on the way, one call more finishes it.
+/// Only one copy is usable at any time, because two nodes on two copies would violate Raft's guarantees. The new data
+/// is first written to a temporary location and verified. The old directory is then permanently marked as moved.
+/// Finally, the new directory is renamed into place. If the target already exists, such as a volume's mount point, the
+/// files are moved into it one by one. If the process is interrupted, run the migration again to finish it.
 public struct StorageMigration {
     /// What was moved.
     public struct Result: Hashable, Sendable {
@@ -37,8 +37,8 @@ public struct StorageMigration {
     /// Where the copy is written: on the volume that it is for.
     private var aside: String { files.exists(target) ? "\(target)/\(Self.asideName)" : target + Self.asideSuffix }
 
-    /// Blocks.
-    /// - Throws: `missing`, `inUse`, `moved`, `notEmpty`, `recovering`, and what opening the data throws.
+    /// Runs the migration. This call blocks.
+    /// - Throws: `missing`, `inUse`, `moved`, `notEmpty`, `recovering`, and any error from opening the data.
     public func run() throws(LogError) -> Result {
         let sourceFormat = try DataDirectory.existingFormat(of: source, files: files)
         if let result = try finishEarlierRun() { return result }

@@ -1,15 +1,16 @@
 public import FlotillaIO
 import FlotillaRaft
 
-/// Repairs a stopped node's log as far as that is possible without its peers: what a start of the node does before it
-/// takes part in anything, and on the operator's word what a start refuses.
+/// Repairs a stopped node's log as far as is possible without its peers.
+///
+/// It makes the repairs that a node makes at startup. With the operator's consent, it also makes those that a startup
+/// refuses.
 public enum StorageRepair {
-    /// Blocks.
-    /// - Parameter acceptsLoss: whether groups that have no other voter go on without damaged entries, and without
-    ///   everything behind them.
-    /// - Returns: what the log holds now.
-    /// - Throws: `missing` where no node's data is, `inUse`, `otherFormat` for RocksDB, and whatever a start of the node
-    ///   would: `damaged`, `missing`, `unknownVersion`, `ioFailed`, `diskFull`.
+    /// Runs the repair. This call blocks.
+    /// - Parameter acceptsLoss: whether groups without other voters drop damaged entries and all later ones.
+    /// - Returns: the contents of the repaired log.
+    /// - Throws: `missing` if the directory holds no node's data, `inUse`, `otherFormat` for RocksDB, and the errors of
+    ///   a node's startup: `damaged`, `missing`, `unknownVersion`, `ioFailed` and `diskFull`.
     public static func run(
         on directory: String, files: any FileSystem, acceptsLoss: Bool
     ) throws(LogError) -> RecoveredLog {

@@ -1,24 +1,27 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// Lets a stopped node go on alone where a majority is gone for good: it becomes the only voter of all its groups, the
-/// management group included, with all that its log holds. Other nodes then join it again.
+/// Lets a stopped node continue alone after a majority was permanently lost.
 ///
-/// The others must never run on their old data: two of them could go on as if nothing had happened.
+/// The node becomes the only voter of all its groups, including the management group, and keeps its whole log. Other
+/// nodes can then join it again.
+///
+/// The other nodes must never run on their old data: two of them could form a quorum and cause a split brain.
 public enum StorageRescue {
     /// A group that had other members.
     public struct Group: Hashable, Sendable {
         public var group: GroupID
-        /// Whose replicas are given up.
+        /// The nodes whose replicas are abandoned.
         public var lost: [NodeID]
-        /// Entries that only a majority could have told to be committed; they count from now on.
+        /// The number of entries that were not known to be committed. The rescue commits them.
         public var uncommitted: Int
     }
 
-    /// Blocks.
-    /// - Parameter isForced: false changes nothing.
-    /// - Returns: what is given up, by group.
-    /// - Throws: what opening the data throws; `recovering` where a damaged end of the log is to come from others.
+    /// Runs the rescue. This call blocks.
+    /// - Parameter isForced: if false, this is a dry run that changes nothing.
+    /// - Returns: what each group abandons.
+    /// - Throws: any error from opening the data; `recovering` if the damaged tail of the log must be restored from
+    ///   peers.
     public static func run(
         on directory: String, files: any FileSystem, isForced: Bool
     ) throws(LogError) -> [Group] {

@@ -1,36 +1,37 @@
 public import FlotillaIO
 public import FlotillaRaft
 
-/// What a data directory holds, and what is wrong with it.
+/// The contents and the problems of a data directory.
 public struct StorageReport: Sendable {
     public var directory: String
     public var format: StorageFormat
-    /// Nil where it cannot be read, or was never given.
+    /// The node's identity, or nil if it is unreadable or was never assigned.
     public var identity: NodeIdentity?
     /// How often the data was opened.
     public var boots: UInt64 = 0
     public var groups: [RecoveredLog.Group] = []
     public var removedReplicas: [ReplicaIdentity] = []
     public var snapshots = 0
-    /// What a start of the node repairs by itself, in words.
+    /// Descriptions of the problems that the node repairs automatically at startup.
     public var notes: [String] = []
-    /// What it does not: file, place, group and what can be done.
+    /// The problems that the node cannot repair, each with its file, offset, group and remedy.
     public var problems: [LogError] = []
 
     public var entries: Int { groups.reduce(0) { $0 + $1.outline.count } }
 }
 
-/// Reads entries of a replica from one on, some at a time, while its directory is looked at; none behind the last.
+/// Reads a batch of a replica's entries from an index on, during verification. The result is empty after the last
+/// entry.
 public typealias StoredEntries = (ReplicaIdentity, LogIndex) throws(LogError) -> [Entry]
 
 /// Reads all of a data directory and checks every checksum. Changes nothing but the lock, which it holds meanwhile.
 public enum StorageVerification {
     private static let pageBytes = 1 << 20
 
-    /// Blocks.
-    /// - Parameter check: reads what else is in the directory, while no node can start on it.
-    /// - Throws: `missing` where no node's data is, `inUse`, `ioFailed`. What is wrong with the data itself is in the
-    ///   report.
+    /// Runs the verification. This call blocks.
+    /// - Parameter check: verifies the directory's other contents, while the lock keeps any node from starting on it.
+    /// - Throws: `missing` if the directory holds no node's data, `inUse` or `ioFailed`. Problems with the data itself
+    ///   are in the report.
     public static func run(
         on directory: String, files: any FileSystem,
         andThen check: (inout StorageReport, StoredEntries) throws(LogError) -> Void = { (_, _) throws(LogError) in }
