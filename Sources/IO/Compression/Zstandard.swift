@@ -2,10 +2,11 @@ import CZstd
 
 /// Compression by Zstandard (RFC 8878), one frame per call.
 public enum Zstandard {
-    /// Fast, and within a few percent of the default's ratio on what workflows record.
+    /// The compression level. It is fast, and within a few percent of the default level's ratio on workflow data.
     public static let level: Int32 = 1
 
-    /// - Returns: nil where the result would not be shorter than `bytes`.
+    /// Compresses bytes into one frame.
+    /// - Returns: nil if the result would not be shorter than `bytes`.
     public static func compress(_ bytes: [UInt8]) -> [UInt8]? {
         var size = 0
         let compressed = [UInt8](unsafeUninitializedCapacity: ZSTD_compressBound(bytes.count)) { buffer, count in
@@ -17,8 +18,10 @@ public enum Zstandard {
         return ZSTD_isError(size) == 0 && size < bytes.count ? compressed : nil
     }
 
-    /// - Parameter sizeLimit: in bytes; what says that it is longer is refused before memory is reserved for it.
-    /// - Returns: nil where `bytes` are no such frame, are damaged, or hold more than `sizeLimit`.
+    /// Decompresses one frame.
+    /// - Parameter sizeLimit: the maximum output size, in bytes. A frame that declares more is rejected before memory
+    ///   is allocated.
+    /// - Returns: nil if `bytes` is not a valid frame, or if its content exceeds `sizeLimit`.
     public static func decompress(_ bytes: [UInt8], sizeLimit: Int) -> [UInt8]? {
         let stated = bytes.withUnsafeBytes { ZSTD_getFrameContentSize($0.baseAddress, $0.count) }
         // Unknown and broken sizes are the two largest numbers.

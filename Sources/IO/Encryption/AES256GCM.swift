@@ -1,7 +1,8 @@
 import CCrypto
 
-/// Authenticated encryption by AES-256 in Galois/Counter Mode (NIST SP 800-38D): whoever does not have the key neither
-/// reads nor changes what is sealed.
+/// Authenticated encryption with AES-256 in Galois/Counter Mode (NIST SP 800-38D).
+///
+/// Without the key, sealed data can be neither read nor modified undetected.
 public struct AES256GCM: Sendable {
     public static let keyByteCount = 32
     public static let nonceByteCount = 12
@@ -15,10 +16,11 @@ public struct AES256GCM: Sendable {
         self.key = key
     }
 
+    /// Encrypts and authenticates bytes.
     /// - Parameters:
-    ///   - nonce: `nonceByteCount` bytes, never the same for two different texts under one key.
-    ///   - header: is not hidden, and has to be the same to open it.
-    /// - Returns: as many bytes as `plain`, and the tag behind them; nil where the library has no memory.
+    ///   - nonce: `nonceByteCount` bytes. Never use one nonce for two different plaintexts under the same key.
+    ///   - header: associated data, which is authenticated but not encrypted. `open` needs the same header.
+    /// - Returns: the ciphertext, which is as long as `plain`, followed by the tag. Nil if memory allocation fails.
     public func seal(_ plain: [UInt8], nonce: [UInt8], header: [UInt8]) -> [UInt8]? {
         precondition(nonce.count == Self.nonceByteCount, "a nonce of \(nonce.count) bytes")
         return withContext { context in
@@ -38,8 +40,9 @@ public struct AES256GCM: Sendable {
         }
     }
 
-    /// - Parameter sealed: what `seal` returned.
-    /// - Returns: nil unless it was sealed so: with this key, nonce and header.
+    /// Verifies and decrypts bytes.
+    /// - Parameter sealed: the result of `seal`.
+    /// - Returns: nil unless the bytes were sealed with this key, nonce and header.
     public func open(_ sealed: [UInt8], nonce: [UInt8], header: [UInt8]) -> [UInt8]? {
         guard nonce.count == Self.nonceByteCount, sealed.count >= Self.tagByteCount else { return nil }
         let count = sealed.count - Self.tagByteCount

@@ -1,5 +1,7 @@
-/// How long to wait before trying again: doubling from `delayMin` to `delayMax` or another limit, each a random one of its upper half,
-/// so that many who lost the same peer do not come back together.
+/// Exponential backoff with jitter.
+///
+/// The delay doubles from `delayMin` up to `delayMax` or another limit. Each delay is drawn from the upper half of its
+/// range, so that nodes that lost the same peer do not all retry together.
 public struct Backoff: Sendable {
     public static let delayMin: Duration = .milliseconds(50)
     public static let delayMax: Duration = .seconds(1)

@@ -1,5 +1,6 @@
-/// The calls on files that the log and the snapshots make, so that a simulated disk can stand in. All of them block:
-/// they are made on a worker, never on a loop.
+/// The file operations that the log and the snapshots use, so that a simulated disk can replace the real one.
+///
+/// All calls block. Make them on a worker, never on an event loop.
 public protocol FileSystem: Sendable {
     /// Creates the directory and its parents, and syncs each parent that got a new entry.
     func createDirectory(_ path: String) throws(FileError)
@@ -8,15 +9,15 @@ public protocol FileSystem: Sendable {
     func exists(_ path: String) -> Bool
     /// Opens for reading and writing.
     func open(_ path: String, create: Bool) throws(FileError) -> any File
-    /// A file; of the machine's own file system also an empty directory.
+    /// Removes a file. The machine's own file system can also remove an empty directory.
     func remove(_ path: String) throws(FileError)
-    /// Atomic; durable only after `syncDirectory`.
+    /// Renames a file atomically. The rename is durable only after `syncDirectory`.
     func rename(_ from: String, to: String) throws(FileError)
     /// Makes the directory's entries durable.
     func syncDirectory(_ directory: String) throws(FileError)
     /// Takes an exclusive lock that ends with the process or with the returned object.
     func lock(_ path: String) throws(FileError) -> any FileLock
-    /// Of the disk that a path is on; nil where there is no limit, or nobody knows it.
+    /// Returns the size and free space of the disk that holds a path, or nil if there is no limit or it is unknown.
     func room(at path: String) -> DiskRoom?
 }
 
@@ -24,17 +25,17 @@ extension FileSystem {
     public func room(at path: String) -> DiskRoom? { nil }
 }
 
-/// In bytes.
+/// The size and free space of a disk, in bytes.
 public struct DiskRoom: Hashable, Sendable {
     public var size: UInt64
-    /// For whom the process runs as.
+    /// The free space that is available to the process's user.
     public var left: UInt64
     public init(size: UInt64, left: UInt64) {
         self.size = size
         self.left = left
     }
 
-    /// What a node keeps for commands that give room back: 64 MiB, and of small disks an eighth.
+    /// The space that a node reserves for commands that free space: 64 MiB, or an eighth of a small disk.
     public var kept: UInt64 { min(64 << 20, size / 8) }
 }
 
@@ -52,8 +53,9 @@ public protocol File: AnyObject, Sendable {
     func truncate(to size: UInt64) throws(FileError)
     /// Makes the data and the size durable (fdatasync).
     func sync() throws(FileError)
-    /// Brings bytes that were written to the disk and waits, so that a later `sync` finds little to do. By itself it
-    /// promises nothing. For files without a disk under them it does nothing.
+    /// Writes a range back to disk and waits, so that a later `sync` has little to do.
+    ///
+    /// This method alone guarantees no durability. It has no effect on files that are not backed by a disk.
     func writeBack(at offset: UInt64, count: Int) throws(FileError)
 }
 
@@ -61,7 +63,7 @@ extension File {
     public func writeBack(at offset: UInt64, count: Int) throws(FileError) {}
 }
 
-/// A failed call on a file, with what was tried.
+/// An error from a file operation, which names that operation.
 public struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     public var operation: String
     public var path: String
@@ -75,7 +77,7 @@ public struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String { "\(operation) \(path): \(systemErrorText(errno))" }
 }
 
-/// A thread for blocking calls, or its simulation. Work runs one piece after the other, in order.
+/// A real or simulated thread for blocking calls. It runs work serially, in order.
 public protocol Worker: Sendable {
     /// Runs `work` off the loop, then `completion` on `loop`. Any thread.
     func submit(

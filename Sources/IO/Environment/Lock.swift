@@ -26,7 +26,7 @@ public struct Lock<State>: @unchecked Sendable {
         if result != 0 { cannotMakeMutex(result) }
     }
 
-    /// Runs `body` alone with the state. Not recursive.
+    /// Runs `body` with exclusive access to the state. The lock is not recursive.
     @inlinable
     public func withLock<R>(_ body: (inout State) throws -> R) rethrows -> R {
         try storage.withUnsafeMutablePointers { state, mutex in

@@ -1,4 +1,4 @@
-/// Where the library's log lines go. The levels are swift-log's, so a bridge to its `Logger` is one closure.
+/// A destination for the library's log lines. Its levels match swift-log's, so one closure bridges it to a `Logger`.
 public struct FlotillaLogger: Sendable {
     public enum Level: Int, Comparable, Sendable, CaseIterable {
         case trace, debug, info, notice, warning, error, critical
@@ -6,11 +6,11 @@ public struct FlotillaLogger: Sendable {
     }
 
     public typealias Metadata = KeyValuePairs<String, String>
-    /// Takes one line. Called on any thread, loops included: it must not block for long.
+    /// Receives one line. It is called on any thread, including event loops, so it must not block for long.
     public typealias Sink =
         @Sendable (_ level: Level, _ message: String, _ metadata: Metadata) -> Void
 
-    /// Lines below this level are not even made.
+    /// The minimum level. Lines below it are not formatted.
     public let level: Level
     private let sink: Sink?
 
@@ -24,7 +24,7 @@ public struct FlotillaLogger: Sendable {
         sink = nil
     }
 
-    /// Says nothing.
+    /// A logger that discards all lines.
     public static let silent = FlotillaLogger()
 
     public func log(

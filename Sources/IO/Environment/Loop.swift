@@ -1,4 +1,4 @@
-/// Nanoseconds since some fixed moment before this process; never goes back, not even over a change of the wall clock.
+/// Nanoseconds since a fixed moment before this process started. It never decreases, even if the wall clock changes.
 public struct MonotonicTime: Hashable, Comparable, Sendable, InstantProtocol {
     public let nanoseconds: UInt64
     public init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
@@ -21,7 +21,7 @@ public struct WallTime: Hashable, Comparable, Codable, Sendable {
     public static func < (a: WallTime, b: WallTime) -> Bool { a.nanoseconds < b.nanoseconds }
 }
 
-/// Names one scheduled timer of one loop.
+/// Identifies one scheduled timer of one loop.
 public struct TimerToken: Hashable, Sendable {
     public let rawValue: UInt64
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -45,7 +45,7 @@ public protocol Loop: SerialExecutor {
     func cancel(_ timer: TimerToken)
     /// Traps anywhere but on the loop.
     func preconditionOnLoop()
-    /// Runs `work` outside of the loop, on a thread of Swift's pool or of what stands for it. Any thread.
+    /// Runs `work` off the loop, on Swift's cooperative thread pool or its substitute. Any thread.
     func executeOnPool(_ work: @escaping @Sendable () -> Void)
 }
 

@@ -1,8 +1,8 @@
 extension Loop {
-    /// Suspends the calling task, not the loop, until the loop's clock has reached `deadline`. Any task.
+    /// Suspends the calling task, not the loop, until the loop's clock reaches `deadline`. Any task can call it.
     ///
-    /// On a loop that has shut down nothing wakes it but cancellation.
-    /// - Throws: `CancellationError` as soon as the task is cancelled; the timer is given back.
+    /// If the loop has shut down, only cancellation wakes the task.
+    /// - Throws: `CancellationError` as soon as the task is cancelled. The timer is then cancelled too.
     public func sleep(until deadline: MonotonicTime) async throws {
         guard now < deadline else { return try Task.checkCancellation() }
         let (woken, cancel) = promise(fulfilledAt: deadline, with: ())
@@ -19,8 +19,9 @@ extension Loop {
         try await sleep(until: now.advanced(by: duration))
     }
 
-    /// A promise that gets `value` at `deadline` unless it is fulfilled before. Any thread.
-    /// - Returns: the promise, and what gives the timer back (any thread; after the deadline it does nothing).
+    /// Returns a promise that is fulfilled with `value` at `deadline`, unless it is fulfilled earlier. Any thread.
+    /// - Returns: the promise, and a closure that cancels the timer. Any thread can call the closure, which has no
+    ///   effect after the deadline.
     public func promise<Value: Sendable>(
         _ promise: Promise<Value> = Promise<Value>(), fulfilledAt deadline: MonotonicTime,
         with value: Value

@@ -1,9 +1,8 @@
 import Glibc
 
-/// How much memory this process takes, and may take.
+/// The memory use and the memory limit of this process.
 public enum MachineMemory {
-    /// What the process holds of memory that the system cannot take back, in bytes: resident, without pages of files. Zero
-    /// where the system does not say.
+    /// Returns the process's resident memory in bytes, excluding file-backed pages, or 0 if it is unavailable.
     public static func used() -> Int {
         // Resident and shared are the second and third of these numbers, in pages.
         guard let text = read("/proc/self/statm") else { return 0 }
@@ -12,7 +11,7 @@ public enum MachineMemory {
         return max(0, numbers[1] - numbers[2]) * Int(getpagesize())
     }
 
-    /// What it may have: the machine's memory, or what its control group allows, in bytes; nil where the system does not say.
+    /// Returns the machine's memory or the process's cgroup limit, in bytes, or nil if it is unavailable.
     public static func available() -> Int? {
         let machine = Int(sysconf(Int32(_SC_PHYS_PAGES))) * Int(getpagesize())
         let limits = limitFiles(of: read("/proc/self/cgroup") ?? "").compactMap { path in

@@ -1,6 +1,6 @@
 import Glibc
 
-/// Files that last as long as this object, for nodes that are to leave nothing on a disk. Any thread.
+/// An in-memory file system that lasts as long as this object, for nodes that must not write to disk. Thread-safe.
 public final class MemoryFileSystem: FileSystem {
     fileprivate final class Contents: Sendable {
         let bytes = Lock<[UInt8]>([])

@@ -1,16 +1,16 @@
-/// Where peers meet. Frames go out and come in whole; whether one arrives is never certain.
+/// The network between peers. Frames are sent and received whole, and delivery is not guaranteed.
 public protocol Network: Sendable {
     /// Accepts connections on `address` ("host:port"; port 0 takes a free one). Loop only.
     /// - Parameter accept: called on the loop for each connection; it must set the connection's `delegate`.
     func listen(
         on address: String, loop: any Loop, accept: @escaping @Sendable (any FrameConnection) -> Void
     ) throws(NetworkError) -> any NetworkListener
-    /// Starts to connect; the delegate hears of the outcome later. Loop only.
+    /// Starts to connect, and reports the outcome to the delegate later. Loop only.
     func connect(to address: String, loop: any Loop, delegate: any FrameConnectionDelegate) -> any FrameConnection
 }
 
 public protocol NetworkListener: AnyObject, Sendable {
-    /// The address in force, with the port that was chosen.
+    /// The bound address, including the port that was chosen.
     var address: String { get }
     /// Stops accepting. Loop only; idempotent.
     func close()
@@ -21,14 +21,17 @@ public protocol FrameConnection: AnyObject, Sendable {
     var delegate: (any FrameConnectionDelegate)? { get set }
     /// The other end, for logs.
     var remoteAddress: String { get }
-    /// Who the other end is, as a trusted CA has certified it: known from the first frame on. Nil without TLS.
+    /// The peer's identity, as certified by a trusted CA. It is available from the first frame on, and is nil without
+    /// TLS.
     var peerCertificate: PeerCertificate? { get }
-    /// Takes a frame's payload; the connection adds length and checksum.
-    /// - Returns: false, and takes nothing, while more than `writeQueueLimit` bytes wait: the caller keeps or drops it.
+    /// Queues a frame's payload. The connection adds the length and the checksum.
+    /// - Returns: false if more than `writeQueueLimit` bytes are queued. The payload is then not queued, and the caller
+    ///   must keep or drop it.
     func send(_ payload: [UInt8]) -> Bool
-    /// Hands what was sent to the system at once, and not at the end of the loop's turn.
+    /// Passes queued frames to the operating system now, instead of at the end of the loop iteration.
     func flush()
-    /// Closes at once; the delegate hears `connectionDidClose` exactly once, later, on the loop. Idempotent.
+    /// Closes the connection immediately. The delegate later gets `connectionDidClose` exactly once, on the loop.
+    /// Idempotent.
     func close()
 }
 

@@ -1,11 +1,11 @@
 import Dispatch
 import Glibc
 
-/// The threads that tasks without an executor of their own run on, for work that is no task.
+/// Runs work that is not a task on Swift's cooperative thread pool.
 ///
-/// Work waits in one queue, and threads are called one at a time: each calls the next before it begins with something that
-/// leaves more behind. So a burst of short work costs few wake-ups, and nothing waits behind work that takes long. The queue
-/// has no limit of its own, since it holds at most one item for each task that can go on.
+/// Work waits in one queue, and threads are woken one at a time. A thread wakes the next before it starts an item, if
+/// more items remain. A burst of short items therefore needs few wake-ups, and no item waits behind a long one. The
+/// queue has no limit of its own, because it holds at most one item per runnable task.
 public enum Pool {
     /// A closure in a struct, since a list or a lock would wrap a bare one in an allocation each time that it passes.
     private struct Item {
@@ -59,7 +59,7 @@ public enum Pool {
         pthread_getspecific(serverKey).map { Unmanaged<Server>.fromOpaque($0).takeUnretainedValue() }
     }
 
-    /// Runs `work` on one of them.
+    /// Runs `work` on a thread of the pool.
     public static func execute(_ work: @escaping @Sendable () -> Void) {
         let returns = server.map { exchange(&$0.isAboutToReturn, with: false) } ?? false
         let calls = queue.withLock { queue in
@@ -69,8 +69,9 @@ public enum Pool {
         if calls { callThread() }
     }
 
-    /// Says that the task on the calling thread leaves it with the next work that it hands out, or that it does not. No other
-    /// thread is woken for that work, which would cost more than most steps take.
+    /// Declares whether the current task will leave this thread with the next work that it submits.
+    ///
+    /// If so, no other thread is woken for that work, because a wake-up costs more than most steps.
     public static func awaitSuccessor(_ isAwaited: Bool = true) { server?.isAboutToReturn = isAwaited }
 
     private static let threads = DispatchQueue.global()
@@ -98,8 +99,8 @@ public enum Pool {
     }
 }
 
-/// Runs tasks on the pool that `Loop.executeOnPool` reaches: a task that prefers it has left the executor that it
-/// preferred before.
+/// A task executor for the pool that `Loop.executeOnPool` uses. A task that prefers it leaves its previous preferred
+/// executor.
 public final class PoolExecutor: TaskExecutor {
     private let loop: any Loop
 

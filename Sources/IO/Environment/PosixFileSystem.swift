@@ -1,6 +1,6 @@
 import Glibc
 
-/// The machine's files.
+/// The machine's real file system.
 public struct PosixFileSystem: FileSystem {
     /// Only the node's own user and group may read what workflows recorded.
     private static let directoryMode: mode_t = 0o750
@@ -100,11 +100,11 @@ extension FileError {
     }
     /// `FileSystem.lock` failed because another process, or another object in this one, holds the lock.
     public var isLockConflict: Bool { errno == EWOULDBLOCK }
-    /// The system does not let this process do that, to that file.
+    /// Whether the process lacks permission for the operation, or the file system is read-only.
     public var isDenied: Bool { errno == EACCES || errno == EPERM || errno == EROFS }
-    /// A file could not grow: the disk is full, or what the node may use of it.
+    /// Whether the disk is full or the quota is exhausted.
     public var isOutOfSpace: Bool { errno == ENOSPC || errno == EDQUOT }
-    /// No further file can be opened, by this process or by any.
+    /// Whether the process or the system has run out of file descriptors.
     public var isOutOfDescriptors: Bool { errno == EMFILE || errno == ENFILE }
 }
 

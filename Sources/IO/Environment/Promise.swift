@@ -1,7 +1,7 @@
-/// One value that comes once, and at most one task that waits for it.
+/// A value that is set once, and that at most one task awaits.
 ///
-/// The wait has two steps (prepare, register): a value or a cancellation that comes between them, or before both,
-/// is remembered as a state and not lost. Copies are the same promise.
+/// A wait has two steps: prepare and register. A value or a cancellation that arrives before or between them is stored
+/// and not lost. Copies share the same promise.
 public struct Promise<Value: Sendable>: Identifiable, Sendable {
     @usableFromInline
     enum State {
@@ -20,7 +20,7 @@ public struct Promise<Value: Sendable>: Identifiable, Sendable {
     @inlinable
     public init() {}
 
-    /// The same for all copies, and for no other promise while one of them is there.
+    /// An identifier that all copies share, and that is unique while any of them exists.
     public var id: ObjectIdentifier { ObjectIdentifier(state.storage) }
 
     /// Hands over the value. The first one wins. Any thread.

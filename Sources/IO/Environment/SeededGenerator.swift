@@ -1,6 +1,7 @@
-/// Pseudo-random numbers from a seed: the same seed, the same numbers, on every machine.
+/// A seeded pseudo-random number generator, which produces the same sequence on every machine.
 ///
-/// SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014). Not for secrets.
+/// The algorithm is SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014). Do not use
+/// it for secrets.
 public struct SeededGenerator: RandomNumberGenerator, Sendable {
     private var state: UInt64
     public init(seed: UInt64) { state = seed }

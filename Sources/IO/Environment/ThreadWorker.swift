@@ -1,10 +1,11 @@
 import Glibc
 
-/// A thread for calls that block. Its queue has no limit of its own: who submits bounds what is
-/// under way (the log has one batch under way and one that fills).
+/// A thread for blocking calls.
 ///
-/// `@unchecked Sendable`: the variables are touched only between `pthread_mutex_lock` and
-/// `pthread_mutex_unlock`.
+/// Its queue is unbounded, so callers must limit their pending work. The log, for example, has one batch in flight and
+/// one that is filling.
+///
+/// `@unchecked Sendable`: the variables are accessed only between `pthread_mutex_lock` and `pthread_mutex_unlock`.
 public final class ThreadWorker: Worker, @unchecked Sendable {
     private struct Item {
         var work: @Sendable () -> Void

@@ -1,16 +1,17 @@
 import Glibc
 
-/// A worker as the executor of an actor whose methods block.
+/// An executor that runs an actor with blocking methods on a worker.
 ///
-/// Tasks await such an actor's methods as any other's. A loop, which awaits nothing, enters it with `run` and hears of
-/// the end by a call back. Both take their turn in the worker's queue.
+/// Tasks await the actor's methods as usual. An event loop, which cannot await, enters the actor with `run` and gets a
+/// callback on completion. Both kinds of call share the worker's queue.
 public final class WorkerExecutor: SerialExecutor {
     private let worker: any Worker
     public let loop: any Loop
     /// The thread that runs a piece of work just now: the worker's, or in a simulation the only one.
     private let holder = Lock<pthread_t?>(nil)
 
-    /// - Parameter loop: whose clock the actor reads.
+    /// Creates an executor on a worker.
+    /// - Parameter loop: the loop whose clock the actor reads.
     public init(_ worker: any Worker, loop: any Loop) {
         self.worker = worker
         self.loop = loop
@@ -28,7 +29,8 @@ public final class WorkerExecutor: SerialExecutor {
             }, then: completion, on: loop)
     }
 
-    /// After the worker was shut down a job is dropped, as its other work is: who awaits must have ended before.
+    /// Queues a job. Jobs are dropped after the worker has shut down, so all tasks that await the actor must finish
+    /// before that.
     public func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         run({ job.runSynchronously(on: self.asUnownedSerialExecutor()) }, then: {}, on: loop)

@@ -1,4 +1,4 @@
-/// What went over a network's connections since it was made.
+/// The traffic counters of a network since it was created.
 public struct NetworkMetrics: Hashable, Sendable {
     public var framesIn: UInt64 = 0
     public var framesOut: UInt64 = 0

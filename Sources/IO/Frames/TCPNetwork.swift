@@ -21,7 +21,7 @@ public final class TCPNetwork: Network {
         (self.idleTimeout, self.tls) = (idleTimeout, tls)
     }
 
-    /// Any thread.
+    /// The current traffic counters. Any thread.
     public var metrics: NetworkMetrics { counted.withLock { $0 } }
 
     public func listen(

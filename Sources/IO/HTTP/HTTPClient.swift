@@ -1,15 +1,15 @@
 import CCurl
 
-/// Sends one request and waits for the answer: for the command line only, since it blocks its
-/// thread.
+/// A blocking HTTP client that sends one request and waits for the response. Use it only for the command line.
 public enum HTTPClient {
-    /// A longer answer is an error.
+    /// The maximum response size, in bytes. A longer response is an error.
     public static let responseBytesMax = 64 * 1024 * 1024
 
+    /// Sends a request, and waits for the response.
     /// - Parameters:
-    ///   - url: http or https; redirects are not followed.
-    ///   - timeout: for the whole exchange.
-    /// - Returns: what the server answered, whatever the status.
+    ///   - url: an http or https URL. Redirects are not followed.
+    ///   - timeout: the timeout of the whole exchange.
+    /// - Returns: the response, whatever its status.
     public static func send(
         method: String, url: String, body: [UInt8]? = nil,
         headers: [(name: String, value: String)] = [], timeout: Duration
@@ -114,7 +114,7 @@ public enum HTTPClient {
     }
 }
 
-/// Why there is no answer.
+/// The reason why a request got no response.
 public struct HTTPClientError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable { case invalidRequest, connectFailed, timedOut, failed }
     public var code: Code

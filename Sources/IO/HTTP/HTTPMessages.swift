@@ -1,9 +1,10 @@
-/// A request, whole.
+/// A complete HTTP request.
 public struct HTTPRequest: Sendable {
     /// Upper case, such as "GET".
     public var method: String
-    /// Percent-decoded; starts with "/", or is "*" for OPTIONS. A "/" that was escaped within a
-    /// segment looks like any other here: who needs to know uses `segments`.
+    /// The percent-decoded path. It starts with "/", or is "*" for OPTIONS.
+    ///
+    /// An escaped "/" within a segment looks like a separator here. Use `segments` to tell them apart.
     public var path: String
     /// The path's parts between slashes, each percent-decoded on its own; empty ones are left out.
     public var segments: [String]
@@ -28,28 +29,27 @@ public struct HTTPRequest: Sendable {
         self.body = body
     }
 
-    /// The first header of that name, in any case.
+    /// Returns the first header with this name, compared case-insensitively.
     public func header(_ name: String) -> String? {
         let name = name.lowercased()
         return headers.first { $0.name == name }?.value
     }
 
-    /// All headers of that name as one, as lists may be divided (RFC 9110, 5.3); nil where there is none.
+    /// Returns all headers with this name, combined into one list (RFC 9110, 5.3), or nil if there are none.
     public func list(_ name: String) -> String? {
         let name = name.lowercased()
         let values = headers.filter { $0.name == name }.map(\.value)
         return values.isEmpty ? nil : values.joined(separator: ",")
     }
 
-    /// The client reads server-sent events, as a browser's EventSource does.
+    /// Whether the client accepts server-sent events, as a browser's EventSource does.
     public var wantsEvents: Bool { list("accept")?.contains("text/event-stream") ?? false }
 
     /// The first query value of that name.
     public func query(_ name: String) -> String? { query.first { $0.name == name }?.value }
 }
 
-/// An answer. The server adds Content-Length, Connection and Date; what a handler says of those is
-/// left out.
+/// An HTTP response. The server sets Content-Length, Connection and Date, and ignores a handler's values for them.
 public struct HTTPResponse: Sendable {
     /// 200 to 599.
     public var status: Int
@@ -72,8 +72,9 @@ public struct HTTPResponse: Sendable {
             body: Array(text.utf8))
     }
 
-    /// For a client of server-sent events in place of an error that passes: it connects again after each answer with 200,
-    /// and never after another status.
+    /// Returns a response that makes a server-sent events client reconnect after a transient error.
+    ///
+    /// Such a client reconnects after a response with status 200, and never after any other status.
     public static func retryingEvents(_ reason: String) -> HTTPResponse {
         let comment = reason.split(whereSeparator: \.isNewline).joined(separator: " ")
         return HTTPResponse(

@@ -1,33 +1,37 @@
-/// What an HTTP server takes from its clients.
+/// The size, connection and time limits of an HTTP server.
 public struct HTTPServerLimits: Sendable {
     /// Longer bodies are answered with 413.
     public var bodyBytesMax = 8 * 1024 * 1024
-    /// Of the bodies of all requests that are being read or handled; more are answered with 503.
+    /// The maximum total size of the request bodies that are being read or handled. Further requests are answered with
+    /// 503.
     public var allBodiesBytesMax = 256 * 1024 * 1024
-    /// Where another client comes, the connection that has waited longest for a request is closed; where none waits, the
-    /// client is answered with 503.
+    /// The maximum number of connections.
+    ///
+    /// At the limit, a new client replaces the connection that has been idle longest. If none is idle, the client gets
+    /// 503.
     public var connectionsMax = 1024
-    /// Paths that are answered also then, so that a busy server is not taken for a dead one.
+    /// Paths that are served even at the connection limit, so that a busy server is not mistaken for a dead one.
     public var alwaysAnswered: Set<String> = []
-    /// For a request's head, from its first byte (or, for the first, from the connection); then
-    /// 408.
+    /// The timeout for a request's headers, after which the server answers with 408.
+    ///
+    /// It counts from the request's first byte, or from the connection's start for the first request.
     public var headerTimeout: Duration = .seconds(10)
-    /// For a request's body, in all; then 408.
+    /// The total timeout for a request's body, after which the server answers with 408.
     public var bodyTimeout: Duration = .seconds(60)
-    /// Between two requests of a connection, and for a client to read what it asked for; then the
-    /// connection closes.
+    /// The time that a connection can be idle between requests, or that a client can take to read a response, before
+    /// the connection is closed.
     public var idleTimeout: Duration = .seconds(60)
 
     public init() {}
 }
 
-/// An HTTP/1.1 server for people and their tools: keep-alive, pipelining, chunked bodies. Requests
-/// of one connection are handled one after the other, those of different connections at the same
-/// time.
+/// An HTTP/1.1 server with keep-alive, pipelining and chunked bodies.
+///
+/// The requests of one connection are handled serially, and those of different connections concurrently.
 public final class HTTPServer: Sendable {
     public typealias Handler = @Sendable (HTTPRequest) async -> HTTPResponse
 
-    /// The address in force, with the port that was chosen.
+    /// The bound address, including the port that was chosen.
     public let address: String
     private let core: HTTPServerCore
     private let handler: Handler
@@ -85,8 +89,10 @@ public final class HTTPServer: Sendable {
         await core.allClosed.wait()
     }
 
-    /// Takes no more connections and requests, and closes each connection once its request is answered. Returns when all
-    /// are closed, or after `limit`; `stop()` closes the rest. May be called again, for more time.
+    /// Stops accepting connections and requests, and closes each connection after its current request is answered.
+    ///
+    /// This method returns when all connections are closed, or after `limit`. `stop()` closes the rest. You can call it
+    /// again to wait longer.
     public func drain(within limit: Duration) async {
         await core.loop.run { [core] in core.drain(within: limit) }.wait()
     }

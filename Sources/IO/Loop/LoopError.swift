@@ -1,4 +1,4 @@
-/// Why a loop cannot work.
+/// An error that prevents an event loop from running.
 public struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable { case cannotStart }
     public var code: Code

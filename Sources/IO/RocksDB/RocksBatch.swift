@@ -1,6 +1,6 @@
 import CRocksDB
 
-/// Changes that a `RocksDatabase` makes all together or not at all.
+/// Changes that a `RocksDatabase` applies atomically.
 public struct RocksBatch: ~Copyable {
     private let functions: flotilla_rocksdb
     private let families: [OpaquePointer]
@@ -24,7 +24,7 @@ public struct RocksBatch: ~Copyable {
         key.withChars { functions.writebatch_delete_cf(pointer, families[family + 1], $0, $1) }
     }
 
-    /// Removes the members with keys from `start` on and before `end`.
+    /// Removes the entries with keys in `start ..< end`.
     public func remove(from start: [UInt8], before end: [UInt8], in family: Int) {
         start.withChars { start, startCount in
             end.withChars {

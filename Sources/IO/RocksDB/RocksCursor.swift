@@ -1,7 +1,8 @@
 import CRocksDB
 
-/// A reader of one column family, which sees it as it was when the reader was made. One thread at a time; it must go
-/// before the database is closed.
+/// An iterator over a snapshot of one column family.
+///
+/// Use it from one thread at a time, and release it before the database is closed.
 public final class RocksCursor {
     private let database: RocksDatabase
     private let options: OpaquePointer
@@ -38,7 +39,7 @@ public final class RocksCursor {
         end.deallocate()
     }
 
-    /// The next member; nil behind the last one.
+    /// Returns the next entry, or nil after the last one.
     public func next() throws(RocksDBError) -> (key: [UInt8], value: [UInt8])? {
         guard let member = try current() else { return nil }
         database.functions.iter_next(iterator)

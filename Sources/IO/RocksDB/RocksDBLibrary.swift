@@ -32,7 +32,7 @@ struct RocksDBLibrary: @unchecked Sendable {
     }
 }
 
-/// What RocksDB, or the lack of it, has to say.
+/// An error from RocksDB, or from loading the library.
 public struct RocksDBError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
         /// librocksdb is not installed.

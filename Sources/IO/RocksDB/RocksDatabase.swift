@@ -1,21 +1,23 @@
 import CRocksDB
 import Glibc
 
-/// A RocksDB database with a fixed list of column families, by which all calls name them: 0 is the first of the list.
+/// A RocksDB database with a fixed list of column families. Calls identify a family by its index in that list.
 ///
-/// Calls block, and any thread may make them; `close` must be the last one.
-/// `@unchecked Sendable`: RocksDB synchronises itself, and the pointers here never change.
+/// Calls block, and can be made from any thread. `close` must be the last call.
+///
+/// `@unchecked Sendable`: RocksDB synchronizes itself, and the pointers here never change.
 public final class RocksDatabase: @unchecked Sendable {
-    /// What a database may use of memory and disk.
+    /// The memory and disk limits of a database.
     public struct Options: Hashable, Sendable {
-        /// Bytes written to a column family before they leave memory for a file.
+        /// The size of a column family's memtable in bytes, above which it is flushed to a file.
         public var writeBufferBytes = 16 << 20
-        /// Bytes of files that are kept in memory for readers.
+        /// The size of the block cache, in bytes.
         public var cacheBytes = 8 << 20
         /// Bytes of the write-ahead log above which the column families that hold it back are flushed.
         public var writeAheadLogBytes: UInt64 = 128 << 20
-        /// Opens with what stands before a damage of the write-ahead log, instead of refusing it: for data that is written
-        /// without being synced, and that its owner can write again.
+        /// Whether to recover the records before a corruption in the write-ahead log, instead of failing to open.
+        ///
+        /// Use it for data that is written without syncing, and that its owner can write again.
         public var keepsWhatIsBeforeDamage = false
         public init() {}
     }
@@ -59,8 +61,10 @@ public final class RocksDatabase: @unchecked Sendable {
         precondition(families.count == names.count, "RocksDB opened \(families.count) of \(names)")
     }
 
-    /// One whose last write has failed is left as it is, since versions with assertions, such as Debian's, end the process
-    /// where it is closed (RocksDB's pull request 12448): it can be opened again by another process.
+    /// Closes the database.
+    ///
+    /// A database whose last write failed is left open, and only another process can reopen it. Closing it would abort
+    /// the process in RocksDB builds with assertions, such as Debian's (RocksDB pull request 12448).
     public func close() {
         guard !hasFailed.withLock({ $0 }) else { return }
         for family in families { functions.column_family_handle_destroy(family) }
@@ -82,10 +86,11 @@ public final class RocksDatabase: @unchecked Sendable {
 
     // MARK: Writing
 
-    /// Writes all of `batch` or nothing.
-    /// - Throws: `diskFull` where it may be tried again: RocksDB looks for room by itself, and goes on once there is some.
-    /// - Parameter isSynced: durable on return; else it is in memory alone until `flush`. Only those that are synced use the
-    ///   write-ahead log: one that had no room cannot always be gone on with, while a flush begins a new file each time.
+    /// Writes `batch` atomically.
+    /// - Throws: `diskFull` if you can retry. RocksDB checks for free space by itself, and resumes when there is some.
+    /// - Parameter isSynced: whether the batch is durable on return. If false, it is only in memory until `flush`. Only
+    ///   synced writes use the write-ahead log, because that log cannot always be resumed after a full disk, while a
+    ///   flush always starts a new file.
     public func write(_ batch: borrowing RocksBatch, isSynced: Bool) throws(RocksDBError) {
         let options = functions.writeoptions_create()
         defer { functions.writeoptions_destroy(options) }
@@ -134,14 +139,15 @@ public final class RocksDatabase: @unchecked Sendable {
         return Array(UnsafeRawBufferPointer(start: bytes, count: count))
     }
 
-    /// The members with keys from `start` on and before `end`, in ascending order. Every block that is read is checked
-    /// against its checksum.
-    /// - Parameter end: nil for no end.
+    /// Returns a cursor over the entries with keys in `start ..< end`, in ascending order.
+    ///
+    /// Every block that is read is verified against its checksum.
+    /// - Parameter end: the exclusive upper bound, or nil for none.
     public func cursor(in family: Int, from start: [UInt8] = [], before end: [UInt8]? = nil) -> RocksCursor {
         RocksCursor(self, family, from: start, before: end)
     }
 
-    /// The last member whose key is in `start ..< end`.
+    /// Returns the last entry whose key is in `start ..< end`.
     public func last(
         in family: Int, from start: [UInt8], before end: [UInt8]
     ) throws(RocksDBError) -> (key: [UInt8], value: [UInt8])? {

@@ -1,15 +1,15 @@
 import CCrypto
 import Glibc
 
-/// Who is at the other end of a connection, as a trusted CA has certified it.
+/// The identity of a connection's peer, as certified by a trusted CA.
 public struct PeerCertificate: Hashable, Sendable {
     /// The subject's common name.
     public var commonName: String?
-    /// Names of machines, such as "node1.example.org" or "*.example.org".
+    /// The DNS names, such as "node1.example.org" or "*.example.org".
     public var dnsNames: [String] = []
-    /// Such as "10.0.0.1" or "fd00::1".
+    /// The IP addresses, such as "10.0.0.1" or "fd00::1".
     public var ipAddresses: [String] = []
-    /// Such as "spiffe://example.org/worker".
+    /// The URIs, such as "spiffe://example.org/worker".
     public var uris: [String] = []
     /// When it expires.
     public var notAfter: WallTime

@@ -1,7 +1,8 @@
 import Glibc
 
 extension [UInt8] {
-    /// The offset of the first place at or behind `start` where `number` stands, little-endian; nil if there is none.
+    /// Returns the first offset at or after `start` that holds `number` in little-endian order, or nil if there is
+    /// none.
     public func firstOffset(of number: UInt32, from start: Int) -> Int? {
         withUnsafeBytes { bytes in
             guard let base = bytes.baseAddress else { return nil }

@@ -1,4 +1,4 @@
-/// Why bytes are not the message that was expected.
+/// An error from decoding a protobuf message.
 public struct WireError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Code: String, Sendable {
         case truncated, varintTooLong, invalidTag, wrongWireType, invalidText, invalidValue, unknownField, tooDeep
@@ -97,7 +97,7 @@ public struct ProtobufReader: Sendable {
         return buffer.withUnsafeBufferPointer { Array(UnsafeBufferPointer(rebasing: $0[range])) }
     }
 
-    /// Lends the bytes to `body`, for values that need no array.
+    /// Passes the field's bytes to `body` without copying them to an array.
     @inlinable
     public mutating func withBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) throws(WireError) -> Value {
         let range = try lengthDelimited()
@@ -119,7 +119,7 @@ public struct ProtobufReader: Sendable {
         return ProtobufReader(buffer, from: range.lowerBound, to: range.upperBound)
     }
 
-    /// One member of a repeated number, packed or not; appends all that it holds.
+    /// Reads one occurrence of a repeated numeric field, packed or not, and appends its values.
     public mutating func packed(into values: inout [UInt64]) throws(WireError) {
         guard wireType == 2 else {
             values.append(try varint())
@@ -129,7 +129,7 @@ public struct ProtobufReader: Sendable {
         while !inner.isAtEnd { values.append(try inner.rawVarint()) }
     }
 
-    /// Passes over the field's value: what a newer sender added.
+    /// Skips the field's value, such as a field that a newer sender added.
     public mutating func skip() throws(WireError) {
         switch wireType {
         case 0: _ = try rawVarint()

@@ -5,7 +5,7 @@
 public struct ProtobufWriter: Sendable {
     @usableFromInline var content: [UInt8]
 
-    /// What was written.
+    /// The bytes that were written.
     @inlinable public var bytes: [UInt8] { content }
 
     @inlinable
@@ -52,7 +52,7 @@ public struct ProtobufWriter: Sendable {
         if !value.isEmpty { bytesAlways(field, value) }
     }
 
-    /// For members of repeated fields and of `optional`s, where empty means something.
+    /// Writes bytes even if they are empty, for repeated and `optional` fields in which an empty value is meaningful.
     @inlinable
     public mutating func bytesAlways(_ field: Int, _ value: [UInt8]) {
         appendVarint(UInt64(field) << 3 | 2)
@@ -105,14 +105,14 @@ public struct ProtobufWriter: Sendable {
         }
     }
 
-    /// Begins a nested message whose size is known: the fields behind it have to take so many bytes.
+    /// Begins a nested message of a known size. The following fields must take exactly `byteCount` bytes.
     @inlinable
     public mutating func beginMessage(_ field: Int, byteCount: Int) {
         appendVarint(UInt64(field) << 3 | 2)
         appendVarint(UInt64(byteCount))
     }
 
-    /// What a number takes, in bytes, without its field's tag.
+    /// Returns the encoded size of a number in bytes, excluding the field's tag.
     @inlinable
     public static func varintSize(_ value: UInt64) -> Int { (70 - (value | 1).leadingZeroBitCount) / 7 }
 

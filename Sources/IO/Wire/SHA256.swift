@@ -1,6 +1,6 @@
 import CCrypto
 
-/// A SHA-256 hash (FIPS 180-4): whoever does not have the bytes cannot make others with the same one.
+/// A SHA-256 hash (FIPS 180-4).
 public struct SHA256Digest: Hashable, Sendable, CustomStringConvertible {
     public static let byteCount = 32
 
@@ -18,7 +18,7 @@ public struct SHA256Digest: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// A hash that was written down; nil if these are not as many bytes as one has.
+    /// Creates a digest from its stored bytes, or returns nil if their number is wrong.
     public init?(_ bytes: [UInt8]) {
         guard bytes.count == Self.byteCount else { return nil }
         self.bytes = bytes
