@@ -5,11 +5,11 @@ public import FlotillaRaft
 // The few types of the layers below that users name. The layers themselves are not re-exported: their names
 // (`Network`, `Operation`, `Entry`) would get in the way of others.
 
-/// A machine of the fleet, named by its operator, from 1 on.
+/// The ID of a node in the fleet. The operator assigns it, starting at 1.
 public typealias NodeID = FlotillaRaft.NodeID
-/// How groups behave in time and space; see `NodeConfiguration.groups`.
+/// The timeouts and size limits of Raft groups. See `NodeConfiguration.groups`.
 public typealias GroupSettings = FlotillaActors.GroupSettings
-/// Where log lines go; its levels are those of swift-log. See `NodeConfiguration.logger`.
+/// A destination for log lines, with the same levels as swift-log. See `NodeConfiguration.logger`.
 public typealias FlotillaLogger = FlotillaIO.FlotillaLogger
-/// Who leads a group, as one node knows it.
+/// The leader of a group, as seen by one node.
 public typealias LeaderChange = FlotillaActors.LeaderChange
