@@ -310,6 +310,9 @@ public final class NodeCore: Sendable {
     /// Returns the time since the last message from a node. Loop only.
     public func silence(of node: NodeID) -> Duration? { transport.assumeOnLoop { $0.silence(of: node) } }
 
+    /// The boot of a node's process, as last heard. Loop only.
+    package func boot(of node: NodeID) -> UInt64? { transport.assumeOnLoop { $0.peers[node]?.boot } }
+
     /// Returns this node's counters since it started.
     public func counters() async -> (scheduler: SchedulerMetrics, transport: TransportMetrics) {
         await onLoop { [scheduler, transport] in

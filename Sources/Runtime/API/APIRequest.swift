@@ -74,6 +74,7 @@ extension HTTPRequest {
             }
             filter.status = status
         }
+        filter.idPrefix = text("idPrefix")
         filter.attributes = try attributes()
         filter.startedFrom = try moment("startedFrom")
         filter.startedBefore = try moment("startedBefore")

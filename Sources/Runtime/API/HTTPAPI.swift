@@ -228,7 +228,9 @@ package struct HTTPAPI: Sendable {
     }
 
     /// The query parameters of what concerns some of all workflows.
-    private static let filterNames = ["status", "type", "attribute", "startedFrom", "startedBefore", "namespace"]
+    private static let filterNames = [
+        "status", "type", "idPrefix", "attribute", "startedFrom", "startedBefore", "namespace",
+    ]
 
     private func versions(_ request: HTTPRequest) async throws -> HTTPResponse {
         try request.allowQuery()

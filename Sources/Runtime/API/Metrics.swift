@@ -30,7 +30,7 @@ package enum Metrics {
                 (["status": "continued"], UInt64(counts.continued)),
             ])
         page.gauge(
-            "flotilla_workflows_owned", "Running workflows that this node runs.",
+            "flotilla_workflows_owned", "Running workflows that this node owns, without dormant ones.",
             UInt64(counts.owned))
         let groupFigures: [(String, String, @Sendable (NodeStatus.Group) -> UInt64)] = [
             ("term", "The Raft term.", { $0.term }),

@@ -11,6 +11,7 @@ enum ListCommands {
             "status", "STATUS",
             "only " + WorkflowStatus.allCases.map(\.description).joined(separator: ", ") + " ones"),
         .value("type", "TYPE", "only those of a type"),
+        .value("id-prefix", "TEXT", "only those whose ID starts with this text"),
         SharedOptions.attributes("only those with all of these attributes"),
         .value("started-from", "TIME", "only those started then or later, such as 2026-11-22T08:00:00Z"),
         .value("started-before", "TIME", "only those started before"),
@@ -57,7 +58,7 @@ enum ListCommands {
         [
             ("status", options.string("status")), ("type", options.string("type")),
             ("startedFrom", options.string("started-from")), ("startedBefore", options.string("started-before")),
-            ("namespace", options.string("namespace")),
+            ("idPrefix", options.string("id-prefix")), ("namespace", options.string("namespace")),
         ] + (try SharedOptions.attributes(options).map { ("attribute", "\($0.name)=\($0.value)") })
     }
 }

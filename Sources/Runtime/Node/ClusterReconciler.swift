@@ -132,10 +132,7 @@ struct ClusterReconciler: Sendable {
     private func remove(_ group: RaftGroup, because reason: String) async -> Bool {
         // What the history of checkpoints holds of it goes first: where this node ends in between, the group is still there
         // to be asked again. One that has stopped cannot say.
-        let histories = try? await group.withState { machine in
-            (machine as? WorkflowStateMachine)?.checkpointedRuns ?? []
-        }
-        if let histories { machines.checkpoints.append(histories.map { .remove($0) }) }
+        try? await group.withState { ($0 as? WorkflowStateMachine)?.removeHistories() }
         do {
             try await core.remove(group.identity.group, because: GroupError(.stopped, reason))
         } catch {

@@ -5,20 +5,22 @@ import FlotillaRuns
 package import FlotillaValues
 import FlotillaWorkflows
 
-/// What a node looks after in the execution clusters that it leads: executors that are gone, and runs that are kept no
-/// longer. A group is looked at when something in it has changed, when a node that it has a member on is lost, or when the
+/// What a node looks after in the execution clusters that it leads: executors that are gone, runs that need an owner, and
+/// runs that are kept no longer. A group is looked at when something in it has changed, when a node that it has a member on is lost, or when the
 /// time of a run is over; one that stands still costs nothing. Where that is many groups at once they take turns.
 package final class LeaderDuties: Sendable {
     private struct State {
         /// To be looked at with the next ticks.
         var noted = GroupQueue()
-        /// When runs are kept no longer, by the wall clock.
+        /// When runs wake or are kept no longer, by the wall clock.
         var due = DueTimes()
         /// When what was proposed is looked for, by the loop's clock: a leader may lose its place before it is applied.
         var awaited = DueTimes()
         /// As of the last tick.
         var members: Set<NodeID> = []
         var silent: Set<NodeID> = []
+        /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
+        var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
 
     private let state = Lock(State())
@@ -40,7 +42,7 @@ package final class LeaderDuties: Sendable {
     /// With every tick of the node, on its loop.
     /// - Parameter members: the nodes that belong to the fleet; none where that is not known yet.
     package func tick(_ core: NodeCore, members: Set<NodeID>) {
-        for node in losses(core, members) {
+        for node in losses(core, members) + restarts(core, members) {
             let groups = core.groups(on: node)
             state.withLock { $0.noted.add(groups) }
         }
@@ -66,6 +68,27 @@ package final class LeaderDuties: Sendable {
         }
     }
 
+    /// - Returns: the nodes whose new process has now had the executor timeout to register, once each.
+    private func restarts(_ core: NodeCore, _ members: Set<NodeID>) -> [NodeID] {
+        let now = core.loop.now
+        return state.withLock { state in
+            var restarted: [NodeID] = []
+            for node in members where node != core.node {
+                guard let boot = core.boot(of: node) else { continue }
+                if state.boots[node]?.number != boot { state.boots[node] = (boot, now) }
+                guard let since = state.boots[node]?.since, since.duration(to: now) > executorTimeout else { continue }
+                state.boots[node]?.since = nil
+                restarted.append(node)
+            }
+            return restarted.sorted()
+        }
+    }
+
+    /// Whether the executor's process has ended, and its successor is still catching up. It answers heartbeats meanwhile.
+    private func isReplaced(_ executor: WorkflowStateMachine.Executor) -> Bool {
+        state.withLock { $0.boots[executor.node].map { $0.since == nil && $0.number > executor.boot } ?? false }
+    }
+
     private func isSilent(_ node: NodeID, _ core: NodeCore) -> Bool {
         node != core.node && core.silence(of: node).map { $0 > executorTimeout } ?? false
     }
@@ -73,32 +96,33 @@ package final class LeaderDuties: Sendable {
     private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>) {
         // Members of the first version know nothing of archives.
         let mayArchive = core.featureLevel.agreed >= FeatureLevel.places
+        let mayAssign = core.featureLevel.agreed >= FeatureLevel.growth
         let group = core.hosted[id]
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
-            guard let machine = machine as? WorkflowStateMachine else { return ([], RetentionKeeper.Duty.nothing) }
+            guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }
             var operations = machine.executors.filter { executor in
                 guard executor.isAlive, executor.node != core.node else { return false }
                 return configuration.replica(on: executor.node) == nil
                     || !members.isEmpty && !members.contains(executor.node) || isSilent(executor.node, core)
+                    || executor.ownedRuns > 0 && isReplaced(executor)
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
             let duty = retention.duty(in: machine, of: id, now: core.loop.now, wallNow: core.loop.wallNow)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
-            for case .ask(let operation) in [duty, archiving] { operations.append(operation) }
-            if case .nothing = duty { return (operations, archiving) }
-            return (operations, duty)
+            let assigning =
+                mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
+            for case .ask(let operation) in [duty, archiving, assigning] { operations.append(operation) }
+            return (operations, [duty, archiving, assigning])
+        }
+        var (due, isAwaited) = (Int64?.none, found?.hasProposed ?? false)
+        for duty in found?.result ?? [] {
+            if case .later(let time) = duty { due = min(due ?? time, time) }
+            if case .asked = duty { isAwaited = true }
         }
         state.withLock { state in
-            switch found {
-            case (_, .later(let time))?: state.due.set(time, of: id)
-            case (_, .nothing)?, (_, .ask)?, (_, .asked)?, nil: state.due.remove(id)
-            }
+            if let due { state.due.set(due, of: id) } else { state.due.remove(id) }
+            guard isAwaited else { return state.awaited.remove(id) }
             // What is applied is noted as well, and mostly sooner.
-            switch found {
-            case (true, _)?, (_, .asked)?:
-                let time = core.loop.now.advanced(by: RetentionKeeper.retryInterval)
-                state.awaited.set(Int64(clamping: time.nanoseconds), of: id)
-            case (false, _)?, nil: state.awaited.remove(id)
-            }
+            state.awaited.set(Int64(clamping: core.loop.now.advanced(by: LeaderDuty.retryInterval).nanoseconds), of: id)
         }
         if found == nil { retention.forget(id) }
     }

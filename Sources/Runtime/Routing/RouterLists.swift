@@ -22,7 +22,7 @@ extension WorkflowRouter {
             throw WorkflowError(
                 .invalidPage, "'\(after ?? "")' is not where a page begins; take 'next' of the page before it")
         }
-        let groups = try await workflowGroups()
+        let groups = try await workflowGroups(for: filter)
         let start = place
         let answers = await inPortions(groups) { group in
             switch order {
@@ -84,7 +84,7 @@ extension WorkflowRouter {
     }
 
     package func count(_ filter: WorkflowFilter) async throws -> WorkflowCount {
-        let groups = try await workflowGroups()
+        let groups = try await workflowGroups(for: filter)
         let answers = await inPortions(groups) { group in try? await self.perform(CountRuns(filter: filter), in: group)
         }
         var count = WorkflowCount(asOf: .max)
@@ -128,6 +128,15 @@ extension WorkflowRouter {
     package func workflowGroups() async throws -> [GroupID] {
         try await directory.untilHeard(on: core.loop, patience: Self.patience)
         return directory.read { $0.clusters.members.map(\.value.group).sorted() }
+    }
+
+    private func workflowGroups(for filter: WorkflowFilter) async throws -> [GroupID] {
+        let groups = try await workflowGroups()
+        // An older node would ignore the prefix and answer with all of its runs.
+        guard filter.idPrefix == nil || core.featureLevel.agreed >= FeatureLevel.growth else {
+            throw WorkflowError(.unavailable, "filtering by ID prefix works once all nodes are upgraded")
+        }
+        return groups
     }
 
     package func inPortions<Answer: Sendable>(

@@ -56,7 +56,9 @@ extension WorkflowRouter {
         guard !started.existed,
             let engine = try? engines.runningEngine(of: directory.namedGroup(of: id) ?? directory.home(of: id))
         else { return nil }
-        let info = try? await engine.environment.withMachine { $0.state.runs.read(key) { WorkflowInfo($0, key: key) } }
+        let info = try? await engine.environment.withMachine {
+            $0.state.visibleRun(key).map { WorkflowInfo($0, key: key) }
+        }
         return info?.runID == started.runID ? info : nil
     }
 

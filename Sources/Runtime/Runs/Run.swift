@@ -53,14 +53,6 @@ public enum WorkflowStatus: UInt8, Codable, Sendable, CaseIterable, CustomString
 
     /// Whether the body has ended so by itself.
     package var isEndOfBody: Bool { self == .completed || self == .failed || self == .cancelled }
-
-    /// Whether runs stand so for an exception. Parked ones are left out, since they have an index of their own.
-    var isRare: Bool {
-        switch self {
-        case .failed, .terminated, .cancelled, .paused: true
-        case .running, .parked, .completed, .continued: false
-        }
-    }
 }
 
 /// The attempts and the time that a step's value took its owner, on the owner's clock.
@@ -166,13 +158,17 @@ package struct Run: Sendable {
     package var input: [UInt8]
     package let startedAt: Int64
 
-    /// The owner of a running run; kept when it ends.
+    /// The owner of a running run. A dormant or finished run keeps its last one.
     package var owner: NodeID?
-    // These three fit into the padding behind `owner`.
+    // These four fit into the padding behind `owner`.
     package var status: WorkflowStatus
     /// The home of the workflow id, if it is another group, may know where the run is: it hears of the run's removal.
     package var isListed = false
     package var semantics = SemanticsVersion.v1
+    /// The owner's `Executor.tenure` at the assignment. A running run of an earlier tenure is an orphan.
+    package var tenure: UInt32 = 0
+    /// When a dormant run wakes by itself, or `Int64.max` for never. It is 0 for all other runs.
+    package var wakeAt: Int64 = 0
     /// The fencing token. It rises with every assignment.
     package var epoch: UInt64 = 0
     package var steps = BucketedMap<StepKey, Step>()
@@ -236,6 +232,9 @@ package struct Run: Sendable {
         let usual = "application/json"
         return contentType == usual ? usual : contentType
     }
+
+    /// Whether the run is running and only waits. It then has no owner, so a failover does not touch it.
+    package var isDormant: Bool { wakeAt != 0 }
 
     /// The node whose commands the run accepts.
     var recordingNode: NodeID? { owner ?? pausedOwner?.node }

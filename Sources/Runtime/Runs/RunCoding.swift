@@ -76,6 +76,8 @@ extension Run {
             writer.varint(98, pausedOwner.registration)
         }
         if let retryPlan { writer.message(99) { retryPlan.write(to: &$0) } }
+        writer.varint(100, UInt64(tenure))
+        writer.signed(101, wakeAt)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -196,6 +198,8 @@ private struct RunHeader {
     var interruptedAt: Int64 = 0
     var pausedOwner: Run.PausedOwner?
     var retryPlan: RetryPlan?
+    var tenure: UInt32 = 0
+    var wakeAt: Int64 = 0
 
     mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -257,6 +261,8 @@ private struct RunHeader {
         case 99:
             var inner = try reader.message()
             retryPlan = try RetryPlan(from: &inner)
+        case 100: tenure = try reader.uint32()
+        case 101: wakeAt = try reader.signed()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -294,6 +300,7 @@ private struct RunHeader {
         run.worker = worker
         (run.semantics, run.interruptedAt) = (semantics, interruptedAt)
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
+        (run.tenure, run.wakeAt) = (tenure, wakeAt)
         return run
     }
 }

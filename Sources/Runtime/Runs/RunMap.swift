@@ -1,25 +1,40 @@
 package import FlotillaActors
 package import FlotillaValues
+import Synchronization
 
 /// A group's runs. Each has storage of its own: a table has more places than members, and a run takes some hundred bytes.
 package struct RunMap: Sendable {
-    private var runs: BucketedMap<RunKey, Boxed<Run>>
+    /// Counts the runs that were looked up, so that a check can tell how much work a command was.
+    private final class Meter: Sendable {
+        let count = Atomic(0)
+    }
 
-    /// - Parameter minimumBuckets: as of `BucketedMap`.
-    package init(minimumBuckets: Int) { runs = BucketedMap(minimumBuckets: minimumBuckets) }
+    private var runs = BucketedMap<RunKey, Boxed<Run>>()
+    private let meter = Meter()
+
+    package init() {}
+
+    /// How often a run was looked up by its key, in this map and in its copies.
+    package var lookups: Int { meter.count.load(ordering: .relaxed) }
+
+    /// Only the loop's lookups matter, so it need not be an atomic increment.
+    private func noteLookup() { meter.count.store(lookups &+ 1, ordering: .relaxed) }
 
     package var count: Int { runs.count }
 
-    package subscript(key: RunKey) -> Run? { runs[key]?.value }
+    package subscript(key: RunKey) -> Run? { shared(key)?.value }
 
     /// Lends a run to `body`, which costs less than a copy of its many parts.
     package func read<Result>(_ key: RunKey, _ body: (borrowing Run) -> Result) -> Result? {
-        guard let run = runs[key] else { return nil }
+        guard let run = shared(key) else { return nil }
         return body(run.value)
     }
 
     /// A run for the price of one reference; a change while that is held copies the run.
-    package func shared(_ key: RunKey) -> Boxed<Run>? { runs[key] }
+    package func shared(_ key: RunKey) -> Boxed<Run>? {
+        noteLookup()
+        return runs[key]
+    }
 
     /// Adds or replaces.
     package mutating func insert(_ run: Run, for key: RunKey) { runs.insert(Boxed(run), for: key) }
@@ -29,7 +44,8 @@ package struct RunMap: Sendable {
     package mutating func update<Result, Failure: Error>(
         _ key: RunKey, _ body: (inout Run) throws(Failure) -> Result
     ) throws(Failure) -> Result? {
-        try runs.update(key) { box throws(Failure) in try body(&box.value) }
+        noteLookup()
+        return try runs.update(key) { box throws(Failure) in try body(&box.value) }
     }
 
     /// - Returns: the run that was removed; nil if there is none.

@@ -1,12 +1,14 @@
 import FlotillaRaft
 import FlotillaValues
 
-/// Which runs a list shows, or a count counts: those for which all that is said here holds.
+/// Selects the runs of a list or a count. A run must match every part of the filter.
 public struct WorkflowFilter: Hashable, Codable, Sendable {
-    /// Only runs that stand so; nil for all.
+    /// Only runs with this status; nil for all.
     public var status: WorkflowStatus?
     /// Only runs of workflows of this name; nil for all.
     public var type: String?
+    /// Only runs whose workflow ID starts with this text; nil for all.
+    public var idPrefix: String?
     /// The values that attributes must have.
     public var attributes: [String: String] = [:]
     /// Started at this moment or later, in nanoseconds since 1970.
@@ -21,8 +23,10 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
         self.attributes = attributes
     }
 
-    package func includes(_ run: borrowing Run) -> Bool {
-        (status.map { $0 == run.status } ?? true) && (type.map { $0 == run.type.name } ?? true)
+    /// - Parameter status: the run's status as users see it.
+    func includes(_ run: borrowing Run, _ key: RunKey, status: WorkflowStatus) -> Bool {
+        (self.status.map { $0 == status } ?? true) && (type.map { ByteText($0) == ByteText(run.type.name) } ?? true)
+            && (idPrefix.map { key.workflowID.text.utf8.starts(with: $0.utf8) } ?? true)
             && (startedFrom.map { $0 <= run.startedAt } ?? true) && (startedBefore.map { $0 > run.startedAt } ?? true)
             && attributes.allSatisfy { run.attributes[ByteText($0.key)] == ByteText($0.value) }
     }
@@ -73,9 +77,10 @@ public struct WorkflowCount: Hashable, Sendable {
 extension WorkflowState {
     /// How many runs there are, without a look at them; nil for a filter that names more than status and type.
     package func knownCount(_ filter: WorkflowFilter) -> [WorkflowStatus: Int]? {
-        guard filter.attributes.isEmpty, filter.startedFrom == nil, filter.startedBefore == nil else { return nil }
+        guard filter.attributes.isEmpty, filter.idPrefix == nil, filter.startedFrom == nil, filter.startedBefore == nil
+        else { return nil }
         var counts: [WorkflowStatus: Int] = [:]
-        for (type, byStatus) in typeCounts where filter.type ?? type.name == type.name {
+        for (type, byStatus) in visibleCounts where ByteText(filter.type ?? type.name) == ByteText(type.name) {
             for (status, count) in byStatus where count > 0 && filter.status ?? status == status {
                 counts[status, default: 0] += count
             }
@@ -87,22 +92,17 @@ extension WorkflowState {
 /// A group's runs as they were at one moment, to be looked through away from the loop.
 package enum RunCensus: Sendable {
     case known([WorkflowStatus: Int])
-    case toCount(RunMap, WorkflowFilter)
+    case toCount(WorkflowState, RunSearch)
 
     package init(_ state: WorkflowState, _ filter: WorkflowFilter) {
-        self = state.knownCount(filter).map(Self.known) ?? .toCount(state.runs, filter)
+        self = state.knownCount(filter).map(Self.known) ?? .toCount(state, RunSearch(filter, in: state))
     }
 
-    /// Where they are to be counted, it takes time in proportion to all runs.
+    /// Where they are to be counted, it takes time in proportion to the candidates.
     package var count: [WorkflowStatus: Int] {
         switch self {
-        case .known(let counts): return counts
-        case .toCount(let runs, let filter):
-            var counts: [WorkflowStatus: Int] = [:]
-            runs.visit { _, run in
-                if filter.includes(run) { counts[run.status, default: 0] += 1 }
-            }
-            return counts
+        case .known(let counts): counts
+        case .toCount(let state, let search): search.resolved().count(in: state)
         }
     }
 }

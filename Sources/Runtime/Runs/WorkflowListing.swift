@@ -251,37 +251,6 @@ package enum ListOrder: String, Sendable, CaseIterable {
     case newest
 }
 
-extension WorkflowState {
-    /// One look at up to `examine` runs behind `position` in the order of the starts, or before it for the newest first.
-    /// - Returns: the matching ones, `limit` at most, and where to go on; nil at the end.
-    package func list(
-        namespace: String, _ filter: WorkflowFilter, order: ListOrder = .oldest, after position: UInt64, limit: Int,
-        examine: Int
-    ) -> (runs: [ListedRun], position: UInt64, isAtEnd: Bool) {
-        let starts = filter.status.flatMap { rareOrders[$0] } ?? startOrder
-        func elements(_ limit: Int) -> [(key: UInt64, value: RunKey)] {
-            switch order {
-            case .oldest: starts.elements(after: position, limit: limit)
-            case .newest: starts.elements(before: position, limit: limit)
-            }
-        }
-        // Where none is like that, none is looked for: one of a rare kind would cost a look at all.
-        if knownCount(filter)?.isEmpty == true { return ([], position, true) }
-        var found: [ListedRun] = []
-        var position = position
-        let namespace = ByteText(namespace)
-        let examined = elements(examine)
-        for (sequence, key) in examined {
-            guard found.count < limit else { return (found, position, false) }
-            position = sequence
-            guard key.namespace == namespace, runs.read(key, { filter.includes($0) }) == true, let run = runs[key]
-            else { continue }
-            found.append(ListedRun(info: WorkflowInfo(run, key: key), position: sequence))
-        }
-        return (found, position, elements(1).isEmpty)
-    }
-}
-
 /// A page of the values that were recorded under a checkpoint key.
 public struct CheckpointPage: Hashable, Codable, Sendable {
     /// One of the values recorded under the key.

@@ -39,6 +39,7 @@ package struct WorkflowSnapshot: SnapshotView {
                 for type in executor.capabilities.sorted() {
                     writer.message(5) { type.write(to: &$0) }
                 }
+                writer.varint(6, UInt64(executor.tenure))
             }
         }
         for type in knownTypes.sorted() { writer.message(2) { type.write(to: &$0) } }
@@ -120,6 +121,7 @@ extension WorkflowState.Executor {
             case 5:
                 var inner = try reader.message()
                 executor.capabilities.insert(try WorkflowType(from: &inner))
+            case 6: executor.tenure = try reader.uint32()
             default: throw reader.unknownField(in: "an executor")
             }
         }

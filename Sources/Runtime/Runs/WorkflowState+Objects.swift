@@ -21,11 +21,13 @@ extension Run {
 extension WorkflowState {
     /// Returns the newest version that a live node has, if the run is a durable object of an older version.
     func newerType(ofObject run: Run, _ key: RunKey) -> WorkflowType? {
-        guard run.isObjectWithRecordedState(key) else { return nil }
-        let name = run.type.name.utf8
-        return knownTypes.filter { type in
-            type.version > run.type.version && type.name.utf8.elementsEqual(name)
-                && executors.contains { $0.value.isAlive && $0.value.capabilities.contains(type) }
+        run.isObjectWithRecordedState(key) ? newestServedType(after: run.type) : nil
+    }
+
+    func newestServedType(after old: WorkflowType) -> WorkflowType? {
+        knownTypes.filter { type in
+            type.version > old.version && type.name.utf8.elementsEqual(old.name.utf8)
+                && executors.contains { $0.value.canRun(type) }
         }.max()
     }
 }

@@ -6,7 +6,7 @@ package import FlotillaValues
 ///
 /// Every member below "Computed" follows from the others and is rebuilt on restore.
 package struct WorkflowState: Sendable {
-    package private(set) var runs: RunMap
+    package private(set) var runs = RunMap()
     package var executors = ExecutorTable()
     /// Every type that was ever registered: a start of another one is a mistake, not a run to park.
     package var knownTypes: Set<WorkflowType> = []
@@ -19,20 +19,20 @@ package struct WorkflowState: Sendable {
 
     /// All runs by their sequence numbers: in the order of their starts.
     package private(set) var startOrder = OrderedMap<UInt64, RunKey>()
-    /// The same for each status that few runs have: a list of them would else be a look at all.
-    package private(set) var rareOrders: [WorkflowStatus: OrderedMap<UInt64, RunKey>] = [:]
+    /// Finds runs by status, type, attribute and ID prefix.
+    package private(set) var index = RunIndex()
     /// The runs that have ended, the first first.
     package private(set) var finished = OrderedMap<FinishPosition, RunKey>()
     /// Ended runs with something large in the state, in the same order, and how much that is.
     package private(set) var archivable = OrderedMap<FinishPosition, (key: RunKey, bytes: Int)>()
     package private(set) var archivableBytes = 0
-    /// The sequence numbers of each node's running runs.
-    package private(set) var owned: [NodeID: Set<UInt64>] = [:]
-    package private(set) var parked: Set<UInt64> = []
+    /// The owned, parked and dormant runs.
+    package private(set) var assignments = AssignmentIndex()
     /// Paused runs whose code has ended processes.
     package private(set) var setAside: Set<UInt64> = []
     /// Runs whose outboxes are not empty.
     package private(set) var senders = OrderedMap<UInt64, RunKey>()
+    /// By stored status. Users see `visibleCounts`.
     package private(set) var counts: [WorkflowStatus: Int] = [:]
     package private(set) var typeCounts: [WorkflowType: [WorkflowStatus: Int]] = [:]
 
@@ -43,9 +43,7 @@ package struct WorkflowState: Sendable {
     /// Changes since the observer was told last. Not part of the state.
     package var changes = WorkflowChanges()
 
-    /// - Parameter runBuckets: by default enough that the first write after a snapshot copies a thousandth of the
-    ///   runs.
-    package init(runBuckets: Int = 1024) { runs = RunMap(minimumBuckets: runBuckets) }
+    package init() {}
 
     /// A node that runs workflows, alive or lost.
     package struct Executor: Hashable, Sendable {
@@ -55,6 +53,8 @@ package struct WorkflowState: Sendable {
         package var registration: UInt64
         package var isAlive: Bool
         package var capabilities: Set<WorkflowType>
+        /// Rises when the node loses its runs, which makes all of them orphans at once. It is 0 below `FeatureLevel.growth`.
+        package var tenure: UInt32 = 0
     }
 }
 
@@ -134,7 +134,7 @@ extension WorkflowState {
         run.attributes = start.attributes
         run.trace = start.trace
         if let parent = start.parent { run.withRelations { $0.parent = parent } }
-        if let owner = owner(for: run.type) { (run.status, run.owner, run.epoch) = (.running, owner, 1) }
+        if let owner = leastLoadedNode(for: run.type) { run.assign(to: owner) }
         restore(run, for: key)
         changes.runs.append(key)
     }
@@ -143,6 +143,7 @@ extension WorkflowState {
     package mutating func restore(_ run: Run, for key: RunKey) {
         runs.insert(run, for: key)
         startOrder.insert(key, for: run.sequence)
+        index.insert(run, key)
         count(run, key)
         if run.hasUndeliveredMessages { noteOutbox(key) }
     }
@@ -162,10 +163,8 @@ extension WorkflowState {
     private mutating func count(_ run: Run, _ key: RunKey) {
         counts[run.status, default: 0] += 1
         typeCounts[run.type, default: [:]][run.status, default: 0] += 1
-        if run.status.isRare { rareOrders[run.status, default: OrderedMap()].insert(key, for: run.sequence) }
         switch run.status {
-        case .running: if let owner = run.owner { owned[owner, default: []].insert(run.sequence) }
-        case .parked: parked.insert(run.sequence)
+        case .running, .parked: assignments.insert(run, key)
         case .paused: if run.traps != nil { setAside.insert(run.sequence) }
         case .completed, .failed, .terminated, .cancelled, .continued:
             guard let position = FinishPosition(run) else { break }
@@ -178,12 +177,10 @@ extension WorkflowState {
     }
 
     /// Takes a run out of where its status has it.
-    private mutating func discount(_ run: Run) {
+    private mutating func discount(_ run: Run, _ key: RunKey) {
         counts[run.status, default: 0] -= 1
         typeCounts[run.type, default: [:]][run.status, default: 0] -= 1
-        if run.status.isRare { rareOrders[run.status]?.remove(run.sequence) }
-        if run.status == .running, let owner = run.owner { owned[owner, default: []].remove(run.sequence) }
-        parked.remove(run.sequence)
+        assignments.remove(run, key)
         setAside.remove(run.sequence)
         guard let position = FinishPosition(run) else { return }
         finished.remove(position)
@@ -196,16 +193,27 @@ extension WorkflowState {
 
     /// Changes a run's status, and what belongs to it.
     package mutating func transition(_ key: RunKey, _ change: (inout Run) -> Void) {
-        if let run = runs.shared(key) { discount(run.value) }
+        let before = runs.shared(key).map { run in
+            discount(run.value, key)
+            return run.value.status
+        }
         update(key) { run in
             let epoch = run.epoch
             change(&run)
             if run.status != .running || run.epoch != epoch { run.worker = nil }
             if run.status != .paused { run.pausedOwner = nil }
+            if run.status != .running { run.wakeAt = 0 }
         }
-        guard let changed = runs.shared(key) else { preconditionFailure("run \(key) is gone") }
+        guard let before, let changed = runs.shared(key) else { preconditionFailure("run \(key) is gone") }
+        index.changeStatus(of: changed.value.sequence, from: before, to: changed.value.status)
         count(changed.value, key)
         changes.runs.append(key)
+    }
+
+    /// Updates the index after a run's attributes have changed.
+    mutating func reindexAttributes(of key: RunKey, from old: RunAttributes) {
+        guard let run = runs.shared(key) else { return }
+        index.changeAttributes(of: run.value.sequence, from: old, to: run.value.attributes)
     }
 
     /// Changes a run in its place: a copy held meanwhile would make the change copy all its steps. Status, owner and
@@ -220,7 +228,7 @@ extension WorkflowState {
     /// A small state in which commands on some runs come out as they would in this one: all that they are checked
     /// against is there.
     package func excerpt(_ keys: Set<RunKey>) -> WorkflowState {
-        var excerpt = WorkflowState(runBuckets: 1)
+        var excerpt = WorkflowState()
         excerpt.executors = executors
         excerpt.knownTypes = knownTypes
         excerpt.startCount = startCount
@@ -241,7 +249,8 @@ extension WorkflowState {
             preconditionFailure("run \(key) is not there, or has not ended")
         }
         startOrder.remove(run.sequence)
-        discount(run)
+        index.remove(run, key)
+        discount(run, key)
         if run.hasHistory {
             changes.checkpoints.append(.remove(run.checkpointRun(key, in: group)))
         }
@@ -258,65 +267,16 @@ extension WorkflowState {
         guard let run = runs.remove(key) else { preconditionFailure("run \(key) is not there") }
         senders.remove(run.sequence)
         startOrder.remove(run.sequence)
-        discount(run)
+        index.remove(run, key)
+        discount(run, key)
         changes.runs.append(key)
         return run
     }
 
     /// All runs that the group answers for, also those that are frozen on their way: the history of their checkpoints
-    /// is kept here.
+    /// is kept here. Takes time in proportion to the state: not for a loop.
     package var recordedRuns: [(key: RunKey, run: Run)] {
         startOrder.elements.compactMap { _, key in runs[key].map { (key, $0) } }
             + transfers.outgoing.sorted { $0.key < $1.key }.map { ($0.value.key, $0.value.run) }
-    }
-
-    // MARK: Assignment
-
-    /// Gives a run to the live node that has its type and owns the fewest runs, the lowest id among equals; parks it
-    /// if there is none. Every replica does this when it applies the command, so all choose the same.
-    package mutating func assign(_ sequence: UInt64) {
-        guard let key = startOrder[sequence], let type = runs.read(key, { newerType(ofObject: $0, key) ?? $0.type })
-        else { preconditionFailure("run \(sequence) is gone") }
-        let chosen = owner(for: type)
-        transition(key) { run in
-            run.type = type
-            run.status = chosen == nil ? .parked : .running
-            run.owner = chosen
-            if chosen != nil { run.epoch += 1 }
-        }
-    }
-
-    /// Takes a running run from its owner and assigns it again.
-    mutating func reassign(_ sequence: UInt64, at time: Int64) {
-        if let key = startOrder[sequence] { update(key) { $0.noteInterruption(at: time) } }
-        assign(sequence)
-    }
-
-    private func owner(for type: WorkflowType) -> NodeID? {
-        var best: (node: NodeID, count: Int)?
-        for (node, executor) in executors where executor.isAlive {
-            let count = owned[node]?.count ?? 0
-            if count < best?.count ?? .max, executor.capabilities.contains(type) { best = (node, count) }
-        }
-        return best?.node
-    }
-
-    /// Takes all running runs from a node and finds new owners, the oldest run first.
-    /// - Parameter kept: sequence numbers of runs that stay.
-    package mutating func reassignRuns(of node: NodeID, keeping kept: Set<UInt64> = [], at time: Int64) {
-        for sequence in (owned[node] ?? []).sorted() where !kept.contains(sequence) {
-            owned[node]?.remove(sequence)
-            reassign(sequence, at: time)
-        }
-    }
-
-    /// Finds owners for the parked runs that have one now, the oldest first.
-    package mutating func assignParked(having types: Set<WorkflowType>) {
-        for sequence in parked.sorted() {
-            guard let key = startOrder[sequence], let run = runs[key],
-                types.contains(newerType(ofObject: run, key) ?? run.type)
-            else { continue }
-            assign(sequence)
-        }
     }
 }

@@ -1,5 +1,5 @@
 public import FlotillaActors
-import FlotillaIO
+package import FlotillaIO
 public import FlotillaRaft
 public import FlotillaValues
 
@@ -49,10 +49,26 @@ public final class WorkflowStateMachine: StateMachine {
         self.checkpoints = checkpoints
     }
 
+    deinit {
+        // A replica is removed on the loop, where freeing a large state would stall the other groups.
+        guard state.runs.count > 10_000 else { return }
+        let last = Lock<WorkflowState?>(state)
+        state = WorkflowState()
+        checkpoints.append {
+            last.withLock { $0 = nil }
+            return []
+        }
+    }
+
     /// How many results of steps and checkpoints were applied since this replica was made. Not part of the state.
     package private(set) var recordedCheckpoints: UInt64 = 0
     /// Those of them that were applied while this replica led: one replica counts each.
     package private(set) var ledCheckpoints: UInt64 = 0
+
+    /// The most run lookups that one command has needed on this replica. It must not grow with the number of runs.
+    package private(set) var mostLookupsPerCommand = 0
+    /// When this replica proposed an `AssignRuns` that has not been applied since.
+    package var assignmentProposedAt: MonotonicTime?
 
     // MARK: StateMachine
 
@@ -78,7 +94,10 @@ public final class WorkflowStateMachine: StateMachine {
             principal: command.featureLevel >= FeatureLevel.deeds ? command.principal : "")
         if case .transfer(.importRun(let part))? = first { context.arrived = try state.arrival(of: part) }
         let (changesBefore, departuresBefore) = (state.changes.runs.count, state.changes.departures.count)
+        if case .assignRuns? = first { assignmentProposedAt = nil }
+        let lookupsBefore = state.runs.lookups
         defer {
+            mostLookupsPerCommand = max(mostLookupsPerCommand, state.runs.lookups &- lookupsBefore)
             for key in state.changes.runs[changesBefore...] { activity.note(key, at: index) }
             for move in state.changes.departures[departuresBefore...] {
                 activity.noteMove(of: move.run, to: move.group, at: index)
@@ -166,12 +185,20 @@ public final class WorkflowStateMachine: StateMachine {
         state.shareTypes(in: types)
         activity = RunActivity(isWhole: false)
         if isLeader { callAttention() }
-        // What the others removed meanwhile this node will not be told to remove any more.
-        let kept = Set(state.recordedRuns.map { $0.run.checkpointRun($0.key, in: group) })
-        for (key, run) in before.recordedRuns where run.hasHistory {
-            let owner = run.checkpointRun(key, in: group)
-            if !kept.contains(owner) { state.changes.checkpoints.append(.remove(owner)) }
+        guard before.runs.count > 0 || !before.transfers.outgoing.isEmpty else { return }
+        // The log will not tell this node to remove what the others removed meanwhile. The journal's worker compares the
+        // states, and frees the old one.
+        checkpoints.append { [group, runs = state.runs, transfers = state.transfers] in
+            let kept = Set(runs.histories(in: group) + transfers.histories(in: group))
+            let known = before.runs.histories(in: group) + before.transfers.histories(in: group)
+            return known.filter { !kept.contains($0) }.map { .remove($0) }
         }
+    }
+
+    /// Removes the history of all runs, before the replica is removed from this node.
+    package func removeHistories() {
+        guard state.runs.count > 0 else { return }
+        checkpoints.append { [group, runs = state.runs] in runs.histories(in: group).map { .remove($0) } }
     }
 
     /// Several operations together or none of them. Each checks before it changes, but they are tried on an excerpt
@@ -197,6 +224,25 @@ public final class WorkflowStateMachine: StateMachine {
     }
 }
 
+extension RunMap {
+    /// The runs that have a history, in the order of their starts. Not for a loop.
+    fileprivate func histories(in group: GroupID) -> [CheckpointRun] {
+        var found: [(sequence: UInt64, owner: CheckpointRun)] = []
+        visit { key, run in
+            if run.hasHistory { found.append((run.sequence, run.checkpointRun(key, in: group))) }
+        }
+        return found.sorted { $0.sequence < $1.sequence }.map(\.owner)
+    }
+}
+
+extension Transfers {
+    fileprivate func histories(in group: GroupID) -> [CheckpointRun] {
+        outgoing.sorted { $0.key < $1.key }.filter(\.value.run.hasHistory).map {
+            $0.value.run.checkpointRun($0.value.key, in: group)
+        }
+    }
+}
+
 extension WorkflowOperation {
     /// Whether it records a value for good.
     fileprivate var isCheckpoint: Bool {
@@ -212,6 +258,8 @@ package protocol WorkflowObserver: AnyObject, Sendable {
     func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine)
     /// Tells of records that the last commands made, in their order.
     func runsDidRecord(_ changes: WorkflowChanges, in machine: WorkflowStateMachine)
+    /// How many assigned runs wait on this node for their turn to be replayed.
+    var queuedRunCount: Int { get }
     /// The last call.
     func groupDidStop()
 }
@@ -231,16 +279,8 @@ extension WorkflowStateMachine {
         public var isAlive: Bool
         /// The workflow types that the node can run.
         public var capabilities: [WorkflowType]
-        /// The number of running runs that the node owns.
+        /// The number of running runs that the node owns. Dormant runs, which only wait, do not count.
         public var ownedRuns: Int
-    }
-
-    /// The runs that the history of checkpoints knows. Loop only.
-    package var checkpointedRuns: [CheckpointRun] {
-        state.startOrder.elements.compactMap { _, key in
-            guard let run = state.runs[key], run.hasHistory else { return nil }
-            return run.checkpointRun(key, in: group)
-        }
     }
 
     /// All nodes that have ever registered, sorted by ID. Access it only on the event loop.
@@ -250,12 +290,14 @@ extension WorkflowStateMachine {
                 node: node, boot: executor.boot, registration: executor.registration,
                 isAlive: executor.isAlive,
                 capabilities: executor.capabilities.sorted(),
-                ownedRuns: state.owned[node]?.count ?? 0)
+                ownedRuns: state.runs(ownedBy: node).count)
         }
     }
 
     /// Returns the number of runs with a status. Call it only on the event loop.
-    public func count(of status: WorkflowStatus) -> Int { state.counts[status] ?? 0 }
+    public func count(of status: WorkflowStatus) -> Int {
+        state.visibleCounts.values.reduce(0) { $0 + ($1[status] ?? 0) }
+    }
 
     /// A hash that is equal on replicas that applied the same commands. Its cost is proportional to the size of the
     /// state.

@@ -38,8 +38,9 @@ public struct WorkflowVersions: Hashable, Sendable {
 extension WorkflowState {
     /// Every version that was ever registered, by name and number.
     package var versions: [WorkflowVersion] {
+        let typeCounts = visibleCounts
         // Without those that every node has.
-        knownTypes.sorted().filter { !$0.name.hasPrefix("$") }.map { type in
+        return knownTypes.sorted().filter { !$0.name.hasPrefix("$") }.map { type in
             let counts = typeCounts[type] ?? [:]
             return WorkflowVersion(
                 type: type.name, version: type.version,

@@ -6,6 +6,7 @@ import Testing
 
 @testable import FlotillaNode
 @testable import FlotillaRouting
+@testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
 
@@ -69,10 +70,11 @@ struct RestSimulationTests {
                         else {
                             return false
                         }
-                        let engine = try await node.running().engines
-                            .engine(of: GroupID.common)
+                        let engine = try await node.running().engines.engine(of: GroupID.common)
+                        let key = RunKey("default", "a")
+                        let isDormant = try await engine.environment.withMachine { $0.state.runs[key]?.isDormant }
                         return engine.state.withLock { state in
-                            state.running[RunKey("default", "a")] == nil && state.resting.count > 0
+                            state.running[key] == nil && (state.resting.count > 0 || isDormant == true)
                         }
                     }
                 }

@@ -26,7 +26,7 @@ import Testing
             ]
         ),
         ("Sources/Runtime/Values/", below.union(["FoundationEssentials", "Glibc"])),
-        ("Sources/Runtime/Runs/", below.union(["FlotillaValues", "Glibc"])),
+        ("Sources/Runtime/Runs/", below.union(["FlotillaValues", "Glibc", "Synchronization"])),
         ("Sources/Runtime/Fleet/", below.union(["FlotillaValues"])),
         (
             "Sources/Runtime/Workflows/",

@@ -109,7 +109,7 @@ struct BodyWorkerTests {
                     #expect(try await simulation.update("a", Self.doubled, 4, updateID: "u") == 8)
                     #expect(try await run.result() == Self.words)
                     let ended = try await simulation.ask { try await $0.describe("a") }
-                    #expect(ended.epoch == 1 && ended.info.worker == nil)
+                    #expect(ended.epoch == 2 && ended.info.worker == nil, "it was assigned again only when it woke")
                     let events = try await simulation.ask { try await $0.wholeHistory(of: "a").events }
                     records.withLock { $0.append(events.map { "\($0.name)#\($0.occurrence)" }) }
                 }

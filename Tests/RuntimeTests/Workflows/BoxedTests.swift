@@ -91,7 +91,7 @@ struct BoxedTests {
 
     @Test("a run's record takes less than 400 bytes, and its place in a table 40")
     func size() {
-        #expect(MemoryLayout<Run>.size <= 384)
+        #expect(MemoryLayout<Run>.size <= 392)
         #expect(MemoryLayout<RunKey>.size + MemoryLayout<Boxed<Run>>.size <= 40)
     }
 }

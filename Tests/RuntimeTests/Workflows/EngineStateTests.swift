@@ -15,12 +15,12 @@ struct EngineStateTests {
         for number in 0..<WorkflowLimits.assignmentInboxMax {
             state.receive(Assignment(key: RunKey("default", "\(number)"), epoch: 1))
         }
-        #expect(!state.mustReadAll)
+        #expect(state.readAfter == nil)
         #expect(state.inbox.count == WorkflowLimits.assignmentInboxMax)
         state.receive(Assignment(key: RunKey("default", "one more"), epoch: 1))
-        #expect(state.mustReadAll && state.inbox.isEmpty)
-        let (assignments, mustReadAll) = state.takeInbox()
-        #expect(assignments.isEmpty && mustReadAll && !state.mustReadAll)
+        #expect(state.readAfter == 0 && state.inbox.isEmpty)
+        let (assignments, readAfter) = state.takeInbox()
+        #expect(assignments.isEmpty && readAfter == 0 && state.readAfter == nil)
     }
 
     @Test("a new run begins with the record that came with it, unless anything has happened to it since")
@@ -43,7 +43,7 @@ struct EngineStateTests {
         #expect(record { _ = $0.listener(of: RunKey("default", "other")) } == run.runID)
         #expect(record { _ = $0.listener(of: assignment.key) } == nil)
         #expect(record { $0.forget(assignment.key) } == nil)
-        #expect(record { $0.mustReadAll = true } == nil)
+        #expect(record { $0.readAfter = 0 } == nil)
     }
 
     @Test(

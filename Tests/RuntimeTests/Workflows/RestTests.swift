@@ -9,6 +9,9 @@ import Testing
 
 @Suite("Runs that only wait", .timeLimit(.minutes(5)))
 struct RestTests {
+    /// Runs stay with their owners at this level. `DormantRunTests` covers what follows a rest at later ones.
+    static let level = FeatureLevel.growth - 1
+
     static let limits: WorkflowLimits = {
         var limits = WorkflowLimits()
         limits.restsAfter = .seconds(10)
@@ -34,7 +37,7 @@ struct RestTests {
 
     @Test("a run that only sleeps leaves memory, and is replayed when its time comes; no step runs twice")
     func sleeps() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let workflow = Self.nap(diary)
             let node = try await cluster.begin(workflow, input: 5)
@@ -52,7 +55,7 @@ struct RestTests {
 
     @Test("runs that rest wake one after the other, each at its time")
     func manySleep() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let workflow = Self.nap(Diary())
             let node = try cluster.start(1, [workflow], limits: Self.limits)
             try await node.until { !$0.executors.isEmpty }
@@ -68,7 +71,7 @@ struct RestTests {
 
     @Test("thousands of runs that only wait are put to rest, and wake, some at a time")
     func thousands() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let workflow = Self.nap(diary)
             let node = try await cluster.begin(workflow, input: 1_000)
@@ -97,7 +100,7 @@ struct RestTests {
 
     @Test("a signal wakes a run that rests, and it has what it received before")
     func signals() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let node = try await cluster.begin(Self.inbox, input: 0)
             for (number, order) in [(7, 1), (5, 2), (0, 3)] as [(Int, UInt64)] {
                 try await node.untilResting(1, cluster.clock)
@@ -113,7 +116,7 @@ struct RestTests {
 
     @Test("a wait without a limit is recorded before its run rests, so that every node can tell of it")
     func announced() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             var limits = Self.limits
             limits.restsAfter = .zero
             let node = try await cluster.begin(Self.inbox, input: 0, limits: limits)
@@ -124,7 +127,7 @@ struct RestTests {
 
     @Test("a run that rests hears that it is to end")
     func cancel() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let workflow = Workflow("careful", version: 1) {
                 (_: Int, context: WorkflowContext) async throws -> Int in
@@ -147,7 +150,7 @@ struct RestTests {
 
     @Test("a run that rests and is terminated is forgotten")
     func terminate() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let node = try await cluster.begin(Self.nap(Diary()), input: 9)
             try await node.untilResting(1, cluster.clock)
             try await node.engine.control("a", .terminate)
@@ -158,7 +161,7 @@ struct RestTests {
 
     @Test("a step that is tried again much later rests meanwhile, and goes on with its count")
     func retries() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let attempts = Lock<[Int]>([])
             let workflow = Workflow("stubborn", version: 1) {
                 (_: Int, context: WorkflowContext) async throws -> Int in
@@ -180,7 +183,7 @@ struct RestTests {
 
     @Test("a run does not rest while one of its branches runs a step")
     func branches() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let mayEnd = Promise<Void>()
             let workflow = Workflow("both", version: 1) {
@@ -213,7 +216,7 @@ struct RestTests {
 
     @Test("what happens to a run while its body is on its way out wakes it at once")
     func race() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let mayLeave = Promise<Void>()
             let workflow = Workflow("slow", version: 1) {
@@ -240,7 +243,7 @@ struct RestTests {
 
     @Test("a body with a branch that does not wait is replayed at once, and rests later and later")
     func disturbed() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let mayGoOn = Promise<Void>()
             let workflow = Workflow("busy", version: 1) {
@@ -272,7 +275,7 @@ struct RestTests {
 
     @Test("a body that was put to rest and does not end is named, once")
     func unresponsive() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let mayEnd = Promise<Void>()
             let workflow = Workflow("deaf", version: 1) {
                 (_: Int, context: WorkflowContext) async throws -> Int in
@@ -295,7 +298,7 @@ struct RestTests {
 
     @Test("a run that rests goes on elsewhere when its owner is lost")
     func takeover() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let workflow = Self.nap(diary)
             let first = try cluster.start(1, [workflow], limits: Self.limits)
@@ -316,7 +319,7 @@ struct RestTests {
 
     @Test("what a snapshot brought to a run that rests is not missed")
     func restored() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let first = try cluster.start(1, [Self.inbox], limits: Self.limits)
             try await first.until { !$0.executors.isEmpty }
             _ = try await first.engine.start(Self.inbox, id: "a", input: 0)
@@ -331,7 +334,7 @@ struct RestTests {
 
     @Test("an engine that ends leaves no timer of runs that rest")
     func ends() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let node = try await cluster.begin(Self.nap(Diary()), input: 5)
             try await node.untilResting(1, cluster.clock)
             let before = try await node.withMachine { [loop = node.loop] _ in loop.timerCount }
@@ -345,7 +348,7 @@ struct RestTests {
 
     @Test("without a limit all runs stay in memory")
     func never() async throws {
-        try await withCluster { cluster in
+        try await withCluster(featureLevel: Self.level) { cluster in
             let diary = Diary()
             let workflow = Self.nap(diary)
             var limits = Self.limits

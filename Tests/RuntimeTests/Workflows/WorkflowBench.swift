@@ -62,9 +62,9 @@ extension WorkflowAnswer {
 extension WorkflowState {
     /// What is kept beside the runs must follow from them.
     func check() -> String? {
-        var (owned, parked, counts): ([NodeID: Set<UInt64>], Set<UInt64>, [WorkflowStatus: Int]) = (
-            [:], [], [:]
-        )
+        var counts: [WorkflowStatus: Int] = [:]
+        var (index, assignments) = (RunIndex(), AssignmentIndex())
+        let waiting = unassigned(limit: .max)
         var finished: Set<FinishPosition> = []
         var archivableBytes = 0
         for (key, run) in runs.inStartOrder() {
@@ -76,7 +76,10 @@ extension WorkflowState {
                 return "\(key) is not at its place in the order"
             }
             counts[run.status, default: 0] += 1
+            index.insert(run, key)
+            assignments.insert(run, key)
             switch run.status {
+            case .running where run.isDormant || waiting.orphans.contains(run.sequence): break
             case .running:
                 guard let owner = run.owner, let executor = executors[owner] else {
                     return "\(key) has no owner"
@@ -84,14 +87,12 @@ extension WorkflowState {
                 guard executor.isAlive, executor.capabilities.contains(run.type) else {
                     return "\(key) belongs to \(owner), which cannot run it"
                 }
-                owned[owner, default: []].insert(run.sequence)
             case .parked:
                 if executors.map(\.value).contains(where: {
                     $0.isAlive && $0.capabilities.contains(run.type)
-                }) {
+                }), !waiting.parked.contains(run.sequence) {
                     return "\(key) is parked, and a live node has its type"
                 }
-                parked.insert(run.sequence)
             case .paused: if run.owner != nil { return "\(key) is paused, and has an owner" }
             case .completed, .failed, .terminated, .cancelled, .continued:
                 if run.finishedAt == nil { return "\(key) ended at no time" }
@@ -100,22 +101,31 @@ extension WorkflowState {
         let order = self.finished.elements.map(\.key)
         if Set(order) != finished || order != order.sorted() { return "the order of the ends differs" }
         if archivableBytes != self.archivableBytes { return "the bytes that may leave differ" }
-        if owned != self.owned.filter({ !$0.value.isEmpty }) { return "the owned runs differ" }
-        if parked != self.parked { return "the parked runs differ" }
+        if assignments.lines != self.assignments.lines { return "the assignments differ" }
+        if index.count != self.index.count { return "the index differs" }
         var types: [WorkflowType: [WorkflowStatus: Int]] = [:]
         for (_, run) in runs.inStartOrder() {
             types[run.type, default: [:]][run.status, default: 0] += 1
         }
         let known = typeCounts.mapValues { $0.filter { $0.value != 0 } }.filter { !$0.value.isEmpty }
         if types != known { return "the counts by type differ" }
-        for (status, order) in rareOrders {
-            let known = runs.inStartOrder().filter { $0.run.status == status }
-            if order.elements.map(\.value) != known.map(\.key) {
+        for status in WorkflowStatus.allCases {
+            let known = runs.inStartOrder().filter { $0.run.status == status }.map(\.run.sequence)
+            if self.index.sequences(of: RunIndex.Term(status), .oldest, after: 0, limit: .max) != known {
                 return "the order of those that are \(status) differs"
             }
         }
         if counts != self.counts.filter({ $0.value != 0 }) { return "the counts differ" }
         return startOrder.count == runs.count
             ? nil : "the order has \(startOrder.count) runs, the state \(runs.count)"
+    }
+}
+
+extension AssignmentIndex {
+    fileprivate var lines: Set<String> {
+        Set(
+            owned.map { "\($0.key) \($0.value.elements.map(\.key))" }
+                + parked.map { "\($0.key) \($0.value.elements.map(\.key))" }
+                + dormant.map { "\($0.key) \($0.value.elements.map(\.key))" })
     }
 }

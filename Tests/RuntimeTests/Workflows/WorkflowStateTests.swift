@@ -168,7 +168,7 @@ struct WorkflowStateTests {
         var extended = ProtobufWriter()
         extended.varint(99, 1)
         let cases: [(ApplyError.Code, Operation)] = [
-            (.unknownCommand, Operation(type: 99, version: 1, body: [])),
+            (.unknownCommand, Operation(type: 999, version: 1, body: [])),
             (.unknownVersion, Operation(type: 1, version: 2, body: good.body)),
             (.unknownField, Operation(type: 1, version: 1, body: good.body + extended.bytes)),
             (.unknownField, Operation(type: 8, version: 1, body: extended.bytes)),
@@ -293,7 +293,7 @@ struct WorkflowStateTests {
 
     @Test("a bucketed map grows, changes in place, and leaves its copies alone")
     func bucketedMap() {
-        var map = BucketedMap<Int, Int>(minimumBuckets: 64)
+        var map = BucketedMap<Int, Int>()
         for number in 0..<5000 { map.insert(number, for: number) }
         let copy = map
         for number in 0..<5000 { _ = map.update(number) { $0 += 1 } }

@@ -26,7 +26,7 @@ extension AccessTable {
     private static let limit: [String: Schema] = ["limit?": .count(HTTPAPI.listLimitMax), "namespace?": .text]
     private static let filter: [String: Schema] = [
         "status?": .choice(WorkflowStatus.allCases.map(\.description)), "type?": .text, "attribute?": .list(.text),
-        "startedFrom?": .moment, "startedBefore?": .moment, "namespace?": .text,
+        "idPrefix?": .text, "startedFrom?": .moment, "startedBefore?": .moment, "namespace?": .text,
     ]
 
     private static let runs: [AccessRule] = [

@@ -38,7 +38,7 @@ package struct ManagementState: Sendable {
     /// The clusters that each node is a member of; nothing for a node in none.
     package var memberships: [NodeID: Set<ClusterID>] = [:]
     /// Where each workflow id is said to run.
-    package var locations = BucketedMap<RunKey, ClusterID>(minimumBuckets: 64)
+    package var locations = BucketedMap<RunKey, ClusterID>()
 
     // MARK: Applying
 

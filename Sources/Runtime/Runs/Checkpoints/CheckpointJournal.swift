@@ -9,6 +9,8 @@ package import FlotillaValues
 /// The store is opened by its first use: nodes whose workflows record no checkpoints have none.
 package final class CheckpointJournal: Sendable {
     private struct Backlog {
+        /// Changes that the worker has yet to compute. They come before `changes`.
+        var deferred: [@Sendable () -> [CheckpointChange]] = []
         var changes: [CheckpointChange] = []
         var bytes = 0
         /// A worker has been told.
@@ -66,11 +68,25 @@ package final class CheckpointJournal: Sendable {
     /// Takes changes in their order. On the loop that applies them.
     package func append(_ changes: [CheckpointChange]) {
         guard !changes.isEmpty else { return }
+        extendBacklog { backlog in
+            backlog.changes += changes
+            backlog.bytes += changes.reduce(0) { $0 + $1.bytes }
+        }
+    }
+
+    /// Takes changes that are too much work to compute on a loop. They keep their place in the order.
+    package func append(computing changes: @escaping @Sendable () -> [CheckpointChange]) {
+        extendBacklog { backlog in
+            backlog.deferred += [{ [earlier = backlog.changes] in earlier }, changes]
+            backlog.changes = []
+        }
+    }
+
+    private func extendBacklog(_ extend: (inout Backlog) -> Void) {
         let mustSchedule = backlog.withLock { backlog in
             // What is lost here is in the log.
             if case .failed = backlog.problem { return false }
-            backlog.changes += changes
-            backlog.bytes += changes.reduce(0) { $0 + $1.bytes }
+            extend(&backlog)
             // While the disk is full, `retry` decides.
             guard backlog.problem == nil, !backlog.isScheduled else { return false }
             backlog.isScheduled = true
@@ -98,6 +114,7 @@ package final class CheckpointJournal: Sendable {
 
     private func writeBacklog() {
         backlog.withLock { $0.isScheduled = false }
+        guard !isUnused else { return }
         do throws(LogError) {
             try withStore { _ throws(LogError) in }
         } catch {
@@ -119,11 +136,35 @@ package final class CheckpointJournal: Sendable {
 
     /// Makes everything durable that was appended. Blocks.
     package func sync() throws(LogError) {
-        let isUnused = state.withLock { state in
-            if case .unopened = state { backlog.withLock { $0.changes.isEmpty } } else { false }
-        }
         guard !isUnused else { return }
         try withStore { store throws(LogError) in try store.sync() }
+    }
+
+    /// Whether the store was never opened and nothing waits for it. Blocks.
+    private var isUnused: Bool {
+        state.withLock { state in
+            guard case .unopened = state else { return false }
+            let taken = takeBacklog()
+            putBack(taken)
+            return taken.changes.isEmpty
+        }
+    }
+
+    /// Only while `state` is locked, so that nobody writes later changes first.
+    private func takeBacklog() -> (changes: [CheckpointChange], bytes: Int) {
+        let taken = backlog.withLock { backlog in
+            defer { (backlog.deferred, backlog.changes, backlog.bytes) = ([], [], 0) }
+            return backlog
+        }
+        return (taken.deferred.isEmpty ? taken.changes : taken.deferred.flatMap { $0() } + taken.changes, taken.bytes)
+    }
+
+    private func putBack(_ taken: (changes: [CheckpointChange], bytes: Int)) {
+        guard !taken.changes.isEmpty else { return }
+        backlog.withLock { backlog in
+            backlog.deferred.insert({ taken.changes }, at: 0)
+            backlog.bytes += taken.bytes
+        }
     }
 
     // MARK: Reading
@@ -197,10 +238,7 @@ package final class CheckpointJournal: Sendable {
     }
 
     private func writeBacklog(to store: any CheckpointStore, _ state: inout State) throws(LogError) {
-        let (changes, bytes) = backlog.withLock { backlog in
-            defer { (backlog.changes, backlog.bytes) = ([], 0) }
-            return (backlog.changes, backlog.bytes)
-        }
+        let (changes, bytes) = takeBacklog()
         do throws(LogError) {
             if !changes.isEmpty { try store.apply(changes) }
         } catch {
@@ -208,10 +246,7 @@ package final class CheckpointJournal: Sendable {
                 store.close()
                 throw fail(error, &state)
             }
-            backlog.withLock { backlog in
-                backlog.changes = changes + backlog.changes
-                backlog.bytes += bytes
-            }
+            putBack((changes, bytes))
             throw stall(error)
         }
         let hadStalled = backlog.withLock { backlog in

@@ -41,6 +41,11 @@ package struct RunAttributes: Hashable, Sendable {
 
     package var isEmpty: Bool { attributes.isEmpty }
 
+    /// Calls `body` with each name and value.
+    func visit(_ body: (ByteText, ByteText) -> Void) {
+        for attribute in attributes { body(attribute.name, attribute.value) }
+    }
+
     package var texts: [String: String] {
         Dictionary(attributes.map { ($0.name.text, $0.value.text) }, uniquingKeysWith: { first, _ in first })
     }

@@ -63,6 +63,7 @@ extension WorkflowState {
         case (.cancel, .running), (.cancel, .parked), (.cancel, .paused):
             guard run.cancellation == nil else { return OperationResult(wasDone: true) }
             transition(key) { $0.cancellation = request }
+            wake(key, at: context.time)
         case (.terminate, .running), (.terminate, .parked), (.terminate, .paused):
             transition(key) { run in
                 if run.status == .running { run.noteInterruption(at: context.time) }
@@ -74,8 +75,9 @@ extension WorkflowState {
         case (.pause, .running), (.pause, .parked):
             // An owner that pauses its own run has stopped it already.
             let hasGracePeriod = context.featureLevel >= FeatureLevel.semantics && context.ownerEpoch == 0
-            let owner = run.owner.flatMap { node in
-                executors[node].map { Run.PausedOwner(node: node, registration: $0.registration) }
+            let owner = run.owner.flatMap { node -> Run.PausedOwner? in
+                guard isOwned(run, by: node) else { return nil }
+                return executors[node].map { Run.PausedOwner(node: node, registration: $0.registration) }
             }
             transition(key) { run in
                 if run.status == .running { run.noteInterruption(at: context.time) }

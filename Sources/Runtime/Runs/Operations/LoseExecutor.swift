@@ -55,7 +55,7 @@ extension WorkflowOperation.LoseExecutor: ReplicatedOperation {
         }
         if draining.isEmpty { state.executors[node]?.isAlive = false } else { state.executors[node]?.capabilities = [] }
         state.changes.executors = true
-        state.reassignRuns(of: node, keeping: Set(draining), at: context.time)
+        state.endTenure(of: node, keeping: draining, context)
         return OperationResult(registration: registration)
     }
 }

@@ -56,12 +56,12 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         }
         let registration = (known?.registration ?? 0) + 1
         state.executors[node] = WorkflowState.Executor(
-            boot: boot, registration: registration, isAlive: true, capabilities: capabilities)
+            boot: boot, registration: registration, isAlive: true, capabilities: capabilities,
+            tenure: known?.tenure ?? 0)
         state.knownTypes.formUnion(capabilities)
         state.changes.executors = true
         // A later life of a process knows nothing of the runs that the earlier one had.
-        state.reassignRuns(of: node, at: context.time)
-        state.assignParked(having: capabilities)
+        state.endTenure(of: node, registering: capabilities, context)
         return OperationResult(registration: registration)
     }
 }

@@ -53,6 +53,7 @@ extension CompositionOperation.SetAttributes: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        var old = RunAttributes()
         let result = try state.withOwnedRun(address, context) { run throws(Refused) in
             if run.steps[step] != nil { return OperationResult(wasDone: true) }
             let merged = run.attributes.merging(changes)
@@ -63,13 +64,15 @@ extension CompositionOperation.SetAttributes: ReplicatedOperation {
                         + "\(WorkflowLimits.attributesMax)")
             }
             let members = changes.map { ($0.key.text, $0.value.map { JSONValue.string($0.text) } ?? .null) }
-            run.attributes = merged
+            (old, run.attributes) = (run.attributes, merged)
             run.record(
                 JSONValue.object(Dictionary(members, uniquingKeysWith: { first, _ in first })).canonicalBytes, as: step,
                 context)
             return OperationResult()
         }
-        if !result.wasDone { state.note(.step, step, of: address, context) }
+        guard !result.wasDone else { return result }
+        state.reindexAttributes(of: RunKey(context.namespace, address.workflowID), from: old)
+        state.note(.step, step, of: address, context)
         return result
     }
 }

@@ -22,6 +22,8 @@ package enum WorkflowOperation: Hashable, Sendable {
     case lendRun(LendRun)
     case releaseRun(ReleaseRun)
     case commitCalls(CommitCalls)
+    case suspendRuns(SuspendRuns)
+    case assignRuns(AssignRuns)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -57,7 +59,7 @@ enum OperationNumber: UInt32 {
     case heartbeat = 90
     case archiveEnded = 92
     case lendRun = 94
-    case releaseRun, commitCalls, retryChild
+    case releaseRun, commitCalls, retryChild, suspendRuns, assignRuns
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -114,6 +116,8 @@ extension WorkflowOperation {
         case .lendRun: .lendRun(try LendRun(from: &reader))
         case .releaseRun: .releaseRun(try ReleaseRun(from: &reader))
         case .commitCalls: .commitCalls(try CommitCalls(from: &reader))
+        case .suspendRuns: .suspendRuns(try SuspendRuns(from: &reader))
+        case .assignRuns: .assignRuns(try AssignRuns(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -170,6 +174,8 @@ extension WorkflowOperation {
         case .lendRun(let operation): operation.encoded
         case .releaseRun(let operation): operation.encoded
         case .commitCalls(let operation): operation.encoded
+        case .suspendRuns(let operation): operation.encoded
+        case .assignRuns(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -183,7 +189,8 @@ extension WorkflowOperation {
     /// Whether it removes something, or ends a run; a run that ends with a large result takes room first.
     package static func givesRoom(_ operation: Operation) -> Bool {
         switch OperationNumber(rawValue: operation.type) {
-        case .pruneRun, .pruneFinished, .controlRun, .archiveEnded, .registerExecutor, .loseExecutor, .releaseRun:
+        case .pruneRun, .pruneFinished, .controlRun, .archiveEnded, .registerExecutor, .loseExecutor, .releaseRun,
+            .assignRuns:
             true
         case .finishRun: operation.body.count <= 1_024
         default: operation.type == TrapReport.number || operation.type == DeathReport.number
@@ -210,6 +217,8 @@ extension WorkflowOperation {
         case .lendRun(let operation): operation.subject
         case .releaseRun(let operation): operation.subject
         case .commitCalls(let operation): operation.subject
+        case .suspendRuns(let operation): operation.subject
+        case .assignRuns(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -243,6 +252,8 @@ extension WorkflowState {
         case .lendRun(let operation): try operation.apply(to: &self, context)
         case .releaseRun(let operation): try operation.apply(to: &self, context)
         case .commitCalls(let operation): try operation.apply(to: &self, context)
+        case .suspendRuns(let operation): try operation.apply(to: &self, context)
+        case .assignRuns(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

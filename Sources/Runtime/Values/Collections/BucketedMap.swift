@@ -4,11 +4,9 @@
 /// the loop.
 @usableFromInline
 package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendable>: Sendable {
-    /// Above this many members for each bucket the number of buckets is multiplied by `growth`.
+    /// Above this average, one bucket is split. The map never rehashes all of its members at once (linear hashing).
     @inlinable
     static var membersPerBucket: Int { 64 }
-    @inlinable
-    static var growth: Int { 4 }
     /// So many members are compared one after the other: most maps of a run have one or two, and a dictionary of one
     /// takes as much as eight of them.
     @inlinable
@@ -18,20 +16,13 @@ package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendabl
     @usableFromInline var few: [(key: Key, value: Value)] = []
     /// None until then, and one until there are more members than one holds.
     @usableFromInline var buckets: [[Key: Value]] = []
-    @usableFromInline let minimumBuckets: UInt32
     @usableFromInline var bucketedCount: UInt32 = 0
 
     @inlinable
     package var count: Int { buckets.isEmpty ? few.count : Int(bucketedCount) }
 
-    /// - Parameter minimumBuckets: of a map that is not small; a power of two.
     @inlinable
-    package init(minimumBuckets: Int = 1) {
-        precondition(
-            minimumBuckets > 0 && minimumBuckets & (minimumBuckets - 1) == 0,
-            "\(minimumBuckets) buckets are not a power of two")
-        self.minimumBuckets = UInt32(minimumBuckets)
-    }
+    package init() {}
 
     @inlinable
     package subscript(key: Key) -> Value? {
@@ -140,21 +131,31 @@ package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendabl
 
     /// Which bucket holds a key differs from process to process; nothing that is replicated may depend on it.
     @inlinable
-    func bucket(of key: Key) -> Int { buckets.count == 1 ? 0 : key.hashValue & (buckets.count - 1) }
+    func bucket(of key: Key) -> Int {
+        guard buckets.count > 1 else { return 0 }
+        let (hash, round) = (key.hashValue, roundSize)
+        let split = hash & (2 * round - 1)
+        return split < buckets.count ? split : hash & (round - 1)
+    }
+
+    /// The number of buckets when the current round of splits began: the largest power of two that is not above their count.
+    @inlinable
+    var roundSize: Int { 1 << (Int.bitWidth - 1 - buckets.count.leadingZeroBitCount) }
 
     @inlinable
     func place(of key: Key) -> Int? { few.firstIndex { $0.key == key } }
 
     @inlinable
     mutating func grow() {
-        let old = buckets
-        let count = old.isEmpty ? 1 : max(Int(minimumBuckets), old.count * Self.growth)
-        buckets = Array(repeating: [:], count: count)
-        for (key, value) in few { buckets[bucket(of: key)][key] = value }
-        bucketedCount += UInt32(few.count)
-        few = []
-        for bucket in old {
-            for (key, value) in bucket { buckets[self.bucket(of: key)][key] = value }
+        guard !buckets.isEmpty else {
+            buckets = [Dictionary(uniqueKeysWithValues: few.lazy.map { ($0.key, $0.value) })]
+            (bucketedCount, few) = (UInt32(few.count), [])
+            return
         }
+        let next = buckets.count - roundSize
+        let members = buckets[next]
+        buckets[next] = Dictionary(minimumCapacity: members.count / 2)
+        buckets.append(Dictionary(minimumCapacity: members.count / 2))
+        for (key, value) in members { buckets[bucket(of: key)][key] = value }
     }
 }

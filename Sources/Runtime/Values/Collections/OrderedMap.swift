@@ -51,7 +51,13 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
         guard pieces[piece][place].key == key else { return nil }
         count -= 1
         let value = pieces[piece].remove(at: place).value
-        if pieces[piece].isEmpty { pieces.remove(at: piece) }
+        if pieces[piece].isEmpty {
+            pieces.remove(at: piece)
+        } else if piece > 0, pieces[piece - 1].count + pieces[piece].count <= Self.pieceCount / 2 {
+            // A few members that outlive their neighbors must not keep a whole piece each.
+            let members = pieces.remove(at: piece)
+            pieces[piece - 1] += members
+        }
         return value
     }
 
@@ -60,7 +66,7 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
     package func elements(after key: Key, limit: Int) -> [Element] {
         var found: [Element] = []
         for piece in pieces[piece(of: key)...] {
-            for element in piece where element.key > key {
+            for element in piece[(found.isEmpty ? place(of: key, in: piece) : 0)...] where element.key > key {
                 guard found.count < limit else { return found }
                 found.append(element)
             }
@@ -81,6 +87,17 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
         return found
     }
 
+    /// About how many keys are at least `low` and below `high`. It is exact for a range within two pieces.
+    @inlinable
+    package func estimatedCount(from low: Key, below high: Key) -> Int {
+        let (first, last) = (piece(of: low), piece(of: high))
+        guard first < pieces.count else { return 0 }
+        let start = place(of: low, in: pieces[first])
+        let end = last < pieces.count ? place(of: high, in: pieces[last]) : 0
+        guard first < last else { return end - start }
+        return pieces[first].count - start + (last - first - 1) * count / pieces.count + end
+    }
+
     /// All members in their order. Takes time in proportion to the map: not for a loop.
     @inlinable
     package var elements: [Element] { pieces.flatMap(\.self) }
@@ -88,7 +105,8 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
     @inlinable
     mutating func cut(_ piece: Int) {
         let rest = Array(pieces[piece][Self.pieceCount...])
-        pieces[piece].removeSubrange(Self.pieceCount...)
+        // A new array, because the old one would keep twice the capacity that it needs.
+        pieces[piece] = Array(pieces[piece][..<Self.pieceCount])
         pieces.insert(rest, at: piece + 1)
     }
 

@@ -101,6 +101,19 @@ package struct EngineRegistration {
     /// No new one: the node is about to stop.
     package private(set) var isOver = false
 
+    /// When the last one began, and how many have followed each other closely.
+    private var streak: (last: MonotonicTime, count: Int)?
+
+    private static let streakGap: Duration = .seconds(30)
+
+    /// How long to wait before a registration that begins now. Only a node that is lost again and again waits: 1 s after
+    /// its second loss, and twice as long after each further one, up to 8 s.
+    mutating func backoff(at now: MonotonicTime) -> Duration {
+        let count = streak.map { $0.last.duration(to: now) < Self.streakGap ? $0.count + 1 : 1 } ?? 0
+        streak = (now, count)
+        return count < 2 ? .zero : .seconds(1 << min(count - 2, 3))
+    }
+
     package mutating func want() { isWanted = true }
 
     /// - Returns: whether to begin one now.

@@ -23,7 +23,7 @@ extension WorkflowEngine {
                 of: try await environment.client.propose(
                     [WorkflowOperation.controlRun(workflowID: id, action, reason: reason).encoded], ownerEpoch: 0))
             return try await environment.withMachine { machine in
-                machine.state.runs[key].map { WorkflowInfo($0, key: key) }
+                machine.state.visibleRun(key).map { WorkflowInfo($0, key: key) }
             }
         }
         guard let info else { throw notFound(id) }

@@ -68,14 +68,14 @@ extension WorkflowEngine {
     ) async throws -> (runs: [ListedRun], next: UInt64?) {
         let limit = max(1, min(limit, WorkflowLimits.listLimitMax))
         return try await namingErrors { [environment] in
-            try await environment.client.barrier()
+            let search = try await environment.readMachine { RunSearch(filter, in: $0.state) }.resolved()
             var runs: [ListedRun] = []
             var position = position
             while true {
                 let (start, rest) = (position, limit - runs.count)
                 let look = try await environment.withMachine { machine in
-                    machine.state.list(
-                        namespace: defaultNamespace, filter, order: order, after: start, limit: rest,
+                    search.list(
+                        in: machine.state, namespace: defaultNamespace, order: order, after: start, limit: rest,
                         examine: WorkflowLimits.listExamineMax)
                 }
                 runs += look.runs

@@ -295,7 +295,7 @@ extension WorkflowEngine {
     package func recordedRun(_ key: RunKey) async throws -> Run {
         try await namingErrors { [environment] in
             let found = try await environment.readMachine { machine -> Result<Run, Refused> in
-                machine.state.runs[key].map { .success($0) } ?? .failure(machine.state.absence(of: key))
+                machine.state.visibleRun(key).map { .success($0) } ?? .failure(machine.state.absence(of: key))
             }
             return try found.get()
         }

@@ -49,6 +49,10 @@ extension WorkflowEngine {
                 let turn = now.advanced(by: Self.turnPause)
                 time = time.map { min($0, turn) } ?? turn
             }
+            if state.resting.hasSuspensions, !state.isSuspending {
+                let turn = now.advanced(by: suspensionPause)
+                time = time.map { min($0, turn) } ?? turn
+            }
             if let trial = state.suspects.nextTrial { time = time.map { min($0, trial) } ?? trial }
             guard let time, state.restTimer.map({ $0.time > time }) ?? true else { return (nil, nil) }
             return (state.takeRestTimer(), time)
@@ -71,8 +75,8 @@ extension WorkflowEngine {
             var stops: [Promise<RunExecution.Stop>] = []
             var late: [RunExecution] = []
             // Room is needed: who only waits makes some soon.
-            let pause = state.resting.hasPutOff ? usual.map { min($0, Self.crowdedPause) } : usual
-            if let pause, state.resting.hasPutOff, let time = state.nextRestLook {
+            let pause = state.isCrowded ? usual.map { min($0, Self.crowdedPause) } : usual
+            if let pause, state.isCrowded, let time = state.nextRestLook {
                 state.nextRestLook = min(time, now.advanced(by: pause / 2))
             }
             if let pause, let time = state.nextRestLook, time <= now {
@@ -90,6 +94,7 @@ extension WorkflowEngine {
         for stop in stops { stop.fulfill(.rests) }
         for execution in late { nameUnresponsive(execution) }
         if wakes { ring() }
+        suspendRestingRuns()
         armRestTimer()
     }
 

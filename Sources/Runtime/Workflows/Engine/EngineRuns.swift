@@ -23,20 +23,20 @@ extension WorkflowEngine: WorkflowObserver {
             let keys =
                 changes.everything ? (Array(state.running.keys) + state.awaitedKeys).sorted() : changes.runs
             if changes.everything {
-                state.mustReadAll = true
+                state.readAfter = 0
                 state.resting.removeAll()
                 state.forgetFirstRecords()
             }
             for key in keys {
                 let run = machine.state.runs.shared(key)
-                if let run, isRegistered, run.value.status == .running, run.value.owner == node {
+                if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
                     if let stop = state.evictNamesake(of: assignment, run.value.runID) {
                         stops.append((stop, .terminated))
                     }
                     guard !state.holdBack(assignment, run.value.traps, environment.loop.now) else { continue }
                     // A run that was assigned once is new: what limits those is admission.
-                    state.receive(assignment, waitsForRoom: assignment.epoch > 1)
+                    state.receive(assignment, waitsForRoom: assignment.epoch > 1 && run.value.cancellation == nil)
                     state.listener(of: key)?.touch()
                     state.keepFirstRecord(run, of: key)
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
@@ -61,7 +61,7 @@ extension WorkflowEngine: WorkflowObserver {
                 : changes.told.map { ($0, nil) } + changes.childEnds.map { ($0.run, $0.child) }
             concerned = heard.compactMap { key, child in state.listener(of: key).map { ($0, key, child) } }
             hasPutOff = state.resting.hasPutOff || state.suspects.nextTrial != nil
-            return state.mustReadAll || !state.inbox.isEmpty
+            return state.readAfter != nil || !state.inbox.isEmpty
         }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
@@ -98,35 +98,43 @@ extension WorkflowEngine: WorkflowObserver {
         }
     }
 
+    package var queuedRunCount: Int { state.withLock { $0.resting.putOffCount } }
+
     package func groupDidStop() { end() }
 
     /// What the supervisor has to begin. In the order of the keys, so that a simulated history can be repeated.
     package func takeAssignments() async -> [Assignment] {
-        let (assignments, mustReadAll) = state.withLock { $0.takeInbox() }
-        guard mustReadAll else { return assignments }
+        let (assignments, readAfter) = state.withLock { $0.takeInbox() }
+        guard let readAfter else { return assignments }
         do {
-            let (node, boot) = (node, boot)
-            let all: [(assignment: Assignment, traps: RunTraps?)] = try await environment.withMachine { machine in
-                guard machine.state.executors[node].map({ $0.isAlive && $0.boot == boot }) ?? false
-                else { return [] }
-                return (machine.state.owned[node] ?? []).sorted().compactMap { sequence in
-                    machine.state.startOrder[sequence].flatMap { key in
-                        machine.state.runs[key].map { (Assignment(key: key, epoch: $0.epoch), $0.traps) }
-                    }
-                }
-            }
-            let now = environment.loop.now
-            let begin = state.withLock { state in
-                state.takeRoom(for: all.filter { !state.holdBack($0.assignment, $0.traps, now) }.map(\.assignment))
-            }
-            if begin.count < all.count { watchRests() }
-            return begin
+            // On the loop, so that no change falls between the reading and the queueing.
+            let begin = try await environment.withMachine { [self] in takeOwnedRuns(after: readAfter, of: $0.state) }
+            return assignments + begin
         } catch is CancellationError {
             return []
         } catch {
             stopRunning(because: "\(error)")
             return []
         }
+    }
+
+    /// Reads a portion of this node's runs from the state, and rings for the next portion.
+    /// - Returns: those that begin now. The others are put off.
+    private func takeOwnedRuns(after position: UInt64, of group: WorkflowState) -> [Assignment] {
+        guard group.executors[node].map({ $0.isAlive && $0.boot == boot }) ?? false else { return [] }
+        let portion = WorkflowStateMachine.assignmentPortion
+        let sequences = group.runs(ownedBy: node).elements(after: position, limit: portion).map(\.key)
+        let owned = sequences.compactMap { group.startOrder[$0] }.compactMap { key in
+            group.runs.read(key) { (assignment: Assignment(key: key, epoch: $0.epoch), traps: $0.traps) }
+        }
+        let now = environment.loop.now
+        let begin = state.withLock { state in
+            if sequences.count == portion { state.readAfter = state.readAfter ?? sequences.last }
+            return state.takeRoom(for: owned.filter { !state.holdBack($0.assignment, $0.traps, now) }.map(\.assignment))
+        }
+        if begin.count < owned.count { watchRests() }
+        if sequences.count == portion { ring() }
+        return begin
     }
 
     package func launch(_ assignment: Assignment, in group: inout DiscardingTaskGroup) {
@@ -236,7 +244,7 @@ extension WorkflowEngine: WorkflowObserver {
             return run
         }
         return try await environment.withMachine { [node, state] machine in
-            guard let run = machine.state.runs.shared(key), run.value.status == .running, run.value.owner == node,
+            guard let run = machine.state.runs.shared(key), machine.state.isOwned(run.value, by: node),
                 run.value.epoch == assignment.epoch
             else { return nil }
             return state.withLock { state in

@@ -49,8 +49,8 @@ package struct EngineState {
     package var hasStopped = false
     /// The node is stopping, so no run begins here any more.
     var isDraining = false
-    /// The inbox overflowed, or there was none yet: read all of this node's runs from the state.
-    package var mustReadAll = false
+    /// This node's runs after this sequence number must be read from the state: the inbox overflowed, or there was none yet.
+    package var readAfter: UInt64?
     package var registration = EngineRegistration()
     package var bell = EngineBell()
 
@@ -64,6 +64,9 @@ package struct EngineState {
     package private(set) var unresponsive: [ObjectIdentifier: RunExecution] = [:]
     package var resting = RestingRuns()
     package var suspects = SuspectRuns()
+    private var replays = ReplayWindow()
+    /// A `SuspendRuns` is on its way.
+    var isSuspending = false
     /// Of runs that were put to rest in vain; few.
     private var wakeCount: [RunKey: Int] = [:]
     /// When runs that only wait are looked for next; nil where nothing runs.
@@ -77,7 +80,7 @@ package struct EngineState {
 
     /// Whether nothing runs and nothing is to begin.
     /// What rests needs no task.
-    package var isIdle: Bool { running.isEmpty && inbox.isEmpty && !mustReadAll && !registration.isUnderWay }
+    package var isIdle: Bool { running.isEmpty && inbox.isEmpty && readAfter == nil && !registration.isUnderWay }
 
     /// - Parameter bodiesMax: see `WorkflowLimits.replayedBodiesMax`.
     package init(bodiesMax: Int = .max) { self.bodiesMax = bodiesMax }
@@ -104,11 +107,14 @@ package struct EngineState {
         }
         // Something has happened to one that rests; and where an earlier assignment has a body here, that has to go.
         let isKnown = resting.contains(assignment) || running[assignment.key] != nil
-        if waitsForRoom, !isKnown, room <= 0 { return resting.putOff(assignment) }
+        if waitsForRoom, !isKnown {
+            guard room > 0, replays.room > 0, !resting.hasPutOff else { return resting.putOff(assignment) }
+            replays.insert(assignment.key)
+        }
         resting.remove(assignment.key)
         guard inbox.count < WorkflowLimits.assignmentInboxMax else {
             inbox = [:]
-            mustReadAll = true
+            readAfter = 0
             return
         }
         inbox[assignment.key] = assignment.epoch
@@ -117,9 +123,12 @@ package struct EngineState {
     /// For how many bodies more there is room.
     private var room: Int { bodiesMax - running.count - inbox.count }
 
+    /// Whether runs are put off because too many bodies are in memory.
+    var isCrowded: Bool { resting.hasPutOff && room <= 0 }
+
     /// Of all of this node's runs those that begin now; the others are put off.
     package mutating func takeRoom(for assignments: [Assignment]) -> [Assignment] {
-        var count = room
+        var count = resting.hasPutOff ? 0 : min(room, replays.room)
         return assignments.filter { assignment in
             if let here = running[assignment.key] { return here.epoch < assignment.epoch }
             if resting.contains(assignment) { return false }
@@ -136,6 +145,11 @@ package struct EngineState {
             admittedAnywayAt = nil
             return false
         }
+        replays.removeSettled(at: now) { [running, inbox] key in
+            running[key].map { $0.execution?.isCatchingUp ?? true } ?? (inbox[key] != nil)
+        }
+        let limit = min(limit, replays.room)
+        guard limit > 0 else { return false }
         var count = min(limit, room)
         if count <= 0 {
             guard admittedAnywayAt.map({ $0 <= now }) ?? false else {
@@ -146,7 +160,10 @@ package struct EngineState {
         }
         admittedAnywayAt = now.advanced(by: Self.admissionPause)
         let assignments = resting.takePutOff(limit: count)
-        for assignment in assignments { receive(assignment) }
+        for assignment in assignments {
+            replays.insert(assignment.key)
+            receive(assignment)
+        }
         return true
     }
 
@@ -154,13 +171,13 @@ package struct EngineState {
     private static let admissionPause: Duration = .milliseconds(250)
     private static let admittedAnywayCount = 25
 
-    package mutating func takeInbox() -> (assignments: [Assignment], mustReadAll: Bool) {
-        defer { (inbox, mustReadAll) = ([:], false) }
+    package mutating func takeInbox() -> (assignments: [Assignment], readAfter: UInt64?) {
+        defer { (inbox, readAfter) = ([:], nil) }
         // Some of their runs may be put off now.
-        if mustReadAll { forgetFirstRecords() }
+        if readAfter != nil { forgetFirstRecords() }
         return (
             inbox.map { Assignment(key: $0.key, epoch: $0.value) }.sorted { $0.key < $1.key },
-            mustReadAll
+            readAfter
         )
     }
 
@@ -284,6 +301,7 @@ package struct EngineState {
     package mutating func end(_ assignment: Assignment) -> Bool {
         guard let here = running[assignment.key], here.epoch == assignment.epoch else { return false }
         running[assignment.key] = nil
+        replays.remove(assignment.key)
         guard let rest = here.rest else { return false }
         let isDisturbed = here.execution?.isDisturbed ?? false
         if isDisturbed { wakeCount[assignment.key, default: 0] += 1 }

@@ -46,13 +46,21 @@ extension EngineEnvironment {
     /// The same without a task that waits.
     /// - Parameter completion: called once: on the loop, or by the caller.
     package func submit(
-        _ operation: WorkflowOperation, ownerEpoch: UInt64, backoff: Backoff = Backoff(),
+        _ operation: WorkflowOperation, ownerEpoch: UInt64,
         completion: @escaping @Sendable (Result<OperationResult, any Error>) -> Void
     ) {
         if let owner {
             return owner.propose(operation.encoded) { answer in completion(Result { try result(of: answer.get()) }) }
         }
-        client.propose([operation.encoded], ownerEpoch: ownerEpoch) { [self] outcome in
+        submit([operation.encoded], ownerEpoch: ownerEpoch, completion: completion)
+    }
+
+    /// The same for operations that apply together or not at all, with the last one's result. Not on a worker.
+    func submit(
+        _ operations: [Operation], ownerEpoch: UInt64, backoff: Backoff = Backoff(),
+        completion: @escaping @Sendable (Result<OperationResult, any Error>) -> Void
+    ) {
+        client.propose(operations, ownerEpoch: ownerEpoch) { [self] outcome in
             switch outcome {
             case .failure(let error as GroupError) where error.isTemporary:
                 logger.log(.debug, "a proposal is repeated: \(error)")
@@ -60,20 +68,20 @@ extension EngineEnvironment {
                 let pause = backoff.next(using: &generator)
                 loop.execute { [backoff] in
                     _ = loop.schedule(at: loop.now.advanced(by: pause)) {
-                        submit(operation, ownerEpoch: ownerEpoch, backoff: backoff, completion: completion)
+                        submit(operations, ownerEpoch: ownerEpoch, backoff: backoff, completion: completion)
                     }
                 }
             case .failure(let error): completion(.failure(error))
-            case .success(let answer): completion(Result { try result(of: answer) })
+            case .success(let answer): completion(Result { try result(of: answer, count: operations.count) })
             }
         }
     }
 
-    /// The one result of a command with one operation.
-    package func result(of answer: Answer) throws -> OperationResult {
+    /// The last result of a command with `count` operations.
+    package func result(of answer: Answer, count: Int = 1) throws -> OperationResult {
         guard answer != WorkflowAnswer.plain else { return OperationResult() }
         switch try? WorkflowAnswer(answer) {
-        case .applied(let results) where results.count == 1: return results[0]
+        case .applied(let results) where results.count == count: return results[count - 1]
         case .refused(let refusal?, let message): throw Refused(refusal, message)
         case .refused(nil, let message):
             throw WorkflowError(
@@ -87,7 +95,7 @@ extension EngineEnvironment {
 
 extension GroupError {
     /// Whether the same proposal may be taken a little later.
-    fileprivate var isTemporary: Bool { code == .overloaded || code == .timedOut || code == .diskFull }
+    var isTemporary: Bool { code == .overloaded || code == .timedOut || code == .diskFull }
 }
 
 /// The engine's source of randomness as a generator.

@@ -8,6 +8,10 @@ package struct RestingRuns {
         var epoch: UInt64
         var wake: Wake?
         var turn: UInt64?
+        /// Its place in `suspensions`.
+        var suspension: UInt64?
+        /// A `SuspendRuns` for it is on its way.
+        var isLeaving = false
     }
 
     /// A moment of the wall clock, in nanoseconds since 1970. Several of one moment are told apart.
@@ -23,9 +27,13 @@ package struct RestingRuns {
     private var wakeCount: UInt64 = 0
     /// Of those that have not been here yet, and are to begin when there is room for them.
     private var turns = OrderedMap<UInt64, RunKey>()
+    /// Of those that may become dormant.
+    private var suspensions = OrderedMap<UInt64, RunKey>()
     private var turnCount: UInt64 = 0
 
     package var hasPutOff: Bool { turns.first != nil }
+    package var putOffCount: Int { turns.count }
+    var hasSuspensions: Bool { suspensions.count > 0 }
     package var count: Int { runs.count }
     /// When the first of them goes on.
     package var firstWake: Int64? { wakes.first?.key.until }
@@ -33,9 +41,14 @@ package struct RestingRuns {
     package func contains(_ assignment: Assignment) -> Bool { runs[assignment.key]?.epoch == assignment.epoch }
 
     /// - Parameter until: nil for a run that waits for others alone.
-    package mutating func insert(_ assignment: Assignment, until: Int64?) {
+    package mutating func insert(_ assignment: Assignment, until: Int64?, maySuspend: Bool = true) {
         remove(assignment.key)
         var resting = Resting(epoch: assignment.epoch)
+        if maySuspend {
+            turnCount += 1
+            resting.suspension = turnCount
+            suspensions.insert(assignment.key, for: turnCount)
+        }
         if let until {
             wakeCount += 1
             let wake = Wake(until: until, number: wakeCount)
@@ -68,6 +81,27 @@ package struct RestingRuns {
         guard let resting = runs.removeValue(forKey: key) else { return }
         if let wake = resting.wake { wakes.remove(wake) }
         if let turn = resting.turn { turns.remove(turn) }
+        if let suspension = resting.suspension { suspensions.remove(suspension) }
+    }
+
+    /// Looks at up to `limit` runs that may become dormant, and returns those that rest until `earliest` or longer.
+    ///
+    /// Their timers stop until `endSuspension`: a step that began meanwhile would be cut off without a record of that.
+    mutating func beginSuspension(limit: Int, from earliest: Int64) -> [(assignment: Assignment, until: Int64?)] {
+        suspensions.elements(after: 0, limit: limit).compactMap { number, key in
+            suspensions.remove(number)
+            runs[key]?.suspension = nil
+            guard let resting = runs[key], resting.wake?.until ?? .max >= earliest else { return nil }
+            remove(key)
+            runs[key] = Resting(epoch: resting.epoch, isLeaving: true)
+            return (Assignment(key: key, epoch: resting.epoch), resting.wake?.until)
+        }
+    }
+
+    /// Restarts the timer of a run that has not become dormant.
+    mutating func endSuspension(of assignment: Assignment, until: Int64?) {
+        guard contains(assignment), runs[assignment.key]?.isLeaving == true else { return }
+        insert(assignment, until: until, maySuspend: false)
     }
 
     /// Takes out the runs that go on at a time, the first first.

@@ -1,4 +1,4 @@
-package import FlotillaActors
+import FlotillaActors
 package import FlotillaIO
 package import FlotillaRaft
 package import FlotillaRuns
@@ -7,21 +7,6 @@ package import FlotillaValues
 /// Says what a group's leader is to propose so that runs do not stay for ever after their end, nor their large values in
 /// memory: one portion at a time, and the next once that one is applied.
 package final class RetentionKeeper: Sendable {
-    /// What there is to do in a group.
-    package enum Duty {
-        /// Until something changes.
-        case nothing
-        /// Not before this moment of the wall clock, in nanoseconds since 1970.
-        case later(Int64)
-        /// Propose this.
-        case ask(Operation)
-        /// It was proposed a moment ago.
-        case asked
-    }
-
-    /// A command that was not applied within this time is asked for again: its leader may have lost its place.
-    package static let retryInterval: Duration = .seconds(1)
-
     private struct Asked {
         var oldest: FinishPosition
         var time: MonotonicTime
@@ -44,7 +29,7 @@ package final class RetentionKeeper: Sendable {
 
     /// The machine's loop only.
     package func duty(in machine: WorkflowStateMachine, of group: GroupID, now: MonotonicTime, wallNow: WallTime)
-        -> Duty
+        -> LeaderDuty
     {
         guard let oldest = machine.state.finished.first?.key else {
             asked.withLock { $0[group] = nil }
@@ -61,7 +46,7 @@ package final class RetentionKeeper: Sendable {
     }
 
     /// Has large values leave the memory of the group's members. The machine's loop only.
-    package func archiving(in machine: WorkflowStateMachine, of group: GroupID, now: MonotonicTime) -> Duty {
+    package func archiving(in machine: WorkflowStateMachine, of group: GroupID, now: MonotonicTime) -> LeaderDuty {
         guard UInt64(machine.state.archivableBytes) > bytesInMemory, let oldest = machine.state.archivable.first?.key
         else {
             askedToArchive.withLock { $0[group] = nil }
@@ -76,7 +61,7 @@ package final class RetentionKeeper: Sendable {
         for oldest: FinishPosition, of group: GroupID, _ asked: Lock<[GroupID: Asked]>, _ now: MonotonicTime
     ) -> Bool {
         asked.withLock { asked in
-            if let last = asked[group], last.oldest == oldest, last.time.duration(to: now) < Self.retryInterval {
+            if let last = asked[group], last.oldest == oldest, last.time.duration(to: now) < LeaderDuty.retryInterval {
                 return false
             }
             asked[group] = Asked(oldest: oldest, time: now)

@@ -117,7 +117,7 @@ public final class WorkflowEngine: Sendable {
         }
         state.withLock { state in
             state.isAttached = true
-            state.mustReadAll = true
+            state.readAfter = 0
             state.registration.want()
         }
     }
@@ -131,6 +131,7 @@ public final class WorkflowEngine: Sendable {
             node: node, boot: boot, capabilities: definitions.keys.sorted())
         do {
             try await reportTraps()
+            try await waitUntilFit()
             let result = try await environment.context.registrations.run(on: environment.loop) {
                 try await environment.proposeUntilAnswered(operation, ownerEpoch: 0)
             }
@@ -152,6 +153,30 @@ public final class WorkflowEngine: Sendable {
 }
 
 extension WorkflowEngine {
+    /// Waits until this node can keep up with runs. A node that took them sooner would stall them, or lose them again.
+    private func waitUntilFit() async throws {
+        let loop = environment.loop
+        let end = loop.now.advanced(by: state.withLock { $0.registration.backoff(at: loop.now) })
+        while loop.now < end, try await environment.withMachine({ [self] in areOthersServing($0.state) }) {
+            try await loop.sleep(for: .milliseconds(100))
+        }
+        var backoff = Backoff()
+        while true {
+            do {
+                // A restarted node may have much of the log left to apply.
+                return try await environment.client.barrier()
+            } catch let error as GroupError where error.isTemporary {
+                var generator = ClosureGenerator(draw: environment.random)
+                try await loop.sleep(for: backoff.next(using: &generator))
+            }
+        }
+    }
+
+    /// Whether other live nodes can run every type that this one has.
+    private func areOthersServing(_ group: WorkflowState) -> Bool {
+        definitions.keys.allSatisfy { type in group.executors.contains { $0.key != node && $0.value.canRun(type) } }
+    }
+
     /// Tells the group which of its runs have ended this node's process, before it gives this node any.
     private func reportTraps() async throws {
         let (reports, suspects) = environment.context.traps.reports(for: environment.group)

@@ -18,7 +18,13 @@ extension LinkBytes {
         self.init(writer.bytes)
     }
 
-    init(_ run: Run, _ key: RunKey) { self.init(TransferredRun(key: key, run: run).encoded) }
+    init(_ run: Run, _ key: RunKey) {
+        var run = run
+        // Older workers refuse these fields, and no worker needs them.
+        (run.tenure, run.wakeAt) = (0, 0)
+        self.init(TransferredRun(key: key, run: run).encoded)
+    }
+
     init(error: any Error) { self.init { RemoteFailure(error).write(to: &$0) } }
 
     var run: TransferredRun { get throws { try TransferredRun(decoding: wrappedValue) } }

@@ -48,6 +48,7 @@ extension MessageOperation.Complete: ReplicatedOperation {
                 .wrongState, "workflow '\(address.workflowID)' is \(run.status); it waits for nothing any more")
         }
         try known.checkTime(awakeable, context)
+        state.wake(key, at: context.time)
         let added = state.update(key) { run in
             let place = run.place(context)
             return run.withMessages {

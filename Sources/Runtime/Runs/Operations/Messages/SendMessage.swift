@@ -51,8 +51,9 @@ extension MessageOperation.Sending: ReplicatedOperation {
             number: fields.count)
     }
 
-    func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        let key = RunKey(context.namespace, workflowID)
+    /// It is apart from `apply`, because a copy of the run that outlived it would make the change copy the mailbox.
+    /// - Returns: the answer to a duplicate, or nil for a new message.
+    private func check(_ key: RunKey, in state: WorkflowState) throws(Refused) -> OperationResult? {
         guard let run = state.runs[key], runID.map({ $0 == run.runID }) ?? true else {
             throw Refused(.noSuchRun, "there is no workflow '\(workflowID)'")
         }
@@ -75,7 +76,17 @@ extension MessageOperation.Sending: ReplicatedOperation {
                 "\(count) messages with \(bytes) bytes wait for '\(workflowID)'; there may be "
                     + "\(WorkflowLimits.waitingMessagesMax) with \(WorkflowLimits.waitingMessageBytesMax) bytes")
         }
-        if run.status == .running, state.newerType(ofObject: run, key) != nil { state.assign(run.sequence) }
+        return nil
+    }
+
+    func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        let key = RunKey(context.namespace, workflowID)
+        if let duplicate = try check(key, in: state) { return duplicate }
+        state.wake(key, at: context.time)
+        let outdated = state.runs.read(key) {
+            $0.status == .running && state.newerType(ofObject: $0, key) != nil ? $0.sequence : nil
+        }
+        if let sequence = outdated ?? nil { state.assign(sequence) }
         let added = state.update(key) { run in
             let place = run.place(context)
             return run.withMessages { messages in

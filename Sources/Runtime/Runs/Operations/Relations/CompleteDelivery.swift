@@ -56,7 +56,10 @@ extension RelationOperation.CompleteDelivery: ReplicatedOperation {
             run.record(value, as: step, context)
             answered = step
         }
-        if let answered { state.changes.records.append((key, RecordKey(.step, answered))) }
+        if let answered {
+            state.wake(key, at: context.time)
+            state.changes.records.append((key, RecordKey(.step, answered)))
+        }
         state.noteOutbox(key)
         return OperationResult()
     }

@@ -45,6 +45,7 @@ extension RelationOperation.ReportEnd: ReplicatedOperation {
         state.update(key) { run in
             run.withRelations { $0.children.update(parent.child) { $0.end = value } }
         }
+        state.wake(key, at: context.time)
         state.changes.childEnds.append((key, parent.child))
         return OperationResult()
     }

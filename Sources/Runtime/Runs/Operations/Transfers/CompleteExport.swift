@@ -84,7 +84,9 @@ extension WorkflowState {
     /// Enters a run that comes from elsewhere, or back. One that ran gets an owner here, with a higher epoch.
     mutating func enter(_ run: Run, _ key: RunKey) {
         var run = run
-        let wasRunning = run.status == .running || run.status == .parked
+        // A dormant run stays dormant, so moving it costs no replay.
+        let wasRunning = run.status == .running && !run.isDormant || run.status == .parked
+        if run.isDormant { run.epoch += 1 }
         if wasRunning { (run.status, run.owner) = (.parked, nil) }
         restore(run, for: key)
         if wasRunning { assign(run.sequence) } else { changes.runs.append(key) }

@@ -1,0 +1,40 @@
+import FlotillaIO
+
+extension WorkflowOperation {
+    /// Gives owners to a portion of the runs that need one. The leader proposes it, from `FeatureLevel.growth` on.
+    package struct AssignRuns: Hashable, Sendable {
+        package var limit: UInt32
+        /// Whether dormant runs that are due count, after orphans and parked runs.
+        package var wakes: Bool
+    }
+
+    package static func assignRuns(limit: UInt32, wakes: Bool) -> WorkflowOperation {
+        .assignRuns(AssignRuns(limit: limit, wakes: wakes))
+    }
+}
+
+extension WorkflowOperation.AssignRuns: ReplicatedOperation {
+    static var number: OperationNumber { .assignRuns }
+    var subject: String? { nil }
+
+    func write(to writer: inout ProtobufWriter) {
+        writer.varint(1, UInt64(limit))
+        writer.bool(2, wakes)
+    }
+
+    init(from reader: inout ProtobufReader) throws(WireError) {
+        self.init(limit: 0, wakes: false)
+        while let field = try reader.next() {
+            switch field {
+            case 1: limit = try reader.uint32()
+            case 2: wakes = try reader.bool()
+            default: throw reader.unknownField(in: "assignRuns")
+            }
+        }
+    }
+
+    func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        state.assignWaiting(limit: Int(limit), wakingUntil: wakes ? context.time : nil, at: context.time)
+        return OperationResult()
+    }
+}

@@ -1,0 +1,114 @@
+import FlotillaValues
+
+/// A list or a count of a group's runs. It examines only the candidates of the filter's most selective part.
+package struct RunSearch: Sendable {
+    private enum Candidates: Sendable {
+        case all
+        case term(RunIndex.Term)
+        /// The index is held until `resolved` has collected the prefix's runs from it.
+        case prefix(String, RunIndex, through: UInt64)
+        /// The candidates up to a sequence number. Every later run is one too.
+        case listed(OrderedMap<UInt64, Void>, through: UInt64)
+    }
+
+    /// A prefix's runs must be sorted before the first page. Above this share of all runs, a scan finds a page sooner.
+    private static let prefixShareMax = 8
+
+    private let filter: WorkflowFilter
+    private var candidates = Candidates.all
+
+    /// Chooses the candidates. Loop only.
+    package init(_ filter: WorkflowFilter, in state: WorkflowState) {
+        self.filter = filter
+        var terms = filter.attributes.sorted { $0.key < $1.key }.map { RunIndex.Term(attribute: $0.key, $0.value) }
+        if let type = filter.type { terms.append(RunIndex.Term(type: type)) }
+        // Dormant runs that look parked are indexed as running.
+        if let status = filter.status, status != .parked || state.unservedNeeds.isEmpty {
+            terms.append(RunIndex.Term(status))
+        }
+        var fewest = state.runs.count
+        for term in terms {
+            let count = state.index.estimatedCount(of: term)
+            if count < fewest { (fewest, candidates) = (count, .term(term)) }
+        }
+        if let prefix = filter.idPrefix, state.index.estimatedCount(ofPrefix: prefix) * Self.prefixShareMax < fewest {
+            candidates = .prefix(prefix, state.index, through: state.startCount)
+        }
+    }
+
+    /// The search, ready to be used. Takes time in proportion to a prefix's runs: not for a loop.
+    package consuming func resolved() -> RunSearch {
+        if case .prefix(let prefix, let index, let through) = candidates {
+            var sequences = OrderedMap<UInt64, Void>()
+            for sequence in index.sequences(withPrefix: prefix) { sequences.insert((), for: sequence) }
+            candidates = .listed(sequences, through: through)
+        }
+        return self
+    }
+
+    /// Examines up to `examine` candidates that follow `position` in the given order.
+    /// - Returns: at most `limit` matches, the position to continue from, and whether no candidate is left.
+    package func list(
+        in state: WorkflowState, namespace: String, order: ListOrder, after position: UInt64, limit: Int, examine: Int
+    ) -> (runs: [ListedRun], position: UInt64, isAtEnd: Bool) {
+        // A status and a type may each have many runs and none in common.
+        if state.knownCount(filter)?.isEmpty == true { return ([], position, true) }
+        var found: [ListedRun] = []
+        var position = position
+        let (namespace, unserved) = (ByteText(namespace), state.unservedNeeds)
+        for sequence in sequences(in: state, order, after: position, limit: examine) {
+            guard found.count < limit else { return (found, position, false) }
+            position = sequence
+            guard let key = state.startOrder[sequence], key.namespace == namespace,
+                status(ofMatch: key, in: state, unserved) != nil, let run = state.visibleRun(key)
+            else { continue }
+            found.append(ListedRun(info: WorkflowInfo(run, key: key), position: sequence))
+        }
+        return (found, position, sequences(in: state, order, after: position, limit: 1).isEmpty)
+    }
+
+    /// Counts the matches by status. Takes time in proportion to the candidates: not for a loop.
+    package func count(in state: WorkflowState) -> [WorkflowStatus: Int] {
+        var counts: [WorkflowStatus: Int] = [:]
+        let unserved = state.unservedNeeds
+        var position: UInt64 = 0
+        while true {
+            let some = sequences(in: state, .oldest, after: position, limit: 1_024)
+            guard let last = some.last else { return counts }
+            for sequence in some {
+                guard let key = state.startOrder[sequence], let status = status(ofMatch: key, in: state, unserved)
+                else { continue }
+                counts[status, default: 0] += 1
+            }
+            position = last
+        }
+    }
+
+    /// - Returns: the status that users see, or nil if the run does not match.
+    private func status(
+        ofMatch key: RunKey, in state: WorkflowState, _ unserved: Set<AssignmentIndex.Need>
+    ) -> WorkflowStatus? {
+        state.runs.read(key) { run in
+            let looksParked = run.isDormant && !unserved.isEmpty && unserved.contains(AssignmentIndex.Need(run, key))
+            let status = looksParked ? .parked : run.status
+            return filter.includes(run, key, status: status) ? status : nil
+        } ?? nil
+    }
+
+    private func sequences(in state: WorkflowState, _ order: ListOrder, after position: UInt64, limit: Int) -> [UInt64]
+    {
+        func keys<Value>(of map: OrderedMap<UInt64, Value>, after position: UInt64) -> [UInt64] {
+            (order == .oldest
+                ? map.elements(after: position, limit: limit) : map.elements(before: position, limit: limit))
+                .map(\.key)
+        }
+        switch candidates {
+        case .all, .prefix: return keys(of: state.startOrder, after: position)
+        case .term(let term): return state.index.sequences(of: term, order, after: position, limit: limit)
+        case .listed(let listed, let through):
+            let found = keys(of: listed, after: position)
+            // A run that continues as new meanwhile gets a later sequence number.
+            return found.isEmpty && order == .oldest ? keys(of: state.startOrder, after: max(position, through)) : found
+        }
+    }
+}
