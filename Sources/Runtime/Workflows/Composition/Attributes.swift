@@ -5,7 +5,7 @@ import FlotillaValues
 extension WorkflowContext {
     /// Sets attributes of the run, by which you can filter lists. A nil value removes an attribute.
     ///
-    /// The change is recorded like a step.
+    /// The change is committed before any later step, message, query answer or result. The call may return sooner.
     ///
     /// ```swift
     /// try await context.setAttributes(["stage": "paid", "clerk": nil])
@@ -35,7 +35,9 @@ extension RunExecution {
         let step = count("$attributesRead", counter: .steps)
         let record = RecordKey(.step, step)
         let reply = try await ask(record, .record) { [self] in
-            inspect(about: nil) { run in self.submit(run.attributes.texts, as: step, mayLeave: true) }
+            afterWrites { [self] _ in
+                inspect(about: nil) { run in self.submit(run.attributes.texts, as: step, mayLeave: true) }
+            }
         }
         guard case .outcome(.value(let value)) = reply else { throw unexpected(record) }
         return try recordedValue(value, of: record, "\(step)")
@@ -46,8 +48,16 @@ extension RunExecution {
         try RunAttributes.check(changes)
         let encoded = Dictionary(
             uniqueKeysWithValues: changes.map { (ByteText($0.key), $0.value.map { ByteText($0) }) })
+        let added = progress.withLock { progress in
+            progress.attributeNames.formUnion(encoded.keys)
+            return progress.attributeNames.count
+        }
         guard enclosingStep == nil else { return try await setAttributesInsideStep(encoded) }
         let step = count(name.isEmpty ? "$attributes" : "$attributes/\(name)", counter: .steps)
+        // Near the limit only the state machine can tell whether the change fits.
+        if recorded.attributes.count + added <= WorkflowLimits.attributesMax, mayWriteBehind(RecordKey(.step, step)) {
+            return writeBehind(.composition(.setAttributes(address, step, encoded)))
+        }
         let reply = try await ask(RecordKey(.step, step), .record) { [self] in
             submit(
                 .composition(.setAttributes(address, step, encoded)),

@@ -71,6 +71,13 @@ struct CheckpointWriter {
         return slot
     }
 
+    /// Counts a value as written, if no write or marker must come first. The caller keeps the order from then on.
+    mutating func skipQueue(_ slot: Slot, value: [UInt8]) -> Bool {
+        guard slot.marker == nil, slot.number == written else { return false }
+        (written, latest) = (slot.number + 1, value)
+        return true
+    }
+
     mutating func enqueue(_ write: Write) { queue[write.slot.number] = write }
 
     /// Returns the write whose turn it is. The state machine refuses gaps, so only one is in flight.

@@ -12,6 +12,7 @@ extension RunExecution {
     func attempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (Journal.Reply, (any Error)?) {
+        try await untilWritten()
         let tried = recorded.attempts[step]
         let first = Int(tried?.effort.attempt ?? 0) + 1
         if call.runs == .atMostOnce, hasBegun(attempt: first, at: step) {

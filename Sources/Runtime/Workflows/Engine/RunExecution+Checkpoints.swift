@@ -23,6 +23,12 @@ extension RunExecution {
         defer { finish("checkpoint", name) }
         let slot = withWriter(of: key) { $0.claimForFunction() }
         let record = RecordKey(.checkpoint, StepKey(name, slot.number))
+        if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
+            withWriter(of: key, { $0.skipQueue(slot, value: bytes) })
+        {
+            writeBehind(.setCheckpoint(address, record.key, value: bytes))
+            return progress.withLock { $0.latestCheckpoints[key] = bytes }
+        }
         let reply = try await ask(record, .record) { [self] in
             write(bytes, to: key, slot) { if let error = $0 { self.fail(record, error) } }
         }

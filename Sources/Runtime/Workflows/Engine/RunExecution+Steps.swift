@@ -114,7 +114,12 @@ extension RunExecution {
         if !name.isEmpty { try checkName(name) }
         guard enclosingStep == nil else { return compute(environment) }
         let name = BranchScope.name(name)
-        return try await value(at: count(name.isEmpty ? kind : "\(kind)/\(name)", counter: .steps), compute)
+        let step = count(name.isEmpty ? kind : "\(kind)/\(name)", counter: .steps)
+        let record = RecordKey(.step, step)
+        guard mayWriteBehind(record) else { return try await value(at: step, compute) }
+        let bytes = try encode(compute(environment), "the result of step \(step)")
+        writeBehind(.recordStep(address, step, value: bytes, keeping: UInt64(max(1, environment.limits.stepsInMemory))))
+        return try recordedValue(bytes, of: record, "\(step)")
     }
 
     package func value<Value: Codable & Sendable>(

@@ -84,6 +84,9 @@ package final class RunExecution: Sendable {
         /// Calls that earlier executions started and did not finish, until the body makes them again.
         var startedCalls: Set<RecordKey> = []
         var failures = FailureTrail()
+        var writeBehind = WriteBehind()
+        /// The attributes that this execution has set, by name.
+        var attributeNames: Set<ByteText> = []
         var writers: [ByteText: CheckpointWriter] = [:]
         /// Called when the execution stops; see `onStop`.
         var stopHandlers: [UInt64: @Sendable () -> Void] = [:]

@@ -6,6 +6,8 @@ public import FlotillaValues
 
 extension WorkflowContext {
     /// Appends a value to one of the run's streams, which clients read with `Node.stream`. The value is recorded once.
+    ///
+    /// The call may return before the value is committed, as `checkpoint(_:_:)` does.
     /// - Parameter stream: the stream's name. Do not emit to one stream concurrently: give each concurrent branch its
     ///   own stream.
     /// - Throws: the errors of `checkpoint(_:_:)`.

@@ -24,8 +24,9 @@ import Testing
     private func configuration(_ id: UInt64, _ directory: String, join: [String] = []) -> NodeConfiguration {
         var configuration = NodeConfiguration(
             id: id, listen: "127.0.0.1:0", data: .directory("\(directory)/\(id)"), join: join)
-        configuration.groups.snapshotThreshold = min(10_000, Self.count / 5)
-        configuration.groups.entriesKeptBehindSnapshot = 100
+        // An entry holds up to 256 of these checkpoints.
+        configuration.groups.snapshotThreshold = Self.count / 256
+        configuration.groups.entriesKeptBehindSnapshot = 1
         return configuration
     }
 

@@ -46,7 +46,11 @@ extension WorkflowEngine {
         if let here, here.epoch == run.epoch, !run.status.isFinished, !here.isOver, here.hasCaughtUp,
             let answer = here.query(name)
         {
-            return try Self.ask(answer, input)
+            let result = Result { try Self.ask(answer, input) }
+            // The answer may show records that are not committed yet. If they are lost, a replay answers instead.
+            let areCommitted = Promise<Bool>()
+            here.afterWrites { areCommitted.fulfill($0) }
+            if try await areCommitted.wait() { return try result.get() }
         }
         guard let definition = definitions[run.type] ?? newerDefinition(ofObject: run, key) else {
             throw WorkflowError(

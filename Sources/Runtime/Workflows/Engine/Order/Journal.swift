@@ -80,6 +80,12 @@ extension Journal {
         return nil
     }
 
+    /// Whether the body waits for nothing, and has nothing to hear.
+    var isIdle: Bool { asks.count == 0 && lookUps == 0 && end.isSilent && !isFrozen }
+
+    /// The body has continued past a new record, whose place is not known yet.
+    mutating func noteTold(after time: Int64) { toldUntil = max(toldUntil, time == .max ? time : time + 1) }
+
     private mutating func noteTold(_ place: EventPosition) {
         if place.time != .max { toldUntil = max(toldUntil, place.time) }
     }

@@ -16,13 +16,23 @@ extension RunExecution {
         _ operation: WorkflowOperation, refused: (@Sendable (any Error) -> Void)? = nil,
         done: (@Sendable (OperationResult) -> Void)? = nil
     ) {
-        let isAllowed = progress.withLock { progress in
-            guard !progress.isOver else { return false }
+        let isBehindWrites = progress.withLock { progress -> Bool? in
+            guard !progress.isOver else { return nil }
             progress.activity.recordCount += 1
             progress.activity.openCommands += 1
-            return true
+            return progress.writeBehind.isPending
         }
-        guard isAllowed else { return }
+        guard let isBehindWrites else { return }
+        guard isBehindWrites else { return send(operation, refused, done) }
+        afterWrites { [self] areCommitted in
+            if areCommitted { send(operation, refused, done) } else { refused?(CancellationError()) }
+        }
+    }
+
+    private func send(
+        _ operation: WorkflowOperation, _ refused: (@Sendable (any Error) -> Void)?,
+        _ done: (@Sendable (OperationResult) -> Void)?
+    ) {
         environment.submit(operation, ownerEpoch: epoch) { [self] result in
             progress.withLock { $0.activity.openCommands -= 1 }
             switch result {
@@ -54,7 +64,7 @@ extension RunExecution {
     }
 
     /// - Returns: what the body gets; `CancellationError` where the run has stopped here.
-    private func stopping(_ error: any Error) -> any Error {
+    func stopping(_ error: any Error) -> any Error {
         switch error {
         case let refused as Refused where refused.concernsBody: return refused
         case let refused as Refused:

@@ -1,0 +1,88 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// A record without an outside effect need not hold up the function. If it is lost, the next owner makes it again, and nobody
+// has seen the difference: steps, other commands and queries wait for it first.
+
+extension RunExecution {
+    /// Whether the function may continue before a new record is committed.
+    ///
+    /// Only if nothing races with it: no other branch is running or waiting, and no cancellation is pending. A replay then
+    /// reaches the same result at whatever position the record gets.
+    func mayWriteBehind(_ record: RecordKey) -> Bool {
+        guard semantics == .v2, replay == nil, environment.owner == nil, !isRecorded(record), executor.isLastJob else {
+            return false
+        }
+        return progress.withLock { !$0.isOver && $0.journal.isIdle && $0.writeBehind.hasRoom }
+    }
+
+    private func isRecorded(_ record: RecordKey) -> Bool {
+        let key = record.key
+        guard record.kind != .checkpoint else { return key.occurrence < recorded.checkpoints[key.name]?.count ?? 0 }
+        return recorded.outcome(of: record) != nil || recorded.archives?[key.name]?.holds(key.occurrence) == true
+    }
+
+    /// Queues an operation that the state machine has no reason to refuse. Only after `mayWriteBehind`.
+    func writeBehind(_ operation: WorkflowOperation) {
+        let (encoded, now) = (operation.encoded, environment.loop.now)
+        let isFirst = progress.withLock { progress in
+            guard !progress.isOver else { return false }
+            progress.activity.last = now
+            progress.activity.recordCount += 1
+            progress.journal.noteTold(after: recorded.interruptedAt)
+            guard progress.writeBehind.add(encoded) else { return false }
+            progress.activity.openCommands += 1
+            return true
+        }
+        if isFirst { send([encoded]) }
+    }
+
+    private func send(_ operations: [Operation]) {
+        environment.submit(operations, ownerEpoch: epoch) { [self] result in
+            if case .failure(let error) = result { stop(afterLostRecords: error) }
+            let (areCommitted, followers, next) = progress.withLock { progress in
+                let (followers, next) =
+                    progress.isOver ? (progress.writeBehind.abandon(), []) : progress.writeBehind.advance()
+                if next.isEmpty { progress.activity.openCommands -= 1 }
+                return (!progress.isOver, followers, next)
+            }
+            // Followers first, so that records which the function made after them also come after them.
+            for follower in followers { follower(areCommitted) }
+            if !next.isEmpty { send(next) }
+        }
+    }
+
+    /// The function has used the records already, so it cannot be told of the error. It has to be replayed.
+    private func stop(afterLostRecords error: any Error) {
+        _ = stopping(error)
+        guard !isOver else { return }
+        environment.logger.log(.error, "run \(key) is replayed, because its records were refused: \(error)", metadata)
+        progress.withLock { $0.isDraining = true }
+        _ = halt(.drained)
+    }
+
+    /// Calls `follower` when the records that the function has not waited for are committed, or lost.
+    func afterWrites(_ follower: @escaping WriteBehind.Follower) {
+        let isAlive = progress.withLock { progress -> Bool? in
+            guard progress.writeBehind.isPending, !progress.isOver else { return !progress.isOver }
+            progress.writeBehind.hold(follower)
+            return nil
+        }
+        if let isAlive { follower(isAlive) }
+    }
+
+    /// Waits for the same. A task's cancellation does not end the wait, because a replay could not repeat that.
+    /// - Throws: `CancellationError` if the execution stops first.
+    func untilWritten() async throws {
+        guard progress.withLock({ $0.writeBehind.isPending }) else { return }
+        try await withUnsafeThrowingContinuation { (waiter: UnsafeContinuation<Void, any Error>) in
+            guard let handler = onStop({ waiter.resume(throwing: CancellationError()) }) else { return }
+            afterWrites { areCommitted in
+                guard self.removeStopHandler(handler) else { return }
+                if areCommitted { waiter.resume() } else { waiter.resume(throwing: CancellationError()) }
+            }
+        }
+    }
+}
