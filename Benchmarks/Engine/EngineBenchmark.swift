@@ -9,18 +9,19 @@ import Glibc
 enum EngineBenchmark {
     static let command = CommandDescription(
         "flotilla-bench engine",
-        summary: "Measures sleeping workflows, timers that are due at once, a long workflow, lists and signals.",
+        summary: "Measures sleeping workflows, timers that are due at once, a long workflow, lists, signals, emits and "
+            + "calls to one object.",
         options: [
-            .value("parts", "NAME,...", "which of sleeping, timers, long, signals (default: all)"),
+            .value("parts", "NAME,...", "which of sleeping, timers, long, signals, emits, calls (default: all)"),
             .value("workflows", "N", "how many sleep, and are listed (default: 100000)"),
             .value("timers", "N", "how many sleeps end within one second (default: 10000)"),
             .value("steps", "N", "of the long workflow (default: 100000)"),
-            .value("signals", "N", "to one workflow (default: 20000)"),
+            .value("signals", "N", "to one workflow; also how many emits, and calls to one object (default: 20000)"),
             .value("runs", "N", "how often, each time with a new cluster (default: 3)"),
             reportOption,
         ] + HarnessOptions.all)
 
-    private enum Part: String, CaseIterable { case sleeping, timers, long, signals }
+    private enum Part: String, CaseIterable { case sleeping, timers, long, signals, emits, calls }
 
     static func run(_ options: ParsedOptions) async throws {
         let names = options.string("parts")?.split(separator: ",").map(String.init) ?? Part.allCases.map(\.rawValue)
@@ -56,6 +57,8 @@ enum EngineBenchmark {
                         case .timers: try await bench.fire(timers)
                         case .long: try await bench.walk(steps)
                         case .signals: try await bench.signal(signals)
+                        case .emits: try await bench.emit(signals)
+                        case .calls: try await bench.call(signals)
                         }
                     }
                 }
@@ -72,9 +75,9 @@ struct EngineLoad {
     let name: String
 
     private static let callers = 256
-    private static let type = "benchmark_waits"
+    static let type = "benchmark_waits"
 
-    private static func input(naps: Int = 0, milliseconds: Int = 0, signals: Int = 0) -> [UInt8] {
+    static func input(naps: Int = 0, milliseconds: Int = 0, signals: Int = 0) -> [UInt8] {
         Array("{\"naps\":\(naps),\"milliseconds\":\(milliseconds),\"signals\":\(signals)}".utf8)
     }
 
@@ -218,6 +221,33 @@ struct EngineLoad {
         add(times, "signal over HTTP")
     }
 
+    func emit(_ count: Int) async throws {
+        let api = await cluster.api(1)
+        let input = "[" + Array(repeating: #""emit:x""#, count: count).joined(separator: ",") + "]"
+        let begin = ContinuousClock.now
+        let answer = try await api.start(type: "sample_words", id: "emitter", input: input)
+        guard answer.status == 201 else { throw BenchError("a start failed: \(answer.problem)") }
+        while try await api.result(of: "emitter", wait: .seconds(10), as: JSONValue.self) == nil {}
+        let taken = ContinuousClock.now - begin
+        recorder.add(Double(count) / (taken.milliseconds / 1_000), "emits/s of one workflow", isBetterHigher: true)
+    }
+
+    func call(_ count: Int) async throws {
+        let begin = ContinuousClock.now
+        let times = try await spread(count) { _, api in
+            let begin = ContinuousClock.now
+            let answer = try await api.post("/v1/objects/counter/shared/add", #"{"input":1}"#)
+            guard answer.status == 200 else { throw BenchError("a call failed: \(answer.problem)") }
+            return (ContinuousClock.now - begin).milliseconds
+        }
+        let taken = ContinuousClock.now - begin
+        struct Counter: Decodable { var state: Int }
+        let sum = try await cluster.api(1).get("/v1/objects/counter/shared").decode(Counter.self).state
+        guard sum == count else { throw BenchError("\(count) calls have counted to \(sum)") }
+        recorder.add(Double(count) / (taken.milliseconds / 1_000), "calls/s to one object", isBetterHigher: true)
+        add(times, "call over HTTP")
+    }
+
     // MARK: Common
 
     private func add(_ times: [Double], _ what: String) {
@@ -225,7 +255,7 @@ struct EngineLoad {
         recorder.add(Statistics.percentile(99, of: times) ?? 0, "\(what), p99 ms")
     }
 
-    private func residentPerNode() async throws -> Double {
+    func residentPerNode() async throws -> Double {
         try await usage().residentMebibytes / Double(cluster.nodes.count)
     }
 
@@ -274,7 +304,7 @@ struct EngineLoad {
         return found.withLock { $0 }
     }
 
-    private static func each(
+    static func each(
         _ numbers: StrideTo<Int>, at once: Int, _ body: @escaping @Sendable (Int) async throws -> Void
     ) async throws {
         try await withThrowingTaskGroup(of: Void.self) { tasks in

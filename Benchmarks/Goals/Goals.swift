@@ -50,6 +50,7 @@ enum Goals {
 
     // MARK: The goals
 
+    /// Ratios, CPU time per operation and timeouts. An absolute rate would need a core and a disk for each node.
     static let all: [Goal] = commits + manyGroups + reads + workflows
 
     private static func inFlight(_ count: Int) -> String { "\(count) in flight" }
@@ -63,9 +64,7 @@ enum Goals {
             Goal(
                 title: "commits/s, \(count) in flight, beside libraft", ours: rate(count),
                 yardstick: .best([rate(count, "libraft"), rate(count, "libraft-nagle")]), bound: .atLeast(ratio))
-        } + [
-            Goal(title: "commits/s, 1024 in flight", ours: rate(1_024), bound: .atLeast(300_000))
-        ]
+        }
         + [(1, 1.5), (16, 3), (256, 5), (1_024, 8)].map { count, ratio in
             Goal(
                 title: "the same from another process, \(count) in flight, beside etcd",
@@ -100,7 +99,6 @@ enum Goals {
     }
 
     private static let manyGroups = [
-        Goal(title: "commits/s of 48 groups, 16 bytes", ours: active(48, of: 48), bound: .atLeast(260_000)),
         Goal(
             title: "4096 active groups beside 48", ours: active(4_096, of: 4_096),
             yardstick: .best([active(48, of: 48)]),
@@ -151,13 +149,6 @@ enum Goals {
             yardstick: .best([steps("steps/s", 64, "postgresql")]), bound: .atLeast(3)),
         Goal(title: "processor us of a step, 16 callers", ours: steps("processor us/step", 16), bound: .atMost(160)),
         Goal(title: "processor us of a step, 64 callers", ours: steps("processor us/step", 64), bound: .atMost(95)),
-        Goal(title: "steps/s, 16 callers", ours: steps("steps/s", 16), bound: .atLeast(20_000)),
-        Goal(title: "step p50 in ms, 1 caller", ours: steps("p50 ms", 1), bound: .atMost(1)),
-        Goal(title: "step p99 in ms, 1 caller", ours: steps("p99 ms", 1), bound: .atMost(4)),
-        Goal(
-            title: "workflows/s of one step, start to result",
-            ours: Goal.Reading(scenario: "workflows", figure: "workflows/s", setting: "64 at a time"),
-            bound: .atLeast(6_000)),
         Goal(
             title: "kill -9 of an owner to the next step, p99 in ms",
             ours: Goal.Reading(scenario: "takeover", figure: TakeoverBenchmark.figure, isTail: true),

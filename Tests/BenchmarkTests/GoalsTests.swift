@@ -71,10 +71,11 @@ struct GoalsTests {
         let floor = Goal(
             title: "t", ours: reading("flotilla"), yardstick: .sum([reading("a")]), bound: .atMost(2))
         #expect(floor.finding(in: [report("group", [("entries/s", "s", "flotilla", [1])])]) == nil)
-        var other = report("group", [("entries/s", "1024 in flight", "flotilla", [350_000])])
+        var other = report(
+            "group", [("entries/s", "1 in flight", "flotilla", [2]), ("entries/s", "1 in flight", "libraft", [1])])
         other.isComplete = false
         other.commit = "abc"
-        let text = Goals.text([report("steps", [("steps/s", "16 at a time", "flotilla", [19_000])]), other])
+        let text = Goals.text([report("steps", [("processor us/step", "16 at a time", "flotilla", [190])]), other])
         #expect(text.contains("NOT MET") && text.contains("1 of 2 goals are met"))
         #expect(text.contains("not measured") && text.contains("'group' is not complete") && text.contains("abc"))
     }
@@ -82,7 +83,7 @@ struct GoalsTests {
     @Test("reports of open loops and of slower disks are left out")
     func otherConditions() {
         for parameter in [GroupLoad.rateParameter, GroupLoad.fsyncDelayParameter] {
-            var other = report("steps", [("steps/s", "16 at a time", "flotilla", [30_000])])
+            var other = report("steps", [("processor us/step", "16 at a time", "flotilla", [100])])
             other.parameters[parameter] = "1000"
             #expect(Goals.text([other]).contains("0 of 0 goals are met"))
         }
@@ -109,7 +110,7 @@ struct GoalsTests {
     }
 
     @Test("every goal has a title of its own")
-    func titles() { #expect(Set(Goals.all.map(\.title)).count == Goals.all.count && Goals.all.count >= 25) }
+    func titles() { #expect(Set(Goals.all.map(\.title)).count == Goals.all.count && Goals.all.count >= 20) }
 
     @Test("what perf and callgrind write is read, and a machine without counters is seen")
     func counts() {
