@@ -41,13 +41,12 @@ extension RunExecution {
     package func rest(after pause: Duration) -> Int64?? {
         let (now, wallNow) = (environment.loop.now, environment.loop.wallNow.nanoseconds)
         return progress.withLock { progress -> Int64?? in
-            let (isWaiting, end) = progress.journal.rest
-            guard !progress.isOver, isWaiting, progress.openReceipts == 0,
-                progress.activity.openCommands == 0
-            else { return nil }
+            guard !progress.isOver, progress.openReceipts == 0, progress.activity.openCommands == 0 else { return nil }
             let records = Int64(clamping: recordedCount + progress.activity.recordCount)
             let pause = min(max(pause, Self.restPerRecord * records), Self.restPauses.upperBound)
             guard progress.activity.last.advanced(by: pause) <= now else { return nil }
+            let (isWaiting, end) = progress.journal.rest
+            guard isWaiting else { return nil }
             // Not worth it.
             let (worthIt, isTooLarge) = wallNow.addingReportingOverflow(pause.clampedNanoseconds)
             if let end, !isTooLarge, end < worthIt { return nil }

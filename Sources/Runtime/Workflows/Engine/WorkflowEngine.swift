@@ -50,10 +50,15 @@ public final class WorkflowEngine: Sendable {
         do {
             try await attach()
             await withDiscardingTaskGroup { group in
-                while await nextRing() {
-                    if state.withLock({ $0.registration.begin() }) { group.addTask { await self.register() } }
-                    for assignment in await takeAssignments() { launch(assignment, in: &group) }
+                var isFull = await supervise(in: &group)
+                while isFull {
+                    let handover = Promise<Bool>()
+                    group.addTask {
+                        await withDiscardingTaskGroup { _ = handover.fulfill(await self.supervise(in: &$0)) }
+                    }
+                    isFull = (try? await handover.wait()) ?? false
                 }
+                if Task.isCancelled { end() }
                 if hasEnded { group.cancelAll() }
             }
         } catch {
@@ -62,6 +67,24 @@ public final class WorkflowEngine: Sendable {
             end()
         }
         if hasEnded { didEnd() }
+    }
+
+    /// Swift searches a task group's children one by one when a child ends, so a group must stay small.
+    private static let runsPerTaskGroup = 256
+
+    /// Launches what there is to do as children of a task group.
+    /// - Returns: true if another group must take over, and false if nothing is left to do.
+    private func supervise(in group: inout DiscardingTaskGroup) async -> Bool {
+        var count = 0
+        while count < Self.runsPerTaskGroup {
+            guard await nextRing() else { return false }
+            if state.withLock({ $0.registration.begin() }) { group.addTask { await self.register() } }
+            for assignment in await takeAssignments() {
+                launch(assignment, in: &group)
+                count += 1
+            }
+        }
+        return true
     }
 
     /// Whether nothing is done any more.
