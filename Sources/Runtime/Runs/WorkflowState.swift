@@ -80,8 +80,10 @@ extension FinishPosition {
 package struct WorkflowChanges: Sendable {
     /// Runs that got an owner, lost one, ended, or were removed.
     package var runs: [RunKey] = []
-    /// Runs that were told something, or answered.
+    /// Runs that got a message.
     package var told: [RunKey] = []
+    /// Runs with a new reply or stream value, which clients may be waiting for.
+    package var published: [RunKey] = []
     /// Runs that were told how a child has ended.
     package var childEnds: [(run: RunKey, child: StepKey)] = []
     /// Records that bodies may wait for, in their order.
@@ -103,7 +105,9 @@ package struct WorkflowChanges: Sendable {
     package var checkpoints: [CheckpointChange] = []
 
     /// Whether nobody waits for any of it.
-    package var isEmpty: Bool { runs.isEmpty && told.isEmpty && childEnds.isEmpty && !executors && !everything }
+    package var isEmpty: Bool {
+        runs.isEmpty && told.isEmpty && published.isEmpty && childEnds.isEmpty && !executors && !everything
+    }
 }
 
 // MARK: Runs

@@ -69,21 +69,28 @@ extension RunMessages {
             }
         }
         var answered = answers.members.filter { time - $0.value.recordedAt < Self.memory }
-        var singles: [(name: ByteText, sender: Sender)] = []
-        for (name, sender) in senders.members {
+        // A busy object has thousands of senders, of which few change. So the map is edited, not rebuilt.
+        next.senders = senders
+        var singles: [(sentAt: Int64, name: ByteText)] = []
+        senders.visit { name, sender in
             var sender = sender
-            if let reply = sender.message.flatMap({ messages[$0]?.reply }) { answered.append((name, reply)) }
-            sender.message = sender.message.flatMap { places[$0] }
-            if sender.message != nil || !sender.isSingle(name) {
+            if let message = sender.message {
+                if let reply = messages[message]?.reply { answered.append((name, reply)) }
+                sender.message = places[message]
                 next.senders.insert(sender, for: name)
-            } else if time - sender.sentAt < Self.memory {
-                singles.append((name, sender))
+            }
+            guard sender.message == nil, sender.isSingle(name) else { return }
+            if time - sender.sentAt < Self.memory {
+                singles.append((sender.sentAt, name))
+            } else {
+                next.senders.remove(name)
             }
         }
-        if singles.count > Self.singleSendersMax {
-            singles.sort { ($1.sender.sentAt, $1.name) < ($0.sender.sentAt, $0.name) }
+        if case let surplus = singles.count - Self.singleSendersMax, surplus > 0 {
+            let latest = singles.map(\.sentAt).sorted()[surplus - 1]
+            let oldest = singles.filter { $0.sentAt <= latest }.sorted { ($0.sentAt, $1.name) < ($1.sentAt, $0.name) }
+            for (_, name) in oldest.prefix(surplus) { next.senders.remove(name) }
         }
-        for (name, sender) in singles.prefix(Self.singleSendersMax) { next.senders.insert(sender, for: name) }
         answered.sort { ($1.value.recordedAt, $1.key) < ($0.value.recordedAt, $0.key) }
         for (name, reply) in answered.prefix(Self.answersMax) { next.answers.insert(reply, for: name) }
         return next.senders.count == 0 && next.messages.count == 0 && next.answers.count == 0 ? nil : next
@@ -94,6 +101,9 @@ extension RunMessages.Sender {
     /// Whether no other message of this sender is to come: updates have an id each, and Flotilla makes names for
     /// senders that have none.
     fileprivate func isSingle(_ name: ByteText) -> Bool {
+        // The usual case, without parsing. A combining mark after the slash makes the name no mailbox's.
+        let (bytes, update) = (name.text.utf8, "update/".utf8)
+        if bytes.starts(with: update), bytes.dropFirst(update.count).first ?? 0 < 0x80 { return true }
         guard let box = Mailbox(name) else { return false }
         return box.kind == .update || box.name.hasPrefix(Self.singlePrefix)
     }

@@ -85,7 +85,7 @@ extension WorkflowOperation.CommitCalls: ReplicatedOperation {
             }
             return OperationResult()
         }
-        if !result.wasDone { group.changes.told.append(RunKey(context.namespace, address.workflowID)) }
+        if !result.wasDone { group.changes.published.append(RunKey(context.namespace, address.workflowID)) }
         return result
     }
 }

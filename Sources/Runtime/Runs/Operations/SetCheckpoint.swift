@@ -56,7 +56,7 @@ extension WorkflowOperation.SetCheckpoint: ReplicatedOperation {
         }
         guard !result.wasDone, let owner else { return result }
         state.changes.records.append((key, RecordKey(.checkpoint, checkpoint)))
-        if StreamKey.isStream(checkpoint.name) { state.changes.told.append(key) }
+        if StreamKey.isStream(checkpoint.name) { state.changes.published.append(key) }
         state.changes.checkpoints.append(
             .append(
                 CheckpointKey(run: owner, name: checkpoint.name),

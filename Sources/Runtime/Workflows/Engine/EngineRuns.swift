@@ -75,7 +75,7 @@ extension WorkflowEngine: WorkflowObserver {
             if changes.everything { execution.lookAgain(at: run) } else { execution.look(at: run, child: child) }
         }
         for (waiter, ending) in endings { waiter.fulfill(ending) }
-        environment.bells.ring(changes.everything ? nil : changes.runs + told)
+        environment.bells.ring(changes.everything ? nil : changes.runs + changes.published)
         if hasWork { ring() }
         if changes.executors || changes.everything {
             state.withLock { $0.registration.note(isRegistered: isRegistered) }

@@ -49,7 +49,7 @@ extension MessageOperation.Reply: ReplicatedOperation {
         guard !result.wasDone else { return result }
         state.note(.reply, message, of: address, context)
         // Whoever sent it waits for this.
-        state.changes.told.append(RunKey(context.namespace, address.workflowID))
+        state.changes.published.append(RunKey(context.namespace, address.workflowID))
         return result
     }
 }
