@@ -11,6 +11,8 @@ actor Cluster {
         /// Holds each node's data and log.
         var directory: String
         var nodeCount = 3
+        /// This many more nodes get ports, and can be spawned later.
+        var spareCount = 0
         /// Added to the nodes' environment.
         var environment: [String: String] = [:]
         /// Added to what every node is started with.
@@ -88,8 +90,9 @@ actor Cluster {
     }
 
     private func choosePorts() throws(BenchError) {
-        let ports = try Ports.free(settings.nodeCount * 4)
-        members = (0..<settings.nodeCount).map { number in
+        let count = settings.nodeCount + settings.spareCount
+        let ports = try Ports.free(count * 4)
+        members = (0..<count).map { number in
             let own = ports[(4 * number)..<(4 * number + 4)].map { "127.0.0.1:\($0)" }
             return Member(address: own[0], http: own[1], clients: own[2], peers: settings.hasRelays ? own[3] : own[0])
         }

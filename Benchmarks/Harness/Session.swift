@@ -40,7 +40,7 @@ enum HarnessOptions {
 ///   - nodeArguments: added to what every node is started with.
 func withCluster<Result: Sendable>(
     _ name: String, options: ParsedOptions, ledger: String? = nil, nodeArguments: [String] = [],
-    hasRelays: Bool = false,
+    hasRelays: Bool = false, nodeCount: Int = 3, spareCount: Int = 0,
     _ body: (_ cluster: Cluster, _ directory: String) async throws -> Result
 ) async throws -> Result {
     let executable = try HarnessOptions.executable(options)
@@ -50,7 +50,8 @@ func withCluster<Result: Sendable>(
         let environment = ledger.map { ["FLOTILLA_LEDGER": directory + "/" + $0] } ?? [:]
         let cluster = Cluster(
             .init(
-                executable: executable, directory: directory, environment: environment, nodeArguments: nodeArguments,
+                executable: executable, directory: directory, nodeCount: nodeCount, spareCount: spareCount,
+                environment: environment, nodeArguments: nodeArguments,
                 hasRelays: hasRelays))
         do {
             try await cluster.start()

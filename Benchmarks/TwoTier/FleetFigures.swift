@@ -60,7 +60,8 @@ struct FleetFigures: Codable, Sendable {
             configuration in
             configuration.handoverTimeLimit = .milliseconds(100)
             guard configuration.founds else { return }
-            var policy = ExecutionClusterPolicy()
+            // The number of clusters is set by `readyClusters`, which needs a limit.
+            var policy = ExecutionClusterPolicy(maximumWorkflowsPerCluster: 20)
             policy.singleClusterBelow = mode == .single ? 1_000 : 1
             policy.idleTimeToLive = .seconds(3_600)
             policy.readyClusters = mode == .single ? 0 : max(1, count / policy.targetClusterSize)

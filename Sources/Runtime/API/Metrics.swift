@@ -96,7 +96,8 @@ package enum Metrics {
             "flotilla_fleet_workflows", "Runs of the whole fleet that have not ended, as far as this node has heard.",
             UInt64(figures.workflows))
         page.family(
-            "flotilla_fleet_utilisation", .gauge, "The share of the clusters' room for runs that is taken.",
+            "flotilla_fleet_utilisation", .gauge,
+            "Unfinished runs as a share of the clusters' limit; 0 without a limit.",
             [.init(value: "\(figures.utilisation)")])
     }
 }

@@ -76,11 +76,14 @@ enum FleetTables {
             default: "execution clusters"
             }
         let leader = cell(fleet, "leader")
+        // Earlier versions report a share for a small fleet too, although no limit applies to it.
+        let isLimited = cell(fleet, "mode") != "single" && Double(cell(fleet, "utilisation")) ?? 0 > 0
+        let limit = isLimited ? ", \(percent(fleet["utilisation"])) of the clusters' limit" : ""
         return [
             ["fleet", "\(nodes.count) nodes, \(fleet["clusters"]?.elements.count ?? 0) clusters: \(mode)"],
             [
                 "load",
-                "\(cell(fleet, "workflows")) runs, \(percent(fleet["utilisation"])) of the room; the busiest node is "
+                "\(cell(fleet, "workflows")) runs\(limit); the busiest node is "
                     + "\(percent(fleet["imbalance"])) above the mean",
             ],
             [

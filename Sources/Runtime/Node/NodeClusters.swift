@@ -93,7 +93,8 @@ extension Node {
     }
 
     /// Lets a cluster take no new runs; those that it has go to another one, and then it is removed.
-    /// - Parameter successor: where they go; nil takes the cluster with the fewest.
+    /// - Parameter successor: where they go; nil sends each run to the home of its ID by the default policy,
+    ///   and otherwise takes the cluster with the fewest.
     public func drainCluster(_ id: String, into successor: String? = nil) async throws {
         let services = try await running()
         let cluster = try services.cluster(named: id)
@@ -101,6 +102,8 @@ extension Node {
         let chosen: ClusterID?
         if let successor {
             chosen = try services.cluster(named: successor).id
+        } else if view.policy.followsNodes {
+            chosen = nil
         } else {
             chosen =
                 view.clusters.members.map(\.value)
@@ -144,8 +147,16 @@ extension Node {
     }
 
     /// Replaces the policy, for the whole fleet.
+    /// - Throws: `NodeError` with `refused` if the policy is invalid, or sets no limit of runs before all nodes support that.
     public func setPolicy(_ policy: ExecutionClusterPolicy) async throws {
-        try await running().manage([.setPolicy(policy)])
+        let services = try await running()
+        if policy.followsNodes, try await services.groupAccess.freshView().featureLevel < FeatureLevel.growth {
+            throw NodeError(
+                .refused,
+                "a policy without a limit of runs per cluster needs feature level \(FeatureLevel.growth); upgrade all nodes "
+                    + "first, or set maximumWorkflowsPerCluster")
+        }
+        try await services.manage([.setPolicy(policy)])
     }
 }
 

@@ -13,7 +13,8 @@ extension NodeServices {
         let scheduler = await core.counters().scheduler
         var figures = FleetFigures(
             node: core.node, memberships: mine.count, messagesReceived: scheduler.messagesIn,
-            messagesSent: scheduler.messagesOut, workflows: view.locations.count)
+            messagesSent: scheduler.messagesOut,
+            workflows: view.clusters.members.reduce(0) { $0 + $1.value.activeCount })
         for cluster in mine {
             guard let group = core.hosted[cluster.group] else { continue }
             let own = try? await group.withState { machine in

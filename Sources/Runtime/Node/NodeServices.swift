@@ -225,7 +225,7 @@ final class NodeServices: Sendable {
             ])
     }
 
-    private var groupAccess: NodeGroupAccess {
+    var groupAccess: NodeGroupAccess {
         NodeGroupAccess(core: core, directory: directory, router: router, random: environment.random, logger: logger)
     }
 
@@ -267,7 +267,13 @@ final class NodeServices: Sendable {
                 operations.append(.raiseFeatureLevel(me.featureLevel))
             }
             operations.append(.createCommonCluster)
-            if let policy, view.nodes.isEmpty { operations.append(.setPolicy(policy)) }
+            if view.nodes.isEmpty {
+                var first = policy ?? ExecutionClusterPolicy()
+                if first.followsNodes, me.featureLevel < FeatureLevel.growth {
+                    first.maximumWorkflowsPerCluster = view.policy.maximumWorkflowsPerCluster
+                }
+                operations.append(.setPolicy(first))
+            }
             let answer = try await group.propose(operations.map(\.encoded), ownerEpoch: 0)
             switch ManagementStateMachine.Refusal(rawValue: answer.code) {
             case nil: break

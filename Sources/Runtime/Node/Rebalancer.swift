@@ -7,7 +7,8 @@ import FlotillaValues
 import FlotillaWorkflows
 
 /// Keeps the execution clusters as the policy wants them, on the management leader's node: plans once a period, and as soon
-/// as nodes come, go or are lost, or clusters change; proposes the plan's commands one by one.
+/// as nodes come, go or are lost, or clusters change; proposes the plan's commands one by one. When a plan
+/// is empty, it spreads the clusters' leaders.
 actor Rebalancer {
     private let services: NodeServices
     private var lastScene: RebalanceScene?
@@ -36,9 +37,22 @@ actor Rebalancer {
         let isDue = plannedAt.map { $0.advanced(by: state.policy.rebalancePeriod) <= now } ?? true
         guard isDue || scene != lastScene else { return }
         (lastScene, plannedAt) = (scene, now)
-        observation.load = await load(state, observation)
-        try await carryOut(
-            RebalancePlanner(state, observation) { [services] in services.newClusterID() })
+        await askNodes(state, &observation)
+        let plan = RebalancePlanner(state, observation) { [services] in services.newClusterID() }
+        if plan.awaitsLeaders { plannedAt = nil }
+        try await carryOut(plan)
+        if plan.commands.isEmpty { await carryOut(LeaderPlan(state, observation)) }
+    }
+
+    /// A transfer that fails is planned again in the next period.
+    private func carryOut(_ plan: LeaderPlan) async {
+        await withDiscardingTaskGroup { [services] tasks in
+            for transfer in plan.transfers {
+                logger.info("a cluster's leader moves", ["group": "\(transfer.group)", "to": "\(transfer.to)"])
+                let request = TransferLeadership(group: transfer.group, to: transfer.to)
+                tasks.addTask { _ = try? await services.ask(request, of: transfer.from) }
+            }
+        }
     }
 
     private func carryOut(_ plan: RebalancePlanner) async throws {
@@ -55,17 +69,21 @@ actor Rebalancer {
 
     // MARK: What the leader must ask for
 
-    /// The mean of the nodes that answer.
-    private func load(_ state: ManagementState, _ observation: FleetObservation) async -> Double {
+    /// Adds the leaders, and the mean load of the nodes that answer.
+    private func askNodes(_ state: ManagementState, _ observation: inout FleetObservation) async {
         let nodes = state.nodes.keys.filter { !observation.isLost($0, state.policy) }.sorted()
-        var loads: [Double] = []
-        await withTaskGroup(of: Double?.self) { [services] group in
+        var replies: [NodeID: InspectNode.Reply] = [:]
+        await withTaskGroup(of: (NodeID, InspectNode.Reply?).self) { [services] group in
             for node in nodes {
-                group.addTask { try? await services.ask(InspectNode(), of: node).load }
+                group.addTask { (node, try? await services.ask(InspectNode(), of: node)) }
             }
-            for await load in group { if let load { loads.append(load) } }
+            for await (node, reply) in group { replies[node] = reply }
         }
-        return loads.isEmpty ? 0 : loads.sorted().reduce(0, +) / Double(loads.count)
+        for node in nodes {
+            guard let reply = replies[node] else { continue }
+            observation.load += reply.load / Double(replies.count)
+            for group in reply.led ?? [] { observation.leaders[group] = node }
+        }
     }
 
     /// Learners that can vote, by the word of their clusters' leaders.

@@ -3,13 +3,15 @@ package import FlotillaIO
 package import FlotillaRaft
 import FlotillaRuns
 import FlotillaValues
-import FlotillaWorkflows
+package import FlotillaWorkflows
 
 /// What a node has heard of its fleet: who is in it, which clusters there are, and where workflow ids are at home.
 ///
 /// It may be behind: whoever is asked by it knows better.
 package final class FleetDirectory: Sendable {
     private let known = Lock(ManagementState())
+    /// The nodes that have each version of each workflow. Every start needs it, so it is derived once per change.
+    private let versions = Lock<[ByteText: [UInt32: Set<NodeID>]]>([:])
     private let problem = Lock<String?>(nil)
 
     package init() {}
@@ -22,7 +24,16 @@ package final class FleetDirectory: Sendable {
 
     /// - Returns: the state as it was before.
     package func replace(with state: ManagementState) -> ManagementState {
-        known.withLock { known in
+        if read({ $0.nodes != state.nodes }) {
+            var index: [ByteText: [UInt32: Set<NodeID>]] = [:]
+            for node in state.nodes.values {
+                for type in node.types {
+                    index[ByteText(type.name), default: [:]][type.version, default: []].insert(node.node)
+                }
+            }
+            versions.withLock { [index] in $0 = index }
+        }
+        return known.withLock { known in
             defer { known = state }
             return known
         }
@@ -86,24 +97,24 @@ package final class FleetDirectory: Sendable {
     /// The highest version that enough nodes of the fleet have to form a cluster that runs it, as while nodes are
     /// upgraded one after the other; where there is none, the highest that any node has.
     package func newestVersion(of type: String) -> UInt32? {
-        let name = ByteText(type)
-        return read { view in
-            let nodes = view.nodes.values
-                .flatMap { Set($0.types.filter { ByteText($0.name) == name }.map(\.version)) }
-                .reduce(into: [UInt32: Int]()) { $0[$1, default: 0] += 1 }
-            let least = min(view.policy.clusterSizes.lowerBound, view.nodes.count)
-            return nodes.filter { $0.value >= least }.keys.max() ?? nodes.keys.max()
-        }
+        let nodes = versions.withLock { $0[ByteText(type)] } ?? [:]
+        let least = read { min($0.policy.clusterSizes.lowerBound, $0.nodes.count) }
+        return nodes.filter { $0.value.count >= least }.keys.max() ?? nodes.keys.max()
     }
 
     /// - Parameter version: nil for any.
     package func nodes(having type: String, version: UInt32?) -> Set<NodeID> {
-        let name = ByteText(type)
+        let nodes = versions.withLock { $0[ByteText(type)] } ?? [:]
+        if let version { return nodes[version] ?? [] }
+        return nodes.values.reduce([]) { $0.isEmpty ? $1 : $0.union($1) }
+    }
+
+    /// Whether the policy starts this run at the home of its ID, and a member of that cluster can run it.
+    package func startsAtHome(_ start: WorkflowStart, id: String) -> Bool {
+        let (capable, home) = (nodes(having: start.type, version: start.version), home(of: id))
         return read { view in
-            let having = view.nodes.values.filter { node in
-                node.types.contains { ByteText($0.name) == name && (version ?? $0.version) == $0.version }
-            }
-            return Set(having.map(\.node))
+            view.policy.placesRunsAtHome && !view.policy.pins.contains(ByteText(start.type))
+                && view.cluster(of: home)?.members.keys.contains(where: capable.contains) == true
         }
     }
 }

@@ -39,6 +39,8 @@ package struct KnownRequests: Sendable {
         known.add(InspectMachine.self)
         known.add(ReportRuns.self)
         known.add(ProposeToGroup.self)
+        known.add(ProposeEachToGroup.self)
+        known.add(TransferLeadership.self)
         known.add(AskGroup<SlotsQuestion>.self)
         known.add(AskGroup<RunQuestion>.self)
         return known

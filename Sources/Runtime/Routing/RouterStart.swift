@@ -6,10 +6,10 @@ package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
-// Starts, from any node. A small fleet has one cluster, which is the home of all ids: one command. Else a cluster is chosen;
-// an id that this node makes names it, which also costs one command; an id of the user's is taken at its home first, for a
-// run that only then begins in its cluster. Whoever finds an id taken goes where its run is, and begins it if nobody has:
-// so two starts of one id make one run, wherever either of them stops.
+// Starts, from any node. By default a run with an ID of the user's begins at the ID's home, and a generated ID names the
+// cluster that was chosen for it. Both cost one command. If the policy places a run away from its home, the ID is reserved at
+// the home first. A start that finds its ID reserved goes to that cluster, and begins the run if nobody has. So two starts
+// of one ID make one run, wherever either of them stops.
 
 extension WorkflowRouter {
     /// How long a cluster that nobody answers for is waited for before another one is chosen.
@@ -21,10 +21,13 @@ extension WorkflowRouter {
         _ = try RunAttributes(checking: start.attributes)
         try directory.checkMembership()
         try await directory.untilHeard(on: core.loop, patience: Self.patience)
+        // All attempts name the same run, so a later one recognises an earlier one whose reply was lost.
+        let runID = newRunID()
+        var id = id
         if directory.read({ $0.mode }) == .single {
-            let runID = newRunID()
-            let id = id ?? runID.description
-            return try await perform(StartRunRequest(start, id: id, runID: runID), on: id)
+            let request = StartRunRequest(start, id: id ?? runID.description, runID: runID)
+            if let started = try await startAtHome(request) { return started }
+            id = request.id
         }
         guard let newest = start.version ?? directory.newestVersion(of: start.type) else {
             throw WorkflowError(
@@ -38,7 +41,7 @@ extension WorkflowRouter {
             )
             guard let id, try await exists(id) else { throw unknown }
             // It may be what an earlier request has begun.
-            var request = StartRunRequest(start, id: id, runID: newRunID())
+            var request = StartRunRequest(start, id: id, runID: runID)
             (request.start.version, request.placement) = (newest, .atHome)
             return try await perform(request, on: id)
         }
@@ -46,7 +49,13 @@ extension WorkflowRouter {
             start: start, newest: newest, search: Search(deadline: core.loop.now.advanced(by: Self.patience)))
         guard let id else { return try await startGenerated(&placed) }
         try WorkflowLimits.checkID(id)
-        return try await startReserved(&placed, id: id)
+        if directory.startsAtHome(start, id: id),
+            let started = try await startAtHome(placed.request(id, runID, .atHome, admitBelow: 0))
+        {
+            return started
+        }
+        placed.search.deadline = core.loop.now.advanced(by: Self.patience)
+        return try await startReserved(&placed, id: id, runID: runID)
     }
 
     /// A run as this node's replica has it, which needs no word from the leader where its start has just made the run.
@@ -142,7 +151,27 @@ extension WorkflowRouter {
 
     // MARK: Ids of the user's
 
-    private func startReserved(_ placed: inout PlacedStart, id: String) async throws -> StartedRun {
+    /// Takes the ID and begins the run in one command. Waits while the ID's slot is handed over.
+    /// - Returns: nil if the start must go through a reservation, because the ID may belong to a run in another cluster.
+    private func startAtHome(_ request: StartRunRequest) async throws -> StartedRun? {
+        guard directory.namedGroup(of: request.id) == nil else { return nil }
+        var search = Search(deadline: core.loop.now.advanced(by: Self.patience + request.patience))
+        while true {
+            let home = directory.home(of: request.id)
+            // Another group would accept `alone` before it has received the slot's IDs, and begin a second run.
+            guard request.placement == .atHome || home == GroupID.common else { return nil }
+            switch try await attempt(request, in: home) {
+            case .value(let started): return started
+            case .failed(let error): throw error
+            case .elsewhere, .refused(.moved, _): return nil
+            case .refused(_, let reason), .unknown(let reason), .notHere(let reason), .unknownOutcome(let reason):
+                try await pause(&search, because: reason)
+            }
+        }
+    }
+
+    /// - Parameter first: the run to reserve the ID for, unless a cluster turns it down.
+    private func startReserved(_ placed: inout PlacedStart, id: String, runID first: RunID) async throws -> StartedRun {
         var replacing: TransferOperation.Reservation.Replaced?
         // As long as they are not turned down.
         var chosen: (cluster: Place, runID: RunID)?
@@ -151,7 +180,7 @@ extension WorkflowRouter {
             if let chosen {
                 (cluster, runID) = chosen
             } else {
-                (cluster, runID) = (try await place(&placed), newRunID())
+                (cluster, runID) = (try await place(&placed), replacing == nil ? first : newRunID())
                 chosen = (cluster, runID)
             }
             let reserve = ReserveRun(

@@ -131,7 +131,7 @@ struct FleetAPITests {
     func policy() async throws {
         let node = FakeNode()
         let shown = try await ask(node, "GET", "/v1/policy").json
-        #expect(shown["maximumWorkflowsPerCluster"] == .integer(20) && shown["targetClusterSize"] == .integer(5))
+        #expect(shown["maximumWorkflowsPerCluster"] == .integer(0) && shown["targetClusterSize"] == .integer(5))
         #expect(shown["strategy"] == .string("roundRobin") && shown["rebalanceThreshold"] == .number(0.3))
         #expect(shown["idleTimeToLive"] == .string("5m") && shown["targetVoterCount"] == .string("automatic"))
         let members: [String: JSONValue] = if case .object(let members) = shown { members } else { [:] }

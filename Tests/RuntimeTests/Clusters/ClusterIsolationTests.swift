@@ -34,6 +34,7 @@ struct ClusterIsolationTests {
             let node = try simulation.node(1)
             var policy = try await node.policy()
             // A test says itself when something happens.
+            policy.maximumWorkflowsPerCluster = 20
             policy.idleTimeToLive = .seconds(3_600)
             policy.targetClusterSize = 3
             try await node.setPolicy(policy)

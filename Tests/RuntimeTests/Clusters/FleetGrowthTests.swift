@@ -23,7 +23,7 @@ struct FleetGrowthTests {
         try await withSimulation(seed: 1, nodes: 0, workflows: [Self.slow]) { simulation in
             simulation.configure = { configuration in
                 guard configuration.founds else { return }
-                var policy = ExecutionClusterPolicy()
+                var policy = ExecutionClusterPolicy.original
                 policy.singleClusterBelow = 3
                 configuration.executionClusterPolicy = policy
             }

@@ -21,7 +21,7 @@ struct IdleClusterTests {
         try await withSimulation(seed: 1, nodes: 0, workflows: [Self.quick]) { simulation in
             simulation.configure = { configuration in
                 guard configuration.founds else { return }
-                var policy = ExecutionClusterPolicy(targetClusterSize: 3)
+                var policy = ExecutionClusterPolicy(maximumWorkflowsPerCluster: 20, targetClusterSize: 3)
                 policy.singleClusterBelow = 3
                 policy.pinnedTypes = ["quick"]
                 configuration.executionClusterPolicy = policy

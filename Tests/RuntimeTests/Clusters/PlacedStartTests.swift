@@ -42,6 +42,7 @@ struct PlacedStartTests {
     @Test("any node starts a workflow: the first one makes a cluster, and all nodes find the run")
     func anywhere() async throws {
         try await withSimulation(seed: 1, nodes: 7, workflows: [Self.quick, Self.waiting]) { simulation in
+            try await simulation.setPolicy(on: 1) { $0.maximumWorkflowsPerCluster = 20 }
             try await simulation.node(1).running().manage([.beginMigration])
             var ids: [String] = []
             for number in 1...7 {

@@ -73,7 +73,7 @@ struct FleetTablesTests {
     @Test("a policy is shown by the options that change it")
     func policy() {
         let text = FleetTables.policy(PolicyField.value(of: ExecutionClusterPolicy()))
-        #expect(text.contains("max-workflows") && text.contains("  20  "))
+        #expect(text.contains("max-workflows") && text.contains("0: no limit"))
         #expect(text.contains("pinned-types") && text.contains("  none  "))
         #expect(text.split(separator: "\n").count == PolicyField.all.count)
     }

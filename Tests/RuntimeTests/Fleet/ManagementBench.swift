@@ -39,6 +39,25 @@ struct ManagementBench {
         for node in 0..<nodes { try apply(.registerNode(Self.node(node + 1))) }
     }
 
+    /// Upgrades all nodes, and raises the feature level.
+    mutating func upgrade() throws {
+        for var node in state.nodes.values.sorted(by: { $0.node < $1.node }) {
+            node.featureLevel = FeatureLevel.growth
+            try apply(.registerNode(node))
+        }
+        #expect(try apply(.raiseFeatureLevel(FeatureLevel.growth)) == nil)
+    }
+
+    /// The next report of a cluster in an upgraded fleet, with this many runs of type "w".
+    static func counts(
+        of id: ClusterID, _ state: ManagementState, active: Int, exported: [GroupID: UInt64] = [:]
+    ) -> WorkflowReport {
+        var report = report(of: id, state)
+        report.isWhole = true
+        report.counts = WorkflowReport.Counts(active: active > 0 ? ["w": active] : [:], exported: exported)
+        return report
+    }
+
     static func node(_ id: UInt64, instance: UInt64 = 1, labels: [NodeLabel] = []) -> ManagementStateMachine.Node {
         ManagementStateMachine.Node(
             node: NodeID(id), instance: instance, address: "host-\(id):1", httpAddress: "", featureLevel: 1,

@@ -25,7 +25,7 @@ struct ManagementStateTests {
         let first = try #require(bench.state.clusters[Bench.cluster(1)])
         #expect(first.foundingChange.operations == [3, 1, 2].map { .addVoter(NodeID($0)) })
         #expect(first.incarnation == 1 && first.group != bench.state.clusters[Bench.cluster(2)]?.group)
-        var policy = ExecutionClusterPolicy()
+        var policy = bench.state.policy
         policy.targetClusterSize = 2
         #expect(try bench.apply(.setPolicy(policy), Bench.create(3, [1, 2])) == nil, "a policy may want two")
     }
@@ -144,12 +144,12 @@ struct ManagementStateTests {
     func policies() throws {
         var bench = try Bench(nodes: 1)
         let policy = ExecutionClusterPolicy()
-        #expect(policy.maximumWorkflowsPerCluster == 20 && policy.targetClusterSize == 5)
+        #expect(policy.maximumWorkflowsPerCluster == 0 && policy.targetClusterSize == 5)
         #expect(policy.strategy == .roundRobin && policy.rebalanceThreshold == 0.3)
         #expect(policy.idleTimeToLive == .seconds(300) && policy.readyClusters == 0)
         #expect(policy.voterCount(nodes: 19) == 3 && policy.voterCount(nodes: 20) == 5)
         let wrong: [(inout ExecutionClusterPolicy) -> Void] = [
-            { $0.maximumWorkflowsPerCluster = 0 }, { $0.targetClusterSize = 8 }, { $0.rebalanceThreshold = .nan },
+            { $0.maximumWorkflowsPerCluster = -1 }, { $0.targetClusterSize = 8 }, { $0.rebalanceThreshold = .nan },
             { $0.rebalanceThreshold = 0 }, { $0.idleTimeToLive = .seconds(-1) }, { $0.readyClusters = -1 },
             { $0.loadLimit = 2 },
             { $0.targetVoterCount = 4 },
@@ -159,10 +159,23 @@ struct ManagementStateTests {
             change(&policy)
             #expect(policy.problem != nil)
         }
-        var even = policy
+        var even = bench.state.policy
         even.targetVoterCount = 2
         #expect(try bench.apply(.setPolicy(even)) == .invalidPolicy)
-        #expect(bench.state.policy == policy)
+        #expect(bench.state.policy == .original)
+    }
+
+    @Test("a policy without a limit is refused below its feature level, in the words of earlier versions")
+    func unlimitedPolicy() throws {
+        var bench = try Bench(nodes: 3)
+        #expect(bench.state.policy.maximumWorkflowsPerCluster == 20, "what a log without a policy replays to")
+        #expect(try bench.apply(.setPolicy(ExecutionClusterPolicy())) == .invalidPolicy)
+        #expect(ExecutionClusterPolicy().problem(atLevel: 7) == "a cluster runs at least one workflow, not 0")
+        #expect(bench.state.policyWarning == nil, "the remedy would be refused")
+        try bench.upgrade()
+        #expect(bench.state.policyWarning?.hasSuffix("flotilla policy set --max-workflows 0") == true)
+        #expect(try bench.apply(.setPolicy(ExecutionClusterPolicy())) == nil)
+        #expect(bench.state.policyWarning == nil)
     }
 
     @Test("an operation, a version or a field of a newer binary stops the group by name, and nothing is applied")
@@ -214,7 +227,12 @@ struct ManagementStateTests {
             cluster: one, after: LogIndex(3), through: LogIndex(9), isWhole: true,
             started: [Bench.started("a"), Bench.started("", type: "")], ended: [Bench.ended("b")], endedWithin: 3,
             sealEpoch: 4)
+        var counted = WorkflowReport(cluster: one, after: .zero, through: LogIndex(9), isWhole: true)
+        counted.counts = WorkflowReport.Counts()
+        let empty = counted
+        counted.counts = WorkflowReport.Counts(active: ["a": 3, "": 1], exported: [GroupID(17): 1 << 50])
         let operations: [ManagementOperation] = [
+            .reportWorkflows(empty), .reportWorkflows(counted),
             .registerNode(node), .removeNode(NodeID(1), instance: nil), .removeNode(NodeID(1), instance: 7),
             .createCommonCluster,
             .raiseFeatureLevel(3), Bench.create(1, [3, 1, 2]), Bench.create(1, [1], pinned: "p"),

@@ -63,7 +63,7 @@ struct ManagementVotersTests {
             try bench.apply(.registerNode(Bench.node(node, labels: node > 3 ? [NodeLabel("manager", "yes")] : [])))
         }
         try settle(&bench)
-        var policy = ExecutionClusterPolicy()
+        var policy = ExecutionClusterPolicy.original
         policy.voterSelection = .fixed([2, 3, 5].map { NodeID($0) })
         try bench.apply(.setPolicy(policy))
         try settle(&bench, leader: 1)

@@ -14,7 +14,7 @@ struct PlacementTests {
         clusters: UInt64, _ change: (inout ExecutionClusterPolicy) -> Void = { _ in }
     ) throws -> Bench {
         var bench = try Bench(nodes: clusters * 3 + 1)
-        var policy = ExecutionClusterPolicy()
+        var policy = ExecutionClusterPolicy.original
         policy.targetClusterSize = 3
         change(&policy)
         try bench.apply(.setPolicy(policy))

@@ -24,7 +24,7 @@ struct RebalanceWorld {
     init(seed: UInt64, nodes: Int, _ change: (inout ExecutionClusterPolicy) -> Void = { _ in }) throws {
         self.seed = seed
         random = SeededGenerator(seed: seed)
-        var policy = ExecutionClusterPolicy()
+        var policy = ExecutionClusterPolicy.original
         change(&policy)
         try apply([.setPolicy(policy)])
         try add(nodes: 1...UInt64(nodes))

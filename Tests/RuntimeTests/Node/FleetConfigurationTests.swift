@@ -15,9 +15,7 @@ struct FleetConfigurationTests {
     // PAGE
     static let founder = NodeConfiguration.bootstrap(address: "127.0.0.1:5001", id: 1)
         .withManagementRole(.voter)
-        .withExecutionClusterPolicy(
-            ExecutionClusterPolicy(
-                maximumWorkflowsPerCluster: 20, targetClusterSize: 5, strategy: .roundRobin, rebalanceThreshold: 0.3))
+        .withExecutionClusterPolicy(ExecutionClusterPolicy(targetClusterSize: 5, rebalanceThreshold: 0.3))
 
     static let learner = NodeConfiguration.join(address: "127.0.0.1:5047", seeds: ["127.0.0.1:5001"], id: 47)
         .withManagementRole(.learner)

@@ -31,7 +31,7 @@ struct FleetRebalancerTests {
             // It leaves its first cluster when the test says so.
             simulation.configure = { configuration in
                 guard configuration.founds else { return }
-                var policy = ExecutionClusterPolicy()
+                var policy = ExecutionClusterPolicy.original
                 policy.singleClusterBelow = 1_000
                 configuration.executionClusterPolicy = policy
             }
@@ -138,7 +138,8 @@ struct FleetRebalancerTests {
             await simulation.advance(by: .seconds(30))
             #expect(try await simulation.fleet(7).clusters.members.count { $0.value.isActive } == before)
             try await simulation.wait(until: "two ready clusters", within: period) {
-                try await simulation.fleet(7).clusters.members.count { $0.value.isActive && $0.value.runs.isEmpty } == 2
+                try await simulation.fleet(7).clusters.members.count { $0.value.isActive && $0.value.activeCount == 0 }
+                    == 2
             }
             #expect(freedAt.duration(to: simulation.world.now) <= period)
         }

@@ -91,7 +91,7 @@ struct FleetStatusTests {
             let sent = try #require(samples["flotilla_node_messages_total{node=\"\(leader)\",direction=\"sent\"}"])
             #expect((Double(before.messagesOut)...Double(after.messagesOut)).contains(sent))
             #expect(samples["flotilla_fleet_workflows"] == 4)
-            #expect(samples["flotilla_fleet_utilisation"] == 0.2)
+            #expect(samples["flotilla_fleet_utilisation"] == 0, "no limit applies")
             // A member that does not lead tells nothing of the cluster.
             let other = try await ask(simulation, leader % 3 + 1, "metrics")
             #expect(!other.contains("cluster_id=") && other.contains("flotilla_fleet_workflows 4\n"))

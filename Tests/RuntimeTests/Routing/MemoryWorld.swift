@@ -69,6 +69,12 @@ final class MemoryWorld: MigrationAccess {
         #expect(refusal == nil)
     }
 
+    /// Raises the feature level, and sets the default policy.
+    func upgrade() throws {
+        try state.withLock { try $0.management.upgrade() }
+        try manage(.setPolicy(ExecutionClusterPolicy()))
+    }
+
     func beforeQuestion(to group: GroupID, _ body: @escaping @Sendable (MemoryWorld) throws -> Void) {
         state.withLock { $0.surprise = (group, body) }
     }
@@ -128,6 +134,22 @@ final class MemoryWorld: MigrationAccess {
             state.groups[group] = bench
             if isLost() { throw Lost() }
             return answer
+        }
+    }
+
+    /// A loss cuts the commands off at any point, or drops the answers.
+    func proposeEach(_ operations: [TransferOperation], to group: GroupID) async throws -> [WorkflowAnswer] {
+        try state.withLock { state in
+            state.proposals += 1
+            let isLost = state.lossShare.map { Int.random(in: 0..<$0, using: &state.random) == 0 } ?? false
+            let count = isLost ? Int.random(in: 0...operations.count, using: &state.random) : operations.count
+            guard var bench = state.groups[group] else { throw Lost() }
+            let answers = try operations.prefix(count).map {
+                try bench.bench.apply([try WorkflowOperation(WorkflowOperation.transfer($0).encoded)])
+            }
+            state.groups[group] = bench
+            if isLost { throw Lost() }
+            return answers
         }
     }
 

@@ -61,7 +61,7 @@ struct WorkflowReportTests {
         #expect(change(.moveSlots(move)).groups == [bench.state.slots[0].home, group(2)])
         let removal = change(.removeNode(NodeID(1), instance: nil))
         #expect(removal.hasNodes && removal.groups == Set(bench.state.clusters(on: NodeID(1)).map(\.group)))
-        #expect(change(.setPolicy(ExecutionClusterPolicy(targetClusterSize: 3))).groups.isEmpty)
+        #expect(change(.setPolicy(ExecutionClusterPolicy(maximumWorkflowsPerCluster: 3))).groups.isEmpty)
     }
 
     @Test("a report that is repeated, late, or follows on one that was lost changes nothing; a whole one mends it")
@@ -107,6 +107,35 @@ struct WorkflowReportTests {
             #expect(bench.located("a") == two, "who has not heard of it yet")
             #expect(bench.state.violation == nil)
         }
+    }
+
+    @Test("an upgraded fleet keeps only counts, and subtracts each exported run from an order once")
+    func counts() throws {
+        var bench = try bench()
+        let (one, two) = (Bench.cluster(1), Bench.cluster(2))
+        let target = try #require(bench.state.clusters[two]?.group)
+        try bench.apply(.reportWorkflows(bench.report(1, started: [Bench.started("a"), Bench.started("b")])))
+        try bench.upgrade()
+        try bench.apply(.reportWorkflows(bench.report(1, started: [Bench.started("late")])))
+        #expect(bench.state.locations.isEmpty && bench.state.clusters[one]?.activeWorkflows == ["w": 2])
+        #expect(bench.state.violation == nil)
+
+        try bench.apply(.reportWorkflows(Bench.counts(of: one, bench.state, active: 1_000_000)))
+        try bench.apply(.moveRuns(from: one, to: two, count: 500))
+        for _ in 0..<2 {
+            try bench.apply(
+                .reportWorkflows(Bench.counts(of: one, bench.state, active: 999_800, exported: [target: 200])))
+            #expect(bench.state.clusters[one]?.outgoing == [two: 300])
+        }
+        let bytes = bench.state.serialize()
+        let restored = try ManagementState(decoding: bytes)
+        #expect(bytes.count < 1_000 && restored.serialize() == bytes)
+        #expect(restored.clusters[one]?.activeCount == 999_800 && restored.clusters[one]?.exported == [target: 200])
+
+        try bench.apply(.reportWorkflows(Bench.counts(of: one, bench.state, active: 0)))
+        #expect(bench.state.clusters[one]?.outgoing == [:] && bench.state.clusters[one]?.idleSince != nil)
+        try bench.apply(.destroyCluster(two, sealEpoch: 0, isForced: true))
+        #expect(bench.state.clusters[one]?.exported == [:] && bench.state.violation == nil)
     }
 
     @Test("a cluster is idle since its last run ended, also where that was between two reports")

@@ -101,6 +101,8 @@ extension SimulatedCluster {
     /// Begins to move all runs and ids of the first cluster to a new one.
     func migrate(to members: [UInt64]) async throws {
         let services = try await node(1).running()
+        // With a limit the fleet creates no clusters of its own.
+        try await setPolicy(on: 1) { $0.maximumWorkflowsPerCluster = 1_000_000 }
         try await services.manage([.beginMigration])
         let id = try await node(1).createCluster(on: members.map { NodeID($0) })
         let target = try await node(1).running().cluster(named: id)

@@ -143,7 +143,7 @@ private struct World {
             try transfer(id, moving, from: here)
         case 1: try handOver(here)
         case 2:
-            guard let (run, key) = state.transfers.releases.sorted().randomElement(using: &random) else { return }
+            guard let (run, key) = state.transfers.releases.elements.randomElement(using: &random) else { return }
             let home = index(map[key.slot].home)
             let cleared = try apply(home, .transfer(.clearAddress(workflowID: key.workflowID.text, run)))
             guard cleared.result != nil, !chance(4) else { return }

@@ -195,7 +195,7 @@ struct HomeTests {
         for (id, run) in [("a", UInt64(1)), ("b", 2)] { try other.end(id, run: run) }
         let all = WorkflowRetention(count: 0)
         try other.bench.apply([.pruneFinished(keeping: all, limit: 10)])
-        #expect(other.state.transfers.releases.sorted().map(\.value) == [RunKey("default", "a")], "nobody knows of b")
+        #expect(other.state.transfers.releases.elements.map(\.value) == [RunKey("default", "a")], "nobody knows of b")
         #expect(try other.apply(.seal(epoch: 1)).refusal == .notEmpty)
         other = try other.restarted()
         #expect(try other.apply(.confirmRelease(workflowID: "a", runID(9))).result?.wasDone == true)

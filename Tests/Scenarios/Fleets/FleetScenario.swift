@@ -95,11 +95,13 @@ final class FleetPlay: @unchecked Sendable {
 
     private func checkedPlay(_ change: @escaping @Sendable (FleetPlay) async throws -> Void) async throws {
         cluster.observer = oracle
+        // Half of the histories have the default policy, and half a limit that makes many clusters.
+        let limit = world.random(below: 2) == 0 ? 0 : 20
         cluster.configure = { configuration in
             configuration.limits.restsAfter = .seconds(2)
             configuration.limits.stepsInMemory = 1
             guard configuration.founds else { return }
-            var policy = ExecutionClusterPolicy()
+            var policy = ExecutionClusterPolicy(maximumWorkflowsPerCluster: limit)
             policy.memberFailureTimeout = .seconds(8)
             policy.idleTimeToLive = .seconds(20)
             configuration.executionClusterPolicy = policy
@@ -214,12 +216,14 @@ final class FleetPlay: @unchecked Sendable {
             guard let node = clients.anyNode(), let clusters = try? await node.clusters() else { return false }
             let isAtRest = clusters.allSatisfy { cluster in
                 !cluster.spansFleet && cluster.phase == "active" && cluster.outgoing == 0
-                    && cluster.members.allSatisfy { $0.role == "voter" }
             }
             guard isAtRest, let imbalance = try? await node.imbalance(), let policy = try? await node.policy() else {
                 return false
             }
-            return imbalance <= policy.rebalanceThreshold
+            guard policy.maximumWorkflowsPerCluster == 0 else { return imbalance <= policy.rebalanceThreshold }
+            // The default policy does not move so few runs.
+            let slots = clusters.map(\.slots)
+            return (slots.max() ?? 0) - (slots.min() ?? 0) <= 1
         }
     }
 }

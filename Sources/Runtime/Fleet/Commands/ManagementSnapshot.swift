@@ -137,6 +137,9 @@ extension ExecutionCluster {
         for (key, run) in runs.sorted() { writer.message(11) { run.write(key, to: &$0) } }
         writer.bool(12, spansFleet)
         if let survivor { writer.varintAlways(13, survivor.rawValue) }
+        // If runs are named, the counts follow from them.
+        let counts = WorkflowReport.Counts(active: activeWorkflows, exported: exported)
+        if runs.isEmpty, counts != WorkflowReport.Counts() { writer.message(14) { counts.write(to: &$0) } }
     }
 
     fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
@@ -170,6 +173,9 @@ extension ExecutionCluster {
                 insert(run, for: key)
             case 12: spansFleet = try inner.bool()
             case 13: survivor = NodeID(try inner.varint())
+            case 14:
+                let counts = try WorkflowReport.Counts(from: &inner)
+                (activeWorkflows, exported) = (counts.active, counts.exported)
             default: throw inner.unknownField(in: "a cluster")
             }
         }

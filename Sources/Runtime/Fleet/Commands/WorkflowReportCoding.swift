@@ -57,6 +57,7 @@ extension WorkflowReport {
         writer.varint(7, endedWithin)
         writer.varint(8, sealEpoch)
         writer.varint(9, incarnation)
+        if let counts { writer.message(10) { counts.write(to: &$0) } }
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
@@ -74,7 +75,48 @@ extension WorkflowReport {
             case 7: endedWithin = try reader.varint()
             case 8: sealEpoch = try reader.varint()
             case 9: incarnation = try reader.varint()
+            case 10: counts = try Counts(from: &reader)
             default: throw reader.unknownField(in: "a report of workflows")
+            }
+        }
+    }
+}
+
+extension WorkflowReport.Counts {
+    func write(to writer: inout ProtobufWriter) {
+        for (type, count) in active.sorted(by: { $0.key < $1.key }) {
+            writer.message(1) { writer in
+                writer.string(1, type.text)
+                writer.varint(2, UInt64(count))
+            }
+        }
+        for (group, number) in exported.sorted(by: { $0.key < $1.key }) {
+            writer.message(2) { writer in
+                writer.varint(1, group.rawValue)
+                writer.varint(2, number)
+            }
+        }
+    }
+
+    init(from reader: inout ProtobufReader) throws(WireError) {
+        self.init()
+        var inner = try reader.message()
+        while let list = try inner.next() {
+            guard list == 1 || list == 2 else { throw inner.unknownField(in: "run counts") }
+            var entry = try inner.message()
+            var (type, group, number) = ("", UInt64(0), UInt64(0))
+            while let field = try entry.next() {
+                switch field {
+                case 1 where list == 1: type = try entry.string()
+                case 1: group = try entry.varint()
+                case 2: number = try entry.varint()
+                default: throw entry.unknownField(in: "a run count")
+                }
+            }
+            if list == 1 {
+                active[ByteText(type)] = Int(UInt32(clamping: number))
+            } else {
+                exported[GroupID(group)] = number
             }
         }
     }

@@ -1,18 +1,43 @@
 package import FlotillaRaft
 import FlotillaValues
 
-/// Which nodes a cluster gets: those with the fewest places, in different failure domains, by `spreadLabel`. A place in
-/// a domain that the cluster has already weighs as much as one more place of the node's.
+/// Chooses the members of clusters: nodes with few memberships, in different failure domains by `spreadLabel`.
+///
+/// Each member in a candidate's domain weighs as much as one more membership of the candidate. If the policy follows the
+/// nodes, avoiding `crowding` comes first: the nodes without a membership are new ones, and often all in one zone.
 package struct MemberChoice {
     package let state: ManagementState
     /// Who may be chosen: such as all nodes that are alive, or that know a type.
     package var candidates: Set<NodeID>
+    /// The memberships of each node. If the policy follows the nodes, only votes in general clusters count.
+    private let places: [NodeID: Int]
+    private let domains: [NodeID: ByteText]
+    /// The most members that a cluster should have in one domain: a minority, if there are enough domains.
+    private let domainLimit: Int
 
     package init(_ state: ManagementState, among candidates: Set<NodeID>? = nil) {
         self.state = state
         let stay = state.nodes.values.filter { !$0.isDraining }.map(\.node)
         self.candidates = Set(stay).intersection(candidates ?? Set(stay))
+        let key = ByteText(state.policy.spreadLabel)
+        let domains = state.nodes.compactMapValues { $0.labels.first { $0.key == key }?.value }
+        self.domains = domains
+        guard state.policy.followsNodes else {
+            (places, domainLimit) = (state.memberships.mapValues(\.count), .max)
+            return
+        }
+        var places: [NodeID: Int] = [:]
+        state.clusters.visit { _, cluster in
+            for node in cluster.voters where cluster.isGeneral { places[node, default: 0] += 1 }
+        }
+        self.places = places
+        let (size, count) = (
+            state.policy.targetClusterSize, max(1, Set(self.candidates.compactMap { domains[$0] }).count)
+        )
+        domainLimit = max(size / 2, (size + count - 1) / count)
     }
+
+    package func places(of node: NodeID) -> Int { places[node] ?? 0 }
 
     /// As many as the policy wants, or the largest odd number that there are.
     /// - Returns: nil if there are fewer than a cluster may begin with.
@@ -28,18 +53,26 @@ package struct MemberChoice {
 
     /// One more member beside those that there are.
     package func next(beside members: some Collection<NodeID>) -> NodeID? {
-        let domains = members.map(domain)
-        func weight(_ node: NodeID) -> (Int, Int, NodeID) {
-            let places = state.memberships[node]?.count ?? 0
-            let domain = domain(node)
-            let neighbours = domain == nil ? 0 : domains.filter { $0 == domain }.count
-            return (places + neighbours, places, node)
+        let taken = members.compactMap { domains[$0] }
+        func weight(_ node: NodeID) -> (Int, Int, Int, NodeID) {
+            let neighbours = taken.count { $0 == domains[node] }
+            return (neighbours < domainLimit ? 0 : 1, places(of: node) + neighbours, places(of: node), node)
         }
         return candidates.subtracting(members).min { weight($0) < weight($1) }
     }
 
-    private func domain(_ node: NodeID) -> ByteText? {
-        let key = ByteText(state.policy.spreadLabel)
-        return state.nodes[node]?.labels.first { $0.key == key }?.value
+    /// The number of members that exceed the limit of their domains.
+    package func crowding(of members: [NodeID]) -> Int {
+        let counts = members.compactMap { domains[$0] }.reduce(into: [ByteText: Int]()) { $0[$1, default: 0] += 1 }
+        return counts.values.reduce(0) { $0 + max(0, $1 - domainLimit) }
+    }
+
+    /// The member that should leave first: the one from a crowded domain, or else the one with the most memberships.
+    /// - Parameter leavers: the members that may leave.
+    package func surplus(of members: [NodeID], among leavers: [NodeID]) -> NodeID? {
+        func weight(_ node: NodeID) -> (Int, Int, NodeID) {
+            (-crowding(of: members.filter { $0 != node }), places(of: node), node)
+        }
+        return leavers.max { weight($0) < weight($1) }
     }
 }

@@ -54,7 +54,7 @@ package struct Placement: Sendable {
         let pin = policy.pins.contains(request.type) ? request.type : nil
         let open = state.clusters.sorted().map(\.value).filter { cluster in
             cluster.isActive && cluster.pinnedType == pin && !request.refused.contains(cluster.id)
-                && load(of: cluster) < policy.maximumWorkflowsPerCluster
+                && (policy.followsNodes || load(of: cluster) < policy.maximumWorkflowsPerCluster)
                 && request.capable.map { !$0.isDisjoint(with: cluster.members.keys) } ?? true
         }
         guard let chosen = select(open, request) else { return creation(request, pinnedTo: pin) }

@@ -11,11 +11,16 @@ package struct FleetObservation: Sendable {
     package var caughtUp: [ClusterID: Set<NodeID>] = [:]
     /// The share of the fleet's capacity that is in use.
     package var load = 0.0
+    /// The nodes that say that they lead. Nodes below `FeatureLevel.growth` do not say.
+    package var leaders: [GroupID: NodeID] = [:]
 
     /// As a member of clusters.
     package func isLost(_ node: NodeID, _ policy: ExecutionClusterPolicy) -> Bool {
         isSilent(node, for: policy.memberFailureTimeout)
     }
+
+    /// Whether a node is reachable now. An unreachable node receives no new work, even before it is lost.
+    package func isReachable(_ node: NodeID) -> Bool { !isSilent(node, for: FleetStatus.silenceLimit) }
 
     package func isSilent(_ node: NodeID, for limit: Duration) -> Bool {
         (silence[node] ?? 0) > limit.clampedNanoseconds
@@ -34,12 +39,13 @@ package struct FleetObservation: Sendable {
 /// What each node carries, once the moves that have been ordered are done.
 ///
 /// A cluster's runs are taken to be spread evenly over its voters that are alive, about as the cluster itself assigns
-/// them. A learner is on its way in, and carries nothing yet.
+/// them. A learner counts only if it stays: in a general cluster of a policy that follows the nodes.
 package struct FleetLoad {
     /// Nodes that are alive and stay, ascending.
     package let usable: [NodeID]
     private let usableNodes: Set<NodeID>
     package let lost: Set<NodeID>
+    private let learnersStay: Bool
     /// Those that are not sealed, by id.
     package let clusters: [ExecutionCluster]
     package private(set) var runs: [ClusterID: Int] = [:]
@@ -50,6 +56,7 @@ package struct FleetLoad {
         lost = Set(nodes.map(\.node).filter { observation.isLost($0, state.policy) })
         usable = nodes.filter { [lost] in !$0.isDraining && !lost.contains($0.node) }.map(\.node)
         usableNodes = Set(usable)
+        learnersStay = state.policy.followsNodes
         clusters = state.clusters.sorted().map(\.value).filter { cluster in
             if case .sealed = cluster.phase { false } else { true }
         }
@@ -69,14 +76,18 @@ package struct FleetLoad {
     package func isUsable(_ node: NodeID) -> Bool { usableNodes.contains(node) }
     package func load(of node: NodeID) -> Double { loads[node] ?? 0 }
     package func runs(of cluster: ExecutionCluster) -> Int { runs[cluster.id] ?? 0 }
-    package func carriers(_ cluster: ExecutionCluster) -> [NodeID] { cluster.voters.filter { !lost.contains($0) } }
+    package func carriers(_ cluster: ExecutionCluster) -> [NodeID] {
+        (learnersStay && cluster.isGeneral ? cluster.members.keys.sorted() : cluster.voters).filter {
+            !lost.contains($0)
+        }
+    }
     package func size(_ cluster: ExecutionCluster) -> Int { max(1, carriers(cluster).count) }
     /// What each of them carries of it.
     package func share(of cluster: ExecutionCluster) -> Double { Double(runs(of: cluster)) / Double(size(cluster)) }
 
     /// Whether a majority of its voters is alive, so that it can change at all.
     package func hasQuorum(_ cluster: ExecutionCluster) -> Bool {
-        carriers(cluster).count * 2 > cluster.voters.count
+        cluster.voters.count { !lost.contains($0) } * 2 > cluster.voters.count
     }
 
     /// The usable nodes that carry more than `share` above the mean, the busiest first.

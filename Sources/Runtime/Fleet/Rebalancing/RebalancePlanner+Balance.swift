@@ -46,7 +46,7 @@ extension RebalancePlanner {
     }
 
     /// What was ordered the other way and has not been done is taken back first.
-    private func order(_ count: Int, from: ExecutionCluster, to: ExecutionCluster) -> ManagementOperation {
+    func order(_ count: Int, from: ExecutionCluster, to: ExecutionCluster) -> ManagementOperation {
         if let back = to.outgoing[from.id] {
             return .moveRuns(from: to.id, to: from.id, count: max(0, back - count))
         }

@@ -18,6 +18,7 @@ extension RebalancePlanner {
         if let gone = cluster.learners.first(where: { !load.isUsable($0) }) {
             return [.disassociateNode(cluster.id, gone)]
         }
+        if policy.followsNodes, cluster.isGeneral { return voterChange(in: cluster, load) }
         let leaver = leaver(of: cluster, load)
         if let learner = cluster.learners.first {
             guard observation.caughtUp[cluster.id]?.contains(learner) == true else {
@@ -44,7 +45,7 @@ extension RebalancePlanner {
     }
 
     /// The voter that is to go: a lost one first, then one whose node is to leave.
-    private func leaver(of cluster: ExecutionCluster, _ load: FleetLoad) -> NodeID? {
+    func leaver(of cluster: ExecutionCluster, _ load: FleetLoad) -> NodeID? {
         cluster.voters.first { load.lost.contains($0) } ?? cluster.voters.first { draft.nodes[$0]?.isDraining == true }
     }
 
@@ -61,7 +62,7 @@ extension RebalancePlanner {
 
     /// Without a substitute: a lost voter goes only if three are left, since the ones that are left are no better off
     /// without it and it may come back; one that wants to leave goes if the rest has a quorum.
-    private func departure(
+    func departure(
         of voter: NodeID, from cluster: ExecutionCluster, _ load: FleetLoad
     ) -> [ManagementOperation]? {
         let left = cluster.voters.filter { $0 != voter }

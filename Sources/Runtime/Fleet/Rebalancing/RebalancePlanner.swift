@@ -53,17 +53,25 @@ package struct RebalancePlanner {
     private mutating func nextCommand() -> [ManagementOperation]? {
         let load = FleetLoad(draft, observation)
         switch draft.mode {
-        case .single: return load.usable.count >= policy.singleClusterBelow ? [.beginMigration] : nil
+        case .single:
+            guard load.usable.count >= policy.singleClusterBelow else { return nil }
+            // Otherwise every node that starts a run in between would create a cluster for it.
+            return [.beginMigration] + (policy.followsNodes ? missingCluster(load) ?? [] : [])
         case .migrating:
-            if let command = migration(load) { return command }
+            if !policy.followsNodes, let command = migration(load) { return command }
         case .twoTier: break
         }
-        if let command = destruction(load) ?? repair(load) { return command }
+        // All of this also happens in a busy fleet: that is when operators add nodes.
+        if policy.followsNodes, let command = missingCluster(load) ?? surplusCluster(load) { return command }
+        if let command = destruction() ?? repair(load) { return command }
+        if policy.followsNodes, let command = memberChange(load) { return command }
+        if let command = slotMove(load) { return command }
         guard observation.load <= policy.loadLimit else {
             skipReason = "the fleet is busy: \(observation.load) of its capacity, above \(policy.loadLimit)"
             return nil
         }
-        return drainOfIdle(load) ?? poolCreation(load) ?? merger(load) ?? balance(load)
+        if let command = drainOfIdle(load) { return command }
+        return policy.followsNodes ? runSpread(load) : poolCreation(load) ?? merger(load) ?? balance(load)
     }
 
     // MARK: The common cluster
@@ -79,27 +87,15 @@ package struct RebalancePlanner {
 
     /// The cluster with the fewest runs that can take what another one has.
     private func heir(besides id: ClusterID, _ load: FleetLoad) -> ExecutionCluster? {
-        load.clusters.filter { $0.id != id && $0.isActive && $0.pinnedType == nil }
+        load.clusters.filter { $0.id != id && $0.isGeneral }
             .min { (load.runs(of: $0), $0.id) < (load.runs(of: $1), $1.id) }
     }
 
     // MARK: The end of clusters
 
-    /// Homes move away from a cluster that is to go; once its log is sealed it goes.
-    private func destruction(_ load: FleetLoad) -> [ManagementOperation]? {
-        for (id, cluster) in draft.clusters.sorted() where !cluster.isActive {
-            let slots = draft.slots.slots(of: cluster.group)
-            if !slots.isEmpty {
-                let homes = homes(besides: id)
-                guard !homes.isEmpty else { continue }
-                // In turns, so that each gets about as many.
-                return homes.indices.compactMap { position in
-                    let part = slots.enumerated().filter { $0.offset % homes.count == position }.map(\.element)
-                    let version = draft.slots.version + UInt64(position)
-                    guard !part.isEmpty else { return nil }
-                    return .moveSlots(SlotMove(version: version, slots: part, home: homes[position]))
-                }
-            }
+    /// A cluster is destroyed once its log is sealed and the slot map does not name it.
+    private func destruction() -> [ManagementOperation]? {
+        for (id, cluster) in draft.clusters.sorted() where draft.slots.count(of: cluster.group) == 0 {
             if case .sealed(let epoch) = cluster.phase {
                 return [.destroyCluster(id, sealEpoch: epoch, isForced: false)]
             }
@@ -107,21 +103,16 @@ package struct RebalancePlanner {
         return nil
     }
 
-    private func homes(besides id: ClusterID) -> [GroupID] {
-        let clusters = draft.clusters.sorted().map(\.value).filter {
-            $0.id != id && $0.isActive && $0.pinnedType == nil
-        }
-        return clusters.map(\.group)
-    }
-
     /// A cluster in which nothing has run for `idleTimeToLive`, unless it is kept ready or is the last home of ids.
     private func drainOfIdle(_ load: FleetLoad) -> [ManagementOperation]? {
         let idle = idleClusters(load)
-        for cluster in idle.dropFirst(policy.readyClusters) {
-            guard let since = cluster.idleSince, observation.now - since >= policy.idleTimeToLive.clampedNanoseconds,
-                draft.slots.slots(of: cluster.group).isEmpty || !homes(besides: cluster.id).isEmpty
+        for cluster in policy.followsNodes ? idle.filter({ !$0.isGeneral })[...] : idle.dropFirst(policy.readyClusters)
+        {
+            guard let since = cluster.idleSince, observation.now - since >= policy.idleTimeToLive.clampedNanoseconds
             else { continue }
-            return [.drainCluster(cluster.id, into: heir(besides: cluster.id, load)?.id)]
+            let heir = heir(besides: cluster.id, load)
+            guard heir != nil || draft.slots.count(of: cluster.group) == 0 else { continue }
+            return [.drainCluster(cluster.id, into: heir?.id)]
         }
         return nil
     }

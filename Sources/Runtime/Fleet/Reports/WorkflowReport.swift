@@ -30,6 +30,20 @@ package struct WorkflowReport: Hashable, Sendable {
         }
     }
 
+    /// Totals at `through`. Their size does not depend on the number of runs.
+    package struct Counts: Hashable, Sendable {
+        /// The number of unfinished runs of each type. Types without runs are omitted.
+        package var active: [ByteText: Int]
+        /// The number of the last transfer to each target, if it has changed. Transfers are numbered consecutively, so the
+        /// difference from the previous report is the number of runs that left.
+        package var exported: [GroupID: UInt64]
+
+        package init(active: [ByteText: Int] = [:], exported: [GroupID: UInt64] = [:]) {
+            self.active = active
+            self.exported = exported
+        }
+    }
+
     package var cluster: ClusterID
     /// Whose log it is: indexes of another one say nothing.
     package var incarnation: UInt64 = 1
@@ -44,6 +58,8 @@ package struct WorkflowReport: Hashable, Sendable {
     package var endedWithin: UInt64 = 0
     /// The epoch of the seal in the cluster's log, from the moment that it is there; zero before.
     package var sealEpoch: UInt64 = 0
+    /// Replaces `started` and `ended` from `FeatureLevel.growth` on. A report with counts is whole.
+    package var counts: Counts?
 
     package var count: Int { started.count + ended.count }
 

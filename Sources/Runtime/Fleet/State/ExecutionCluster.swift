@@ -31,7 +31,7 @@ package struct ClusterID: Hashable, Comparable, Sendable, CustomStringConvertibl
 package struct ExecutionCluster: Sendable {
     package enum MemberRole: UInt32, Sendable {
         case voter = 1
-        /// Receives the log and does not count, as every new member does until it has caught up.
+        /// Receives the log and does not count, as every new member does until it has caught up. It executes runs.
         case learner = 2
     }
 
@@ -72,9 +72,9 @@ package struct ExecutionCluster: Sendable {
     package var drainEpoch: UInt64 = 0
     /// Every node is a member, and every run of the fleet is here: it reports none.
     package var spansFleet = false
-    /// What runs here, by workflow id.
+    /// What runs here, by workflow id. Empty once `ManagementState.countsRuns`.
     package var runs = BucketedMap<RunKey, LocatedRun>()
-    /// How many of them are of each type.
+    /// The number of unfinished runs of each type.
     package var activeWorkflows: [ByteText: Int] = [:]
     /// Up to where in the cluster's log its reports have been heard.
     package var reportedThrough = LogIndex.zero
@@ -82,6 +82,8 @@ package struct ExecutionCluster: Sendable {
     package var idleSince: Int64?
     /// How many runs are still to move to which cluster, on the rebalancer's order.
     package var outgoing: [ClusterID: Int] = [:]
+    /// The last reported transfer number for each target; see `WorkflowReport.Counts.exported`.
+    package var exported: [GroupID: UInt64] = [:]
 
     package init(_ creation: ClusterCreation, group: GroupID, createdAt: Int64) {
         id = creation.cluster
@@ -100,9 +102,11 @@ package struct ExecutionCluster: Sendable {
             Array(members.keys), eligible: voters,
             votersMax: spansFleet ? DesiredMembers.defaultVotersMax : max(1, voters.count))
     }
-    package var activeCount: Int { runs.count }
+    package var activeCount: Int { activeWorkflows.values.reduce(0, +) }
     package var outgoingCount: Int { outgoing.values.reduce(0, +) }
     package var isActive: Bool { phase == .active }
+    /// Whether it accepts runs of every type that is not pinned. Only such a cluster receives slots.
+    package var isGeneral: Bool { isActive && pinnedType == nil }
     package var voters: [NodeID] { members.filter { $0.value.role == .voter }.keys.sorted() }
     package var learners: [NodeID] { members.filter { $0.value.role == .learner }.keys.sorted() }
 }
@@ -130,7 +134,7 @@ extension ExecutionCluster {
     }
 
     /// No more runs are ordered to move than there are.
-    private mutating func trimOutgoing() {
+    mutating func trimOutgoing() {
         var surplus = outgoingCount - activeCount
         for id in outgoing.keys.sorted(by: >) where surplus > 0 {
             let ordered = outgoing[id] ?? 0

@@ -1,12 +1,14 @@
+import FlotillaActors
 public import FlotillaRaft
 package import FlotillaValues
 
 /// How execution clusters are made, filled and moved, and who votes in the management group. Replicated: all nodes act
 /// by the same one.
 public struct ExecutionClusterPolicy: Hashable, Sendable {
-    /// Which cluster with room a new run goes to.
+    /// Selects the cluster for a new run.
     public enum SelectionStrategy: UInt32, Sendable, CaseIterable {
-        /// One after the other, by id.
+        /// Spreads runs evenly. If `maximumWorkflowsPerCluster` is 0, a run with an ID of your choice starts in the
+        /// cluster that its ID hashes to, in one commit. Other runs go to the clusters in turn.
         case roundRobin = 1
         /// The one with the fewest runs.
         case leastLoaded = 2
@@ -26,19 +28,24 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
         case labelled(NodeLabel)
     }
 
-    /// Above this a cluster takes no new runs.
+    /// The number of unfinished runs at which a cluster accepts no more. When all clusters are full, the fleet creates
+    /// another one.
+    ///
+    /// The default, 0, sets no limit. The fleet then keeps one cluster for every `targetClusterSize` nodes.
     public var maximumWorkflowsPerCluster: Int
-    /// How many members a cluster should have.
+    /// How many voters a cluster should have. If `maximumWorkflowsPerCluster` is 0, the nodes that are left over join the
+    /// clusters as learners.
     public var targetClusterSize: Int
     /// How the cluster of a new run is chosen.
     public var strategy: SelectionStrategy
     /// The share by which the busiest node may exceed the mean load before runs and members move.
     public var rebalanceThreshold: Double
-    /// How long a cluster without runs is kept; zero removes it at once.
+    /// How long a cluster without runs is kept; zero removes it at once. If `maximumWorkflowsPerCluster` is 0, this
+    /// applies only to the clusters of pinned types.
     public var idleTimeToLive: Duration = .seconds(300)
-    /// How many clusters without runs are kept ready.
+    /// How many clusters without runs are kept ready. Ignored if `maximumWorkflowsPerCluster` is 0.
     public var readyClusters = 0
-    /// The share of its capacity above which the fleet is too busy to be rebalanced.
+    /// The share of its capacity above which the fleet is too busy to move runs for balance.
     public var loadLimit = 0.8
     /// How often loads are looked at. What happens to nodes and clusters is acted on at once.
     public var rebalancePeriod: Duration = .seconds(30)
@@ -66,7 +73,7 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
 
     /// Without arguments, what a fleet begins with.
     public init(
-        maximumWorkflowsPerCluster: Int = 20, targetClusterSize: Int = 5, strategy: SelectionStrategy = .roundRobin,
+        maximumWorkflowsPerCluster: Int = 0, targetClusterSize: Int = 5, strategy: SelectionStrategy = .roundRobin,
         rebalanceThreshold: Double = 0.3
     ) {
         self.maximumWorkflowsPerCluster = maximumWorkflowsPerCluster
@@ -75,14 +82,29 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
         self.rebalanceThreshold = rebalanceThreshold
     }
 
+    /// The default before `FeatureLevel.growth`. A log that sets no policy must still replay to this one.
+    package static let original = ExecutionClusterPolicy(maximumWorkflowsPerCluster: 20)
+
+    /// Whether the number of clusters follows the number of nodes instead of the number of runs.
+    package var followsNodes: Bool { maximumWorkflowsPerCluster == 0 }
+
+    /// Whether runs belong in the home clusters of their IDs.
+    package var placesRunsAtHome: Bool { followsNodes && strategy == .roundRobin }
+
     /// The sizes that a cluster may be created with.
     package var clusterSizes: ClosedRange<Int> { min(3, targetClusterSize)...max(5, targetClusterSize) }
+
+    /// The most members of a cluster, apart from one that is about to replace another.
+    package var membersMax: Int { max(clusterSizes.upperBound, followsNodes ? 2 * targetClusterSize - 1 : 0) }
 
     package func voterCount(nodes: Int) -> Int { targetVoterCount ?? (nodes >= 20 ? 5 : 3) }
 
     /// What is wrong with it, and what would be right; nil for nothing.
-    package var problem: String? {
-        if maximumWorkflowsPerCluster < 1 {
+    package var problem: String? { problem(atLevel: FeatureLevel.growth) }
+
+    /// The same at a feature level. These texts enter snapshots, so all versions must produce the same ones.
+    package func problem(atLevel level: UInt32) -> String? {
+        if maximumWorkflowsPerCluster < (level < FeatureLevel.growth ? 1 : 0) {
             return "a cluster runs at least one workflow, not \(maximumWorkflowsPerCluster)"
         }
         if !(1...Self.votersMax).contains(targetClusterSize) {

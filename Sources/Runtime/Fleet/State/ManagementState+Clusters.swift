@@ -77,6 +77,9 @@ extension ManagementState {
         clustersByGroup[cluster.group] = nil
         endDepartures(from: cluster.group)
         forget(id)
+        for (other, known) in clusters.members where known.exported[cluster.group] != nil {
+            _ = clusters.update(other) { $0.exported[cluster.group] = nil }
+        }
         return true
     }
 
@@ -97,10 +100,10 @@ extension ManagementState {
         }
         try checkUsable(node)
         // One more than it may have in the end: the one that another makes room for.
-        guard cluster.members.count <= policy.clusterSizes.upperBound else {
+        guard cluster.members.count <= policy.membersMax else {
             throw ManagementRefused(
                 .invalidSize,
-                "\(id) has \(cluster.members.count) members, of \(policy.clusterSizes.upperBound) at most; remove one")
+                "\(id) has \(cluster.members.count) members, of \(policy.membersMax) at most; remove one")
         }
         _ = clusters.update(id) { cluster in
             let isFounder = mutated(.foundersReturn) && cluster.founders.contains(node)

@@ -40,8 +40,10 @@ extension ManagementState {
             }
             var types: [ByteText: Int] = [:]
             for (_, run) in cluster.runs.members { types[ByteText(run.type.name), default: 0] += 1 }
-            if types != cluster.activeWorkflows { return "the active workflows of \(id) are not those of its runs" }
-            if (cluster.idleSince == nil) == cluster.runs.isEmpty { return "\(id) is idle and busy" }
+            if types != (countsRuns ? [:] : cluster.activeWorkflows) {
+                return "the active workflows of \(id) are not those of its runs"
+            }
+            if (cluster.idleSince == nil) == (cluster.activeCount == 0) { return "\(id) is idle and busy" }
             if let problem = orderViolation(of: cluster) { return problem }
         }
         if clustersByGroup.count != groups.count { return "a group has a cluster that does not exist" }
@@ -61,7 +63,7 @@ extension ManagementState {
                 return "\(cluster.id) is drained to where nothing can go"
             }
             return nil
-        case .sealed: return cluster.runs.isEmpty ? nil : "\(cluster.id) is sealed, and runs workflows"
+        case .sealed: return cluster.activeCount == 0 ? nil : "\(cluster.id) is sealed, and runs workflows"
         }
     }
 
@@ -69,7 +71,7 @@ extension ManagementState {
         for (key, id) in locations.members where clusters[id]?.runs[key] == nil {
             return "\(key) is not where it is said to be, in \(id)"
         }
-        let running = clusters.members.reduce(0) { $0 + $1.value.activeCount }
+        let running = clusters.members.reduce(0) { $0 + $1.value.runs.count }
         return running == locations.count ? nil : "\(running) workflows run, \(locations.count) have a place"
     }
 

@@ -39,9 +39,9 @@ extension ManagementState {
             throw ManagementRefused(.unknownNode, "\(recovery.survivor) is not in \(cluster.id)")
         }
         let members = cluster.spansFleet ? Set(cluster.members.keys) : Set(recovery.members + [recovery.survivor])
-        guard members.count <= policy.clusterSizes.upperBound || cluster.spansFleet else {
+        guard members.count <= policy.membersMax || cluster.spansFleet else {
             throw ManagementRefused(
-                .invalidSize, "a cluster has \(policy.clusterSizes.upperBound) members at most, not \(members.count)")
+                .invalidSize, "a cluster has \(policy.membersMax) members at most, not \(members.count)")
         }
         let joining = members.filter { cluster.members[$0] == nil }.sorted()
         for node in joining { try checkUsable(node) }

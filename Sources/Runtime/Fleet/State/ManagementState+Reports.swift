@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaRaft
 import FlotillaValues
 
@@ -5,25 +6,24 @@ import FlotillaValues
 // that does not fit is as good as lost. Its sender sees in `reportedThrough` that it was not heard.
 
 extension ManagementState {
+    /// Whether clusters report counts. Below this level they name every run, and every node stores all the names.
+    package var countsRuns: Bool { featureLevel >= FeatureLevel.growth }
+
+    /// Keeps only the counts of the runs that were reported by name.
+    mutating func forgetNamedRuns() {
+        locations = BucketedMap()
+        for (id, _) in clusters.members { _ = clusters.update(id) { $0.runs = BucketedMap() } }
+    }
+
     /// - Returns: whether anything changed.
     package mutating func take(_ report: WorkflowReport, time: Int64) -> Bool {
         guard let cluster = clusters[report.cluster], report.incarnation == cluster.incarnation,
-            report.through > cluster.reportedThrough,
+            report.through > cluster.reportedThrough, countsRuns == (report.counts != nil),
             report.isWhole || report.after == cluster.reportedThrough
         else { return false }
         // Nothing starts behind a seal.
         if case .sealed = cluster.phase { return false }
-        if report.isWhole {
-            let named = Set(report.started.map(\.key))
-            for (key, _) in cluster.runs.members where !named.contains(key) { drop(key, from: report.cluster) }
-        }
-        for ended in report.ended where clusters[report.cluster]?.runs[ended.key]?.runID == ended.runID {
-            if let target = ended.movedTo.flatMap({ clustersByGroup[$0] }) {
-                countMove(from: report.cluster, to: target)
-            }
-            drop(ended.key, from: report.cluster)
-        }
-        for started in report.started { place(started.key, started.run, in: report.cluster, time: time) }
+        if let counts = report.counts { take(counts, of: report.cluster) } else { takeNames(report, time: time) }
         settle(
             report.cluster, time: time,
             wasBusy: !report.started.isEmpty || !report.ended.isEmpty || report.endedWithin > 0)
@@ -34,6 +34,35 @@ extension ManagementState {
             _ = clusters.update(report.cluster) { $0.phase = .sealed(epoch: report.sealEpoch) }
         }
         return true
+    }
+
+    private mutating func take(_ counts: WorkflowReport.Counts, of id: ClusterID) {
+        let targets = clustersByGroup
+        _ = clusters.update(id) { cluster in
+            cluster.activeWorkflows = counts.active
+            for (group, number) in counts.exported {
+                let known = cluster.exported[group] ?? 0
+                guard let target = targets[group], number > known else { continue }
+                cluster.exported[group] = number
+                let left = (cluster.outgoing[target] ?? 0) - Int(clamping: number - known)
+                cluster.outgoing[target] = left > 0 ? left : nil
+            }
+            cluster.trimOutgoing()
+        }
+    }
+
+    private mutating func takeNames(_ report: WorkflowReport, time: Int64) {
+        if report.isWhole, let cluster = clusters[report.cluster] {
+            let named = Set(report.started.map(\.key))
+            for (key, _) in cluster.runs.members where !named.contains(key) { drop(key, from: report.cluster) }
+        }
+        for ended in report.ended where clusters[report.cluster]?.runs[ended.key]?.runID == ended.runID {
+            if let target = ended.movedTo.flatMap({ clustersByGroup[$0] }) {
+                countMove(from: report.cluster, to: target)
+            }
+            drop(ended.key, from: report.cluster)
+        }
+        for started in report.started { place(started.key, started.run, in: report.cluster, time: time) }
     }
 
     /// A workflow id stands in one cluster: where two claim it, for a moment or because one of them is behind, the

@@ -11,7 +11,7 @@ package struct ManagementState: Sendable {
     package var featureLevel: UInt32 = 1
     package var nodes: [NodeID: ManagementStateMachine.Node] = [:]
     package var clusters = BucketedMap<ClusterID, ExecutionCluster>()
-    package var policy = ExecutionClusterPolicy()
+    package var policy = ExecutionClusterPolicy.original
     package var slots = SlotMap()
     /// What the next cluster's group will be called. It only rises: a node that was away while a cluster was destroyed
     /// knows by it that the cluster did exist.
@@ -37,7 +37,7 @@ package struct ManagementState: Sendable {
     package var clustersByGroup: [GroupID: ClusterID] = [:]
     /// The clusters that each node is a member of; nothing for a node in none.
     package var memberships: [NodeID: Set<ClusterID>] = [:]
-    /// Where each workflow id is said to run.
+    /// Where each workflow id is said to run. Empty once `countsRuns`.
     package var locations = BucketedMap<RunKey, ClusterID>()
 
     // MARK: Applying
@@ -97,11 +97,12 @@ package struct ManagementState: Sendable {
                 .featureLevelUnsupported, "\(node) does not support feature level \(level); upgrade it first")
         }
         featureLevel = level
+        if countsRuns { forgetNamedRuns() }
         return true
     }
 
     private mutating func setPolicy(_ policy: ExecutionClusterPolicy) throws(ManagementRefused) -> Bool {
-        if let problem = policy.problem { throw ManagementRefused(.invalidPolicy, problem) }
+        if let problem = policy.problem(atLevel: featureLevel) { throw ManagementRefused(.invalidPolicy, problem) }
         guard policy != self.policy else { return false }
         self.policy = policy
         return true

@@ -32,6 +32,8 @@ package struct SlotMap: Hashable, Sendable {
     /// Rises with every change.
     package private(set) var version: UInt64 = 0
     private var slots = Array(repeating: Slot(home: GroupID(0), epoch: 0), count: SlotMap.count)
+    /// The number of slots of each home. Derived from `slots`.
+    package private(set) var counts: [GroupID: Int] = [:]
 
     package init() {}
 
@@ -48,12 +50,18 @@ package struct SlotMap: Hashable, Sendable {
         slots.indices.filter { slots[$0].epoch > 0 && slots[$0].home == home }
     }
 
-    package var hasHomes: Bool { slots.contains { $0.epoch > 0 } }
+    package func count(of home: GroupID) -> Int { counts[home] ?? 0 }
+
+    package var hasHomes: Bool { !counts.isEmpty }
 
     /// Gives slots a new home; those that have it already keep their epoch.
     package mutating func move(_ moved: some Sequence<Int>, to home: GroupID) {
         var changed = false
         for slot in moved where slots[slot].epoch == 0 || slots[slot].home != home {
+            if slots[slot].epoch > 0, let count = counts[slots[slot].home] {
+                counts[slots[slot].home] = count > 1 ? count - 1 : nil
+            }
+            counts[home, default: 0] += 1
             slots[slot] = Slot(home: home, epoch: slots[slot].epoch + 1, former: slots[slot].home)
             changed = true
         }
@@ -81,5 +89,6 @@ package struct SlotMap: Hashable, Sendable {
         else { return nil }
         self.version = version
         slots = runs.flatMap { Array(repeating: $0.slot, count: $0.count) }
+        for run in runs where run.slot.epoch > 0 { counts[run.slot.home, default: 0] += run.count }
     }
 }

@@ -130,7 +130,7 @@ extension FleetView {
             return [target + ": not sealed yet because of \(left)"]
                 + (hasHeir ? [] : ["no cluster could take what it has: create one, or resume it"])
         case .sealed:
-            let slots = state.slots.slots(of: cluster.group).count
+            let slots = state.slots.count(of: cluster.group)
             return ["is sealed" + (slots > 0 ? "; \(slots) slots are to move first" : " and about to be removed")]
         }
     }

@@ -70,7 +70,7 @@ public struct ClusterStatus: Codable, Hashable, Sendable {
         createdAt = cluster.createdAt
         idleSince = cluster.idleSince
         pinnedType = cluster.pinnedType?.text
-        slots = view.slots.slots(of: cluster.group).count
+        slots = view.slots.count(of: cluster.group)
         outgoing = cluster.outgoingCount
         workflows = cluster.activeCount
     }

@@ -22,8 +22,7 @@ public struct FleetStatus: Codable, Hashable, Sendable {
         public var labels: [String: String]
         /// How many clusters it is a member of.
         public var clusters: Int
-        /// How many runs it carries. Each cluster's are taken to be spread evenly over its voters, except in the one
-        /// cluster of a small fleet, which says who runs how many.
+        /// Its share of the unfinished runs. The runs of each cluster count equally for the cluster's live members.
         public var load: Double
         /// For how many seconds the node that answers has not heard of it; nil for one that is heard of.
         public var silentFor: Double?
@@ -41,7 +40,8 @@ public struct FleetStatus: Codable, Hashable, Sendable {
     public var clusters: [ClusterStatus]
     /// How many runs have not ended.
     public var workflows: Int
-    /// The share of the clusters' room for runs that is taken. Above 1 where one cluster has all runs of a small fleet.
+    /// The unfinished runs as a share of what `maximumWorkflowsPerCluster` allows in all clusters. It is 0 if no limit
+    /// applies: by the default policy, and in the one cluster of a small fleet.
     public var utilisation: Double
     /// By what share the busiest node exceeds the mean load.
     public var imbalance: Double
@@ -105,10 +105,9 @@ package struct FleetView {
             let load = FleetLoad(state, observation)
             return (load.loads, load.imbalance)
         }
-        let owned = best(of: inspections[GroupID.common] ?? [:])?.holdings?.owned ?? [:]
-        let byNode = Dictionary(uniqueKeysWithValues: owned.map { (NodeID($0.key), Double($0.value)) })
-        let mean = byNode.values.reduce(0, +) / Double(max(1, state.nodes.count))
-        return (byNode, mean > 0 ? ((byNode.values.max() ?? 0) - mean) / mean : 0)
+        let runs = best(of: inspections[GroupID.common] ?? [:])?.holdings?.active ?? 0
+        let live = state.nodes.keys.filter { !observation.isLost($0, state.policy) }
+        return (Dictionary(uniqueKeysWithValues: live.map { ($0, Double(runs) / Double(live.count)) }), 0)
     }
 
     private func status(of node: ManagementStateMachine.Node, _ loads: [NodeID: Double]) -> FleetStatus.Node {
@@ -146,10 +145,21 @@ package struct FleetView {
 }
 
 extension ManagementState {
-    /// The share of the room for runs that `workflows` take.
+    /// See `FleetStatus.utilisation`.
     package func utilisation(_ workflows: Int) -> Double {
+        guard mode != .single, !policy.followsNodes else { return 0 }
         let open = clusters.members.count { $0.value.isActive }
-        return Double(workflows) / Double(max(1, open * policy.maximumWorkflowsPerCluster))
+        return Double(workflows) / (Double(max(1, open)) * Double(policy.maximumWorkflowsPerCluster))
+    }
+
+    /// A warning if the fleet still has the former default limit, and can drop it.
+    package var policyWarning: String? {
+        let limit = ExecutionClusterPolicy.original.maximumWorkflowsPerCluster
+        guard featureLevel >= FeatureLevel.growth, policy.maximumWorkflowsPerCluster == limit else { return nil }
+        return
+            "the policy limits a cluster to \(limit) runs, the former default. From \(policy.singleClusterBelow) nodes "
+            + "on, that creates many small clusters and slows down starts. To let the clusters follow the nodes instead, run: "
+            + "flotilla policy set --max-workflows 0"
     }
 }
 

@@ -34,7 +34,8 @@ package struct PolicyField: Sendable {
 
     package static let all: [PolicyField] = [
         count(
-            "maximumWorkflowsPerCluster", "max-workflows", "a cluster with so many takes no more",
+            "maximumWorkflowsPerCluster", "max-workflows",
+            "unfinished runs at which a cluster is full; 0: no limit, and clusters follow the nodes",
             \.maximumWorkflowsPerCluster),
         count("targetClusterSize", "cluster-size", "members that a cluster should have", \.targetClusterSize),
         PolicyField(
@@ -49,7 +50,7 @@ package struct PolicyField: Sendable {
         share(
             "rebalanceThreshold", "rebalance-threshold",
             "by how much the busiest node may exceed the mean before runs move", \.rebalanceThreshold),
-        share("loadLimit", "load-limit", "a fleet that is busier is not rebalanced", \.loadLimit),
+        share("loadLimit", "load-limit", "a busier fleet moves no runs for balance", \.loadLimit),
         duration(
             "rebalancePeriod", "rebalance-period", "how often loads are looked at; other news are acted on at once",
             \.rebalancePeriod),

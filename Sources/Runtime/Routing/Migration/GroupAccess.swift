@@ -29,6 +29,23 @@ package protocol MigrationAccess: GroupAccess {
     /// Looks at a group's state, on any of its members, behind all that was committed there before the call.
     /// - Throws: anything where nobody answered; `CancellationError`.
     func ask<Question: GroupQuestion>(_ question: Question, of group: GroupID) async throws -> Question.Reply
+    /// Proposes one command per operation, in order, without waiting for each commit in turn.
+    /// - Returns: one answer per operation.
+    /// - Throws: anything if an answer is missing; any of the commands may have been applied.
+    func proposeEach(_ operations: [TransferOperation], to group: GroupID) async throws -> [WorkflowAnswer]
+}
+
+extension MigrationAccess {
+    /// As `proposeEach`.
+    /// - Throws: also `Refused`, if any command is refused.
+    package func applyEach(_ operations: [TransferOperation], to group: GroupID) async throws -> [OperationResult] {
+        guard !operations.isEmpty else { return [] }
+        let answers = try await proposeEach(operations, to: group)
+        guard answers.count == operations.count else {
+            throw WorkflowError(.unexpectedAnswer, "\(group) answered for other commands")
+        }
+        return try answers.map { try $0.results(count: 1, from: group)[0] }
+    }
 }
 
 extension GroupAccess {
@@ -44,8 +61,14 @@ extension GroupAccess {
     }
 
     package func apply(_ operations: [WorkflowOperation], to group: GroupID) async throws -> [OperationResult] {
-        switch try await propose(operations, to: group) {
-        case .applied(let results) where results.count == operations.count: return results
+        try await propose(operations, to: group).results(count: operations.count, from: group)
+    }
+}
+
+extension WorkflowAnswer {
+    fileprivate func results(count: Int, from group: GroupID) throws -> [OperationResult] {
+        switch self {
+        case .applied(let results) where results.count == count: return results
         case .refused(let code?, let message): throw Refused(code, message)
         case .refused(nil, let message): throw WorkflowError(.unexpectedAnswer, message)
         case .applied: throw WorkflowError(.unexpectedAnswer, "\(group) answered for other operations")

@@ -41,6 +41,21 @@ package struct NodeGroupAccess: MigrationAccess {
         return try await askMembers(of: group, ProposeToGroup(encoded, to: group)).decoded()
     }
 
+    package func proposeEach(_ operations: [TransferOperation], to group: GroupID) async throws -> [WorkflowAnswer] {
+        let encoded = operations.map { WorkflowOperation.transfer($0).encoded }
+        if let hosted = core.hosted[group] {
+            return try await hosted.proposeEach(encoded).map { try WorkflowAnswer($0) }
+        }
+        guard view.featureLevel >= FeatureLevel.growth else {
+            // Earlier versions do not know the request.
+            var answers: [WorkflowAnswer] = []
+            for operation in operations { answers.append(try await propose(operation, to: group)) }
+            return answers
+        }
+        let request = ProposeEachToGroup(commands: ProposeToGroup(encoded, to: group))
+        return try await askMembers(of: group, request).map { try $0.decoded() }
+    }
+
     package func ask<Question: GroupQuestion>(_ question: Question, of group: GroupID) async throws -> Question.Reply {
         guard let cluster = view.cluster(of: group) else {
             throw WorkflowError(.unavailable, "\(group) is no cluster's, or not any more")
@@ -116,14 +131,18 @@ package struct ProposeToGroup: NodeLevelRequest {
     }
 
     package func perform(on node: AnsweringNode) async throws -> Reply {
-        guard let hosted = node.core.hosted[group], hosted.identity.kind == .workflow else {
-            throw WorkflowError(.unavailable, "\(node.core.node) has no replica of \(group)")
-        }
-        let answer = try await hosted.propose(try decodedOperations(), ownerEpoch: 0)
+        let answer = try await replica(on: node).propose(try decodedOperations(), ownerEpoch: 0)
         return Reply(code: answer.code, body: answer.body)
     }
 
-    private func decodedOperations() throws -> [Operation] {
+    fileprivate func replica(on node: AnsweringNode) throws -> RaftGroup {
+        guard let hosted = node.core.hosted[group], hosted.identity.kind == .workflow else {
+            throw WorkflowError(.unavailable, "\(node.core.node) has no replica of \(group)")
+        }
+        return hosted
+    }
+
+    fileprivate func decodedOperations() throws -> [Operation] {
         var decoded: [Operation] = []
         var reader = ProtobufReader(operations)
         while let field = try reader.next() {
@@ -143,5 +162,36 @@ package struct ProposeToGroup: NodeLevelRequest {
             decoded.append(operation)
         }
         return decoded
+    }
+}
+
+/// As `ProposeToGroup`, with one command per operation.
+package struct ProposeEachToGroup: NodeLevelRequest {
+    package typealias Reply = [ProposeToGroup.Reply]
+    package static let name = "proposeEach"
+    package var commands: ProposeToGroup
+
+    package func perform(on node: AnsweringNode) async throws -> Reply {
+        let answers = try await commands.replica(on: node).proposeEach(try commands.decodedOperations())
+        return answers.map { ProposeToGroup.Reply(code: $0.code, body: $0.body) }
+    }
+}
+
+extension RaftGroup {
+    /// Submits all commands before it waits, so that they share log writes and messages.
+    fileprivate nonisolated func proposeEach(_ operations: [Operation]) async throws -> [Answer] {
+        let pending = operations.map { operation in
+            let answer = Waitable<Answer>()
+            propose([operation], ownerEpoch: 0) { result in
+                switch result {
+                case .success(let value): answer.succeed(value)
+                case .failure(let error): answer.fail(error)
+                }
+            }
+            return answer
+        }
+        var answers: [Answer] = []
+        for answer in pending { answers.append(try await answer.value()) }
+        return answers
     }
 }

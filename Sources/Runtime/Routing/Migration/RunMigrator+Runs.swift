@@ -10,77 +10,51 @@ package import FlotillaValues
 extension RunMigrator {
     // MARK: On order
 
-    /// Freezes runs that are to move, a few at a time: those that were started first, and of a cluster that goes on
-    /// only such as have not ended.
+    /// Freezes the next portion of the runs that are to move.
+    /// - Returns: whether the search goes on.
     package func exportRuns(
-        of group: GroupID, _ cluster: ExecutionCluster, _ look: Look, _ view: ManagementState
+        of group: GroupID, _ cluster: ExecutionCluster, _ view: ManagementState
     ) async throws -> Bool {
-        var room = Self.frozenMax - look.outgoing.count
-        guard room > 0 else { return false }
-        var hasExported = false
-        for (target, count) in orders(cluster, view).sorted(by: { $0.key < $1.key }) where room > 0 && count > 0 {
-            guard let there = view.clusters[target], there.isActive else { continue }
-            let limit = min(room, count)
-            let isDraining = !cluster.isActive
-            let heard = cluster.runs
-            let runs = try await world.leading(group) { machine in
-                let unheard = isDraining ? 0 : machine.state.movedUnheard(heard)
-                return machine.state.movable(limit: limit - min(limit, unheard), withEnded: isDraining)
-            }
-            guard let runs else { return false }
-            for run in runs {
-                _ = try await world.apply(.exportRun(run, to: there.group), to: group)
-                hasExported = true
-                room -= 1
-            }
-        }
-        return hasExported
-    }
-
-    /// How many runs are to go to which cluster.
-    private func orders(_ cluster: ExecutionCluster, _ view: ManagementState) -> [ClusterID: Int] {
-        switch cluster.phase {
-        case .active: return cluster.outgoing
-        case .sealed: return [:]
-        case .draining(let successor?): return [successor: .max]
-        case .draining(nil):
-            // Nobody was named: to whoever has the least to do.
-            let others = view.clusters.sorted().map(\.value).filter {
-                $0.id != cluster.id && $0.isActive && $0.pinnedType == cluster.pinnedType && !$0.voters.isEmpty
-            }
-            let least = others.min { ($0.activeCount, $0.id) < ($1.activeCount, $1.id) }
-            return least.map { [$0.id: Self.frozenMax] } ?? [:]
-        }
+        let scan = scans.withLock { $0.removeValue(forKey: group) } ?? ExportScan()
+        guard cluster.hasOrders,
+            let (exports, next) = try await world.leading(group, { scan.advanced(in: $0.state, of: cluster, view) })
+        else { return false }
+        scans.withLock { $0[group] = next }
+        _ = try await world.applyEach(exports, to: group)
+        return next != nil
     }
 
     // MARK: On the way
 
-    /// Takes a frozen run through all that is left of its move.
-    package func deliver(_ id: Transfers.ID, of group: GroupID) async throws {
-        guard let moving = try await frozen(id, of: group) else { return }
+    /// Takes frozen runs through the rest of their move. Each stage is pipelined for all of them.
+    /// - Parameter ids: transfers to one target, in their order.
+    package func deliver(_ ids: [Transfers.ID], of group: GroupID) async throws {
+        let runs = try await frozen(ids, of: group)
+        guard let target = runs.first?.id.target else { return }
         let view = world.view
-        let (key, run) = (moving.key, moving.run)
-        let home = view.slots.home(of: key)?.home
-        if !moving.isHome, !run.isListed {
-            // From now on the home may be told that the run is gone: it knows of which one.
-            try await tellHome(home, key, run.addressBeforeMove(group), isFirst: true)
-            _ = try await world.apply(.listExport(id), to: group)
-        }
-        var completion = TransferOperation.Completion(target: id.target, number: id.number, isAccepted: false)
-        if view.wasDestroyed(id.target) {
-            completion.isAccepted = try await wasTaken(moving, of: group, home: home)
-            completion.isKnownAtHome = true
-        } else {
-            completion.isAccepted = try await send(moving, id, of: group, home: home)
-            if completion.isAccepted, !moving.isHome {
-                try await tellHome(home, key, run.addressAfterMove(id.target), isFirst: false)
-                completion.isKnownAtHome = true
+        // From now on a home may be told that the run is gone: it knows of which one.
+        let unlisted = runs.filter { !$0.isHome && !$0.run.isListed }
+        try await tellHomes(of: unlisted, isFirst: true, view) { $0.addressBeforeMove(group) }
+        _ = try await world.applyEach(unlisted.map { .listExport($0.id) }, to: group)
+        if view.wasDestroyed(target) {
+            for moving in runs {
+                let isAccepted = try await wasTaken(moving, of: group, home: view.slots.home(of: moving.key)?.home)
+                _ = try await world.apply(moving.completion(isAccepted: isAccepted, isKnownAtHome: true), to: group)
             }
+            return
         }
-        _ = try await world.apply(.completeExport(completion), to: group)
+        var verdicts: [(moving: Moving, isAccepted: Bool)] = []
+        for (moving, result) in zip(runs, try await send(runs, of: group, to: target)) {
+            verdicts.append((moving, try await isAccepted(moving, by: result, of: group, view)))
+        }
+        let away = verdicts.filter { $0.isAccepted && !$0.moving.isHome }.map(\.moving)
+        try await tellHomes(of: away, isFirst: false, view) { $0.addressAfterMove(target) }
+        _ = try await world.applyEach(
+            verdicts.map { $0.completion(isAccepted: $1, isKnownAtHome: $1 && !$0.isHome) }, to: group)
     }
 
     private struct Moving: Sendable {
+        let id: Transfers.ID
         let key: RunKey
         let run: Run
         let isHome: Bool
@@ -89,66 +63,97 @@ extension RunMigrator {
         /// Numbers below were completed.
         let acknowledgedBelow: UInt64
         let checkpoints: CheckpointJournal
+
+        func completion(isAccepted: Bool, isKnownAtHome: Bool) -> TransferOperation {
+            .completeExport(
+                TransferOperation.Completion(
+                    target: id.target, number: id.number, isAccepted: isAccepted, isKnownAtHome: isKnownAtHome))
+        }
     }
 
-    private func frozen(_ id: Transfers.ID, of group: GroupID) async throws -> Moving? {
-        let found = try await world.leading(group) { machine -> Moving? in
+    private func frozen(_ ids: [Transfers.ID], of group: GroupID) async throws -> [Moving] {
+        let found = try await world.leading(group) { machine -> [Moving] in
             let transfers = machine.state.transfers
-            guard let outgoing = transfers.outgoing[id] else { return nil }
-            let least = transfers.outgoing.keys.filter { $0.target == id.target }.map(\.number).min() ?? id.number
-            return Moving(
-                key: outgoing.key, run: outgoing.run,
-                isHome: transfers.slots.openEpoch(of: outgoing.key.slot) != nil,
-                isOlder: id.number <= transfers.outgoingBase, acknowledgedBelow: least, checkpoints: machine.checkpoints
-            )
+            let least = transfers.outgoing.keys.filter { $0.target == ids.first?.target }.map(\.number).min()
+            return ids.compactMap { id in
+                guard let outgoing = transfers.outgoing[id] else { return nil }
+                return Moving(
+                    id: id, key: outgoing.key, run: outgoing.run,
+                    isHome: transfers.slots.openEpoch(of: outgoing.key.slot) != nil,
+                    isOlder: id.number <= transfers.outgoingBase, acknowledgedBelow: least ?? id.number,
+                    checkpoints: machine.checkpoints)
+            }
         }
-        return found ?? nil
+        return found ?? []
+    }
+
+    /// Sends the runs in requests of about `TransferredRun.partBytes`.
+    /// - Returns: the result of each run's last part.
+    private func send(_ runs: [Moving], of group: GroupID, to target: GroupID) async throws -> [OperationResult] {
+        var results: [OperationResult] = []
+        var parts: [TransferOperation.ImportPart] = []
+        var bytes = 0
+        func flush() async throws {
+            let answers = try await world.applyEach(parts.map { .importRun($0) }, to: target)
+            results += zip(parts, answers).filter(\.0.isLast).map(\.1)
+            (parts, bytes) = ([], 0)
+        }
+        for moving in runs {
+            let owner = moving.run.checkpointRun(moving.key, in: group)
+            let run = try await moving.checkpoints.withContent(moving.run, as: owner)
+            var whole = TransferredRun(key: moving.key, run: run)
+            whole.history = try await moving.checkpoints.transferredHistory(of: moving.run, owner)
+            for part in whole.parts(from: group, number: moving.id.number, acknowledgedBelow: moving.acknowledgedBelow)
+            {
+                if bytes + part.bytes.count > TransferredRun.partBytes { try await flush() }
+                parts.append(part)
+                bytes += part.bytes.count
+            }
+        }
+        try await flush()
+        return results
     }
 
     /// - Returns: whether the target has taken the run; else it has turned it down for good.
-    private func send(_ moving: Moving, _ id: Transfers.ID, of group: GroupID, home: GroupID?) async throws -> Bool {
-        let owner = moving.run.checkpointRun(moving.key, in: group)
-        let run = try await moving.checkpoints.withContent(moving.run, as: owner)
-        var whole = TransferredRun(key: moving.key, run: run)
-        whole.history = try await moving.checkpoints.transferredHistory(of: moving.run, owner)
-        var result = OperationResult()
-        for part in whole.parts(from: group, number: id.number, acknowledgedBelow: moving.acknowledgedBelow) {
-            result = try await world.apply(.importRun(part), to: id.target)
-            // It was dealt with before, or is turned down whatever else comes.
-            if result.turnedDown != nil { break }
-        }
+    private func isAccepted(
+        _ moving: Moving, by result: OperationResult, of group: GroupID, _ view: ManagementState
+    ) async throws -> Bool {
         if let reason = result.turnedDown {
             world.log(
-                "\(id.target) does not take run \(moving.run.runID) of '\(moving.key.workflowID)': \(reason)",
-                group: group,
-                isError: false)
+                "\(moving.id.target) does not take run \(moving.run.runID) of '\(moving.key.workflowID)': \(reason)",
+                group: group, isError: false)
+            return false
         }
-        if moving.isOlder, result.wasDone, result.turnedDown == nil {
-            return try await wasTakenBefore(moving, id, of: group, home: home)
-        }
-        return result.turnedDown == nil
+        guard moving.isOlder, result.wasDone else { return true }
+        return try await wasTakenBefore(moving, of: group, home: view.slots.home(of: moving.key)?.home)
     }
 
     /// The target has dealt with a transfer of an earlier incarnation. Why it turned one down it forgets once it hears that
     /// the source knows: that may have been told by members which are lost since. In doubt the run goes on: better in two
     /// places, of which the other one's tokens are stale, than in none.
-    private func wasTakenBefore(
-        _ moving: Moving, _ id: Transfers.ID, of group: GroupID, home: GroupID?
-    ) async throws -> Bool {
+    private func wasTakenBefore(_ moving: Moving, of group: GroupID, home: GroupID?) async throws -> Bool {
         let question = RunQuestion(workflowID: moving.key.workflowID.text, runID: moving.run.runID)
-        switch try await world.ask(question, of: id.target) {
+        switch try await world.ask(question, of: moving.id.target) {
         case .taken: return true
         case .conflict: return false
         case .unknown: return try await wasTaken(moving, of: group, home: home)
         }
     }
 
-    private func tellHome(
-        _ home: GroupID?, _ key: RunKey, _ address: Transfers.Address, isFirst: Bool
+    private func tellHomes(
+        of runs: [Moving], isFirst: Bool, _ view: ManagementState, address: (Run) -> Transfers.Address
     ) async throws {
-        guard let home else { throw Refused(.notHome, "'\(key.workflowID)' has no home yet") }
-        _ = try await world.apply(
-            .setAddress(workflowID: key.workflowID.text, address, isFirst: isFirst), to: home)
+        var operations: [GroupID: [TransferOperation]] = [:]
+        for moving in runs {
+            guard let home = view.slots.home(of: moving.key)?.home else {
+                throw Refused(.notHome, "'\(moving.key.workflowID)' has no home yet")
+            }
+            operations[home, default: []].append(
+                .setAddress(workflowID: moving.key.workflowID.text, address(moving.run), isFirst: isFirst))
+        }
+        for (home, operations) in operations.sorted(by: { $0.key < $1.key }) {
+            _ = try await world.applyEach(operations, to: home)
+        }
     }
 
     /// The target is no more, or knows nothing of the run, and nobody can say whether it had taken it but the home of its
@@ -168,38 +173,11 @@ extension RunMigrator {
     }
 }
 
-extension WorkflowState {
-    /// Runs that may move, in the order of their starts.
-    package func movable(limit: Int, withEnded: Bool) -> [RunAddress] {
-        var found: [RunAddress] = []
-        var position: UInt64 = 0
-        while found.count < limit {
-            let some = startOrder.elements(after: position, limit: 256)
-            guard let last = some.last else { break }
-            for (_, key) in some {
-                guard found.count < limit, let run = runs[key], withEnded || !run.status.isFinished else { continue }
-                found.append(RunAddress(workflowID: key.workflowID.text, runID: run.runID))
-            }
-            position = last.key
-        }
-        return found
-    }
-
-    /// How many runs management believes here that are not: they have moved or ended, and it will hear.
-    package func movedUnheard(_ heard: BucketedMap<RunKey, LocatedRun>) -> Int {
-        var count = 0
-        heard.visit { key, run in
-            if runs[key]?.runID != run.runID { count += 1 }
-        }
-        return count
-    }
-}
-
 extension Transfers {
     /// Up to so many, the first ones.
     package func someReleases(_ limit: Int) -> [(run: RunID, key: RunKey)] {
         guard releases.count > 0 else { return [] }
-        return releases.sorted().prefix(limit).map { (run: $0.key, key: $0.value) }
+        return releases.elements(after: RunID(high: 0, low: 0), limit: limit).map { (run: $0.key, key: $0.value) }
     }
 }
 

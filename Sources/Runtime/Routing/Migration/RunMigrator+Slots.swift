@@ -10,6 +10,8 @@ import FlotillaValues
 extension RunMigrator {
     /// What one command tells the new home, in entries: some 100 bytes each.
     private static var handoverPortion: Int { 2_000 }
+    /// About how many IDs are in the slots that are closed at a time. They cannot be started until the handover ends.
+    package static var closedIDsMax: Int { 16_000 }
 
     /// The first home of all slots has no predecessor. Those that have moved on before it opened them are opened by it
     /// all the same: the next home waits for it.
@@ -25,7 +27,8 @@ extension RunMigrator {
         return true
     }
 
-    package func closeSlots(of group: GroupID, _ look: Look, _ view: ManagementState) async throws -> Bool {
+    /// Closes one portion of the slots that have another home by the map, and hands it over.
+    package func moveSlots(of group: GroupID, _ look: Look, _ view: ManagementState) async throws -> Bool {
         var closing: [HomeSlots.Handover: [Int]] = [:]
         for stretch in look.slots.stretches where stretch.state.phase == .open {
             for slot in stretch.slots {
@@ -34,11 +37,19 @@ extension RunMigrator {
                 closing[HomeSlots.Handover(home: wanted.home, epoch: wanted.epoch), default: []].append(slot)
             }
         }
-        for (next, slots) in closing.sorted(by: { $0.key < $1.key }) {
-            _ = try await world.apply(
-                .closeSlots(slots, epoch: next.epoch, home: next.home, instead: nil), to: group)
+        // A home that has not taken its last portion gets no further one.
+        let waiting = Set(look.slots.closed.keys.map(\.home))
+        guard let (next, all) = closing.filter({ !waiting.contains($0.key.home) }).min(by: { $0.key < $1.key }) else {
+            return false
         }
-        return !closing.isEmpty
+        let slots = Array(all.prefix(max(1, Self.closedIDsMax * look.slots.heldCount / max(1, look.idCount))))
+        _ = try await world.apply(.closeSlots(slots, epoch: next.epoch, home: next.home, instead: nil), to: group)
+        // Another leader may have closed some of them differently since the look.
+        guard let closed = try await world.leading(group, { $0.state.transfers.slots.closed[next] }) ?? nil else {
+            return true
+        }
+        _ = try await handOver(closed, next, of: group, view)
+        return true
     }
 
     package func handOver(

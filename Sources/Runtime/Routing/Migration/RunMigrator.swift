@@ -12,8 +12,6 @@ package import FlotillaValues
 /// that has nothing to give away or to tell costs nothing; another one has a task, which tries again as long as something
 /// is left.
 package final class RunMigrator<World: MigrationAccess>: Sendable {
-    /// Runs of a group that are on their way at a time: they do not run meanwhile.
-    package static var frozenMax: Int { 16 }
     /// Releases that are told in one command.
     package static var releasePortion: Int { 100 }
 
@@ -24,6 +22,8 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
 
     package let world: World
     private let attention: PendingGroups
+    /// How far each group's search for runs to move has come. A new leader starts from the beginning.
+    let scans = Lock<[GroupID: ExportScan]>([:])
     private let tended = Lock<[GroupID: Tending]>([:])
 
     /// - Parameter attention: groups whose state, leader or orders have changed.
@@ -99,11 +99,14 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
     // MARK: One round
 
     /// Does what can be done by what the group's state says now. Parts of it do not depend on each other: where one
-    /// fails the others go on.
+    /// fails the others go on, without a pause as long as any of them makes progress.
     package func round(_ group: GroupID) async -> Progress {
         let look: Look
         do {
-            guard let found = try await world.leading(group, { Look($0.state) }) else { return .done }
+            guard let found = try await world.leading(group, { Look($0.state) }) else {
+                scans.withLock { $0[group] = nil }
+                return .done
+            }
             look = found
         } catch {
             return .stuck
@@ -114,26 +117,31 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
         var progress = Progress.done
         func part(_ body: () async throws -> Bool) async {
             do {
-                if try await body(), progress == .done { progress = .more }
+                if try await body() { progress = .more }
             } catch {
-                progress = .stuck
+                if progress == .done { progress = .stuck }
                 if !(error is CancellationError) { world.log("\(error); trying again", group: group, isError: false) }
             }
         }
         await part { try await openFirstSlots(of: group, look, view) }
-        await part { try await closeSlots(of: group, look, view) }
         for (next, slots) in look.slots.closed.sorted(by: { $0.key < $1.key }) {
             await part { try await handOver(slots, next, of: group, view) }
+        }
+        var hasMovedSlots = false
+        await part {
+            hasMovedSlots = try await moveSlots(of: group, look, view)
+            return hasMovedSlots
         }
         await part { try await openLostSlots(of: group, look, view) }
         for (_, ids) in Dictionary(grouping: look.outgoing, by: \.target).sorted(by: { $0.key < $1.key }) {
             await part {
-                for id in ids { try await deliver(id, of: group) }
-                return !ids.isEmpty
+                try await deliver(ids, of: group)
+                return true
             }
         }
         await part { try await release(look.releases, of: group, view) }
-        await part { try await exportRuns(of: group, cluster, look, view) }
+        // Slots go first: a run that follows its slot needs no address afterwards.
+        if !hasMovedSlots { await part { try await exportRuns(of: group, cluster, view) } }
         await part { try await seal(group, cluster, look) }
         return progress
     }
@@ -147,6 +155,8 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
         package let releases: [(run: RunID, key: RunKey)]
         package let isSealed: Bool
         package let isEmpty: Bool
+        /// The number of runs and addresses.
+        package let idCount: Int
 
         package init(_ state: WorkflowState) {
             slots = state.transfers.slots
@@ -154,6 +164,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
             releases = state.transfers.someReleases(RunMigrator.releasePortion)
             isSealed = state.transfers.sealEpoch != nil
             isEmpty = state.holdings == nil
+            idCount = state.runs.count + state.transfers.addresses.count
         }
     }
 

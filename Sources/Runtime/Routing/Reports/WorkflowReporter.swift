@@ -52,7 +52,7 @@ package struct WorkflowReporter: Sendable {
             }
             guard !cluster.spansFleet, group.identity.incarnation == cluster.incarnation else { continue }
             let report = try? await group.asLeader { machine, index in
-                (machine as? WorkflowStateMachine)?.report(to: cluster, appliedIndex: index)
+                (machine as? WorkflowStateMachine)?.report(to: cluster, in: view, appliedIndex: index)
             }
             if case let report?? = report { reports.append((id, report)) }
         }

@@ -32,7 +32,7 @@ extension Transfers {
             }
         }
         for (key, address) in addresses.sorted() { writer.message(5) { address.write(key, to: &$0) } }
-        for (runID, key) in releases.sorted() {
+        for (runID, key) in releases.elements {
             writer.message(6) { writer in
                 writer.string(1, key.namespace.text)
                 writer.string(2, key.workflowID.text)

@@ -55,7 +55,7 @@ package struct Transfers: Sendable {
     /// Of ids that are at home here, or about to be.
     package var addresses = AddressBook()
     /// Runs that were removed here, and whose homes still have their addresses.
-    package var releases = BucketedMap<RunID, RunKey>()
+    package var releases = OrderedMap<RunID, RunKey>()
     package var departed = DepartedRuns()
 
     /// Computed: which transfer a workflow id's run is in.

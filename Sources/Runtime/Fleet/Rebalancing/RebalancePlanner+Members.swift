@@ -1,0 +1,131 @@
+import FlotillaRaft
+import FlotillaValues
+
+// The members of general clusters, if the policy follows the nodes. At rest each cluster has `targetClusterSize` voters, and
+// each node is in one cluster. The nodes that are left over are learners: they execute runs, and replace voters that leave.
+// A node is in several clusters only if nodes are lost, or if its zone is short of nodes.
+
+extension RebalancePlanner {
+    // MARK: Repair
+
+    /// Restores the number of voters.
+    func voterChange(in cluster: ExecutionCluster, _ load: FleetLoad) -> [ManagementOperation]? {
+        let leaver = leaver(of: cluster, load)
+        if cluster.voters.count > policy.targetClusterSize {
+            if let leaver { return departure(of: leaver, from: cluster, load) }
+            let voter = MemberChoice(draft, among: Set(load.usable)).surplus(of: cluster.voters, among: cluster.voters)
+            return voter.map { [.associateNode(cluster.id, $0, .learner)] }
+        }
+        guard lacksVoter(cluster, load) else { return nil }
+        let staying = cluster.voters.filter { $0 != leaver }
+        var choice = MemberChoice(draft, among: Set(load.usable))
+        guard cluster.learners.isEmpty else {
+            choice.candidates.formIntersection(cluster.learners.filter { isCaughtUp($0, in: cluster) })
+            guard let learner = choice.next(beside: staying) else { return nil }
+            return [.associateNode(cluster.id, learner, .voter)]
+                + (leaver.map { [.disassociateNode(cluster.id, $0)] } ?? [])
+        }
+        if let spare = choice.next(beside: staying) { return [.associateNode(cluster.id, spare, .learner)] }
+        return leaver.flatMap { departure(of: $0, from: cluster, load) }
+    }
+
+    private func lacksVoter(_ cluster: ExecutionCluster, _ load: FleetLoad) -> Bool {
+        cluster.voters.count < policy.targetClusterSize || leaver(of: cluster, load) != nil
+    }
+
+    private func isCaughtUp(_ node: NodeID, in cluster: ExecutionCluster) -> Bool {
+        observation.caughtUp[cluster.id]?.contains(node) == true
+    }
+
+    // MARK: One cluster for each node
+
+    func memberChange(_ load: FleetLoad) -> [ManagementOperation]? {
+        let clusters = load.clusters.filter { $0.isGeneral && load.hasQuorum($0) }
+        let choice = MemberChoice(draft, among: Set(load.usable))
+        return swapEnd(clusters, load, choice) ?? secondMembership(clusters, load, choice)
+            ?? swapStart(clusters, load, choice) ?? firstMembership(clusters, load)
+    }
+
+    /// The learners of a cluster, except one that is about to vote.
+    func reserve(of cluster: ExecutionCluster, _ load: FleetLoad, _ choice: MemberChoice) -> [NodeID] {
+        if lacksVoter(cluster, load) { return Array(cluster.learners.dropFirst()) }
+        let needed = cluster.learners.first { relieved(in: cluster, by: $0, choice) != nil }
+        return cluster.learners.filter { $0 != needed }
+    }
+
+    /// The voter that `node` should replace, or nil if no swap improves the fleet.
+    ///
+    /// A swap must reduce crowding, or keep it and even out the votes. The same rule starts a swap and ends it, so no swap is
+    /// undone.
+    private func relieved(in cluster: ExecutionCluster, by node: NodeID, _ choice: MemberChoice) -> NodeID? {
+        let (voters, all) = (cluster.voters, cluster.voters + [node])
+        guard let voter = choice.surplus(of: all, among: voters) else { return nil }
+        let after = (choice.crowding(of: all.filter { $0 != voter }), choice.places(of: node) + 1)
+        return after < (choice.crowding(of: voters), choice.places(of: voter)) ? voter : nil
+    }
+
+    private func isHealthy(_ cluster: ExecutionCluster, _ load: FleetLoad) -> Bool {
+        !lacksVoter(cluster, load) && cluster.voters.allSatisfy(observation.isReachable)
+    }
+
+    /// Adds a learner that is to replace a voter. Each swap copies a replica, so the fleet does one at a time.
+    private func swapStart(
+        _ clusters: [ExecutionCluster], _ load: FleetLoad, _ choice: MemberChoice
+    ) -> [ManagementOperation]? {
+        guard clusters.allSatisfy({ reserve(of: $0, load, choice) == $0.learners }) else { return nil }
+        let nodes = load.usable.filter(observation.isReachable)
+            .sorted { (choice.places(of: $0), $0) < (choice.places(of: $1), $1) }
+        for cluster in clusters where isHealthy(cluster, load) && cluster.members.count <= policy.membersMax {
+            guard
+                choice.crowding(of: cluster.voters) > 0
+                    || cluster.voters.contains(where: { choice.places(of: $0) > 1 }),
+                let node = nodes.first(where: {
+                    cluster.members[$0] == nil && relieved(in: cluster, by: $0, choice) != nil
+                })
+            else { continue }
+            return [.associateNode(cluster.id, node, .learner)]
+        }
+        return nil
+    }
+
+    private func swapEnd(
+        _ clusters: [ExecutionCluster], _ load: FleetLoad, _ choice: MemberChoice
+    ) -> [ManagementOperation]? {
+        for cluster in clusters where isHealthy(cluster, load) {
+            for learner in cluster.learners where isCaughtUp(learner, in: cluster) {
+                guard let voter = relieved(in: cluster, by: learner, choice) else { continue }
+                return [.associateNode(cluster.id, learner, .voter), .associateNode(cluster.id, voter, .learner)]
+            }
+        }
+        return nil
+    }
+
+    /// Removes a learner that is also in another cluster, unless no other member has a workflow that runs here.
+    private func secondMembership(
+        _ clusters: [ExecutionCluster], _ load: FleetLoad, _ choice: MemberChoice
+    ) -> [ManagementOperation]? {
+        for cluster in clusters {
+            for node in reserve(of: cluster, load, choice) where generalClusters(on: node) > 1 {
+                let others = Set(cluster.members.keys.filter { $0 != node }.flatMap(types(on:)))
+                let isNeeded = types(on: node).contains {
+                    !others.contains($0) && cluster.activeWorkflows[ByteText($0.name)] != nil
+                }
+                if !isNeeded { return [.disassociateNode(cluster.id, node)] }
+            }
+        }
+        return nil
+    }
+
+    /// Adds a node without a cluster to the smallest one.
+    private func firstMembership(_ clusters: [ExecutionCluster], _ load: FleetLoad) -> [ManagementOperation]? {
+        guard let node = load.usable.first(where: { observation.isReachable($0) && generalClusters(on: $0) == 0 }),
+            let smallest = clusters.min(by: { ($0.members.count, $0.id) < ($1.members.count, $1.id) }),
+            smallest.members.count < policy.membersMax
+        else { return nil }
+        return [.associateNode(smallest.id, node, .learner)]
+    }
+
+    private func generalClusters(on node: NodeID) -> Int { draft.clusters(on: node).count(where: \.isGeneral) }
+
+    func types(on node: NodeID) -> [WorkflowType] { draft.nodes[node]?.types ?? [] }
+}
