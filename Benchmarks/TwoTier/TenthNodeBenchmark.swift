@@ -16,7 +16,7 @@ enum TenthNodeBenchmark {
     private struct Status: Decodable {
         struct Fleet: Decodable {
             struct Node: Decodable { var load: Double }
-            struct Cluster: Decodable { var leader: UInt64? }
+            struct Cluster: Decodable { var slots: Int }
             var nodes: [Node]
             var clusters: [Cluster]
         }

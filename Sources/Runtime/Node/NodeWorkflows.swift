@@ -180,9 +180,9 @@ extension Node: NodeOperations, FeatureOperations {
         _ start: WorkflowStart, id: String?, namespace: String
     ) async throws -> (info: WorkflowInfo, isNew: Bool) {
         try Self.checkNamespace(namespace)
-        let started = try await router.start(start, id: id)
-        if let info = try await router.localInfo(of: started) { return (info, true) }
-        return (try await describe(started.workflowID).info, !started.existed)
+        let reply = try await router.startWithInfo(start, id: id)
+        if let info = reply.info { return (info, true) }
+        return (try await describe(reply.started.workflowID).info, !reply.started.existed)
     }
 
     func describeWorkflow(_ id: String, namespace: String) async throws -> WorkflowDescription? {

@@ -3,7 +3,7 @@ package import FlotillaIO
 package import FlotillaRaft
 import FlotillaRuns
 import FlotillaValues
-package import FlotillaWorkflows
+import FlotillaWorkflows
 
 /// What a node has heard of its fleet: who is in it, which clusters there are, and where workflow ids are at home.
 ///
@@ -102,18 +102,15 @@ package final class FleetDirectory: Sendable {
         return nodes.filter { $0.value.count >= least }.keys.max() ?? nodes.keys.max()
     }
 
-    /// - Parameter version: nil for any.
-    package func nodes(having type: String, version: UInt32?) -> Set<NodeID> {
-        let nodes = versions.withLock { $0[ByteText(type)] } ?? [:]
-        if let version { return nodes[version] ?? [] }
-        return nodes.values.reduce([]) { $0.isEmpty ? $1 : $0.union($1) }
+    package func nodes(having type: String, version: UInt32) -> Set<NodeID> {
+        versions.withLock { $0[ByteText(type)]?[version] } ?? []
     }
 
-    /// Whether the policy starts this run at the home of its ID, and a member of that cluster can run it.
-    package func startsAtHome(_ start: WorkflowStart, id: String) -> Bool {
-        let (capable, home) = (nodes(having: start.type, version: start.version), home(of: id))
+    /// Whether the policy starts such a run at the home of its ID, and a member of that cluster can run it.
+    package func startsAtHome(_ type: String, version: UInt32, id: String) -> Bool {
+        let (capable, home) = (nodes(having: type, version: version), home(of: id))
         return read { view in
-            view.policy.placesRunsAtHome && !view.policy.pins.contains(ByteText(start.type))
+            view.policy.placesRunsAtHome && !view.policy.pins.contains(ByteText(type))
                 && view.cluster(of: home)?.members.keys.contains(where: capable.contains) == true
         }
     }

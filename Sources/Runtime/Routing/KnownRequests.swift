@@ -12,6 +12,7 @@ package struct KnownRequests: Sendable {
     package static let all: KnownRequests = {
         var known = KnownRequests()
         known.add(StartRunRequest.self)
+        known.add(StartWithInfo.self)
         known.add(ReserveRun.self)
         known.add(DescribeRun.self)
         known.add(LocateRun.self)

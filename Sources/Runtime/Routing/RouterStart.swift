@@ -17,6 +17,19 @@ extension WorkflowRouter {
 
     /// - Parameter id: nil makes one.
     package func start(_ start: WorkflowStart, id: String?) async throws -> StartedRun {
+        try await begin(start, id: id, wantsInfo: false).started
+    }
+
+    /// As `start`, with the info of the run if this start has created it.
+    package func startWithInfo(_ start: WorkflowStart, id: String?) async throws -> StartWithInfo.Reply {
+        var reply = try await begin(start, id: id, wantsInfo: true)
+        if reply.info == nil { reply.info = await localInfo(of: reply.started) }
+        return reply
+    }
+
+    private typealias Started = StartWithInfo.Reply
+
+    private func begin(_ start: WorkflowStart, id: String?, wantsInfo: Bool) async throws -> Started {
         // A cluster is not to be chosen, or made, for what none would take.
         _ = try RunAttributes(checking: start.attributes)
         try directory.checkMembership()
@@ -26,7 +39,7 @@ extension WorkflowRouter {
         var id = id
         if directory.read({ $0.mode }) == .single {
             let request = StartRunRequest(start, id: id ?? runID.description, runID: runID)
-            if let started = try await startAtHome(request) { return started }
+            if let started = try await startAtHome(request, wantsInfo: wantsInfo) { return started }
             id = request.id
         }
         guard let newest = start.version ?? directory.newestVersion(of: start.type) else {
@@ -43,16 +56,22 @@ extension WorkflowRouter {
             // It may be what an earlier request has begun.
             var request = StartRunRequest(start, id: id, runID: runID)
             (request.start.version, request.placement) = (newest, .atHome)
-            return try await perform(request, on: id)
+            return Started(started: try await perform(request, on: id))
         }
         var placed = PlacedStart(
-            start: start, newest: newest, search: Search(deadline: core.loop.now.advanced(by: Self.patience)))
+            start: start, newest: newest, wantsInfo: wantsInfo,
+            search: Search(deadline: core.loop.now.advanced(by: Self.patience)))
         guard let id else { return try await startGenerated(&placed) }
         try WorkflowLimits.checkID(id)
-        if directory.startsAtHome(start, id: id),
-            let started = try await startAtHome(placed.request(id, runID, .atHome, admitBelow: 0))
-        {
-            return started
+        if directory.startsAtHome(start.type, version: newest, id: id) {
+            // Naming the version spares the home a read, by which it would look for an earlier run of the ID.
+            var request = StartRunRequest(start, id: id, runID: runID)
+            (request.start.version, request.placement) = (newest, .atHome)
+            do {
+                if let started = try await startAtHome(request, wantsInfo: wantsInfo) { return started }
+            } catch let error as WorkflowError where error.code == .conflict || error.code == .unknownWorkflow {
+                // The ID's run may have an older version, or a new home may not know its members' workflows yet.
+            }
         }
         placed.search.deadline = core.loop.now.advanced(by: Self.patience)
         return try await startReserved(&placed, id: id, runID: runID)
@@ -61,14 +80,18 @@ extension WorkflowRouter {
     /// A run as this node's replica has it, which needs no word from the leader where its start has just made the run.
     /// - Returns: nil where the run is older than its start, or not known here.
     package func localInfo(of started: StartedRun) async -> WorkflowInfo? {
-        let (id, key) = (started.workflowID, RunKey(defaultNamespace, started.workflowID))
-        guard !started.existed,
-            let engine = try? engines.runningEngine(of: directory.namedGroup(of: id) ?? directory.home(of: id))
-        else { return nil }
-        let info = try? await engine.environment.withMachine {
-            $0.state.visibleRun(key).map { WorkflowInfo($0, key: key) }
+        let id = started.workflowID
+        return try? await engines.runningEngine(of: directory.namedGroup(of: id) ?? directory.home(of: id))?.info(
+            of: started)
+    }
+
+    private func attempt(_ request: StartRunRequest, in group: GroupID, wantsInfo: Bool) async throws -> RunAttempt<
+        Started
+    > {
+        if wantsInfo, core.featureLevel.agreed >= FeatureLevel.growth {
+            return try await attempt(StartWithInfo(start: request), in: group)
         }
-        return info?.runID == started.runID ? info : nil
+        return try await attempt(request, in: group).map { Started(started: $0) }
     }
 
     /// Whether a node of the fleet has a version. One that has just started may not have been heard of.
@@ -95,6 +118,7 @@ extension WorkflowRouter {
     private struct PlacedStart {
         var start: WorkflowStart
         var newest: UInt32
+        var wantsInfo: Bool
         var search: Search
         var refused: Set<ClusterID> = []
         /// The last choice was wrong.
@@ -115,17 +139,17 @@ extension WorkflowRouter {
 
     // MARK: Ids of the fleet's own
 
-    private func startGenerated(_ placed: inout PlacedStart) async throws -> StartedRun {
+    private func startGenerated(_ placed: inout PlacedStart) async throws -> Started {
         while true {
             let cluster = try await place(&placed)
             let runID = newRunID()
             let id = GeneratedID(group: cluster.group, runID: runID).text
             let request = placed.request(id, runID, .generated, admitBelow: cluster.limit)
             let givenUpAt = core.loop.now.advanced(by: Self.clusterPatience)
-            var attempt = try await attempt(request, in: cluster.group)
+            var attempt = try await attempt(request, in: cluster.group, wantsInfo: placed.wantsInfo)
             while let reason = reasonToStay(attempt, cluster.group, until: givenUpAt) {
                 try await pause(&placed.search, because: reason)
-                attempt = try await self.attempt(request, in: cluster.group)
+                attempt = try await self.attempt(request, in: cluster.group, wantsInfo: placed.wantsInfo)
             }
             switch attempt {
             case .value(let started): return started
@@ -138,7 +162,7 @@ extension WorkflowRouter {
 
     /// Why the same cluster is to be asked again.
     private func reasonToStay(
-        _ attempt: RunAttempt<StartedRun>, _ group: GroupID, until givenUpAt: MonotonicTime
+        _ attempt: RunAttempt<Started>, _ group: GroupID, until givenUpAt: MonotonicTime
     ) -> String? {
         switch attempt {
         // It may have begun there, so it is not begun elsewhere while that can be found out.
@@ -153,14 +177,14 @@ extension WorkflowRouter {
 
     /// Takes the ID and begins the run in one command. Waits while the ID's slot is handed over.
     /// - Returns: nil if the start must go through a reservation, because the ID may belong to a run in another cluster.
-    private func startAtHome(_ request: StartRunRequest) async throws -> StartedRun? {
+    private func startAtHome(_ request: StartRunRequest, wantsInfo: Bool) async throws -> Started? {
         guard directory.namedGroup(of: request.id) == nil else { return nil }
         var search = Search(deadline: core.loop.now.advanced(by: Self.patience + request.patience))
         while true {
             let home = directory.home(of: request.id)
             // Another group would accept `alone` before it has received the slot's IDs, and begin a second run.
             guard request.placement == .atHome || home == GroupID.common else { return nil }
-            switch try await attempt(request, in: home) {
+            switch try await attempt(request, in: home, wantsInfo: wantsInfo) {
             case .value(let started): return started
             case .failed(let error): throw error
             case .elsewhere, .refused(.moved, _): return nil
@@ -171,7 +195,7 @@ extension WorkflowRouter {
     }
 
     /// - Parameter first: the run to reserve the ID for, unless a cluster turns it down.
-    private func startReserved(_ placed: inout PlacedStart, id: String, runID first: RunID) async throws -> StartedRun {
+    private func startReserved(_ placed: inout PlacedStart, id: String, runID first: RunID) async throws -> Started {
         var replacing: TransferOperation.Reservation.Replaced?
         // As long as they are not turned down.
         var chosen: (cluster: Place, runID: RunID)?
@@ -192,12 +216,12 @@ extension WorkflowRouter {
                 id, reserved.runID, .reserved(epoch: reserved.slotEpoch), admitBelow: isMine ? cluster.limit : 0)
             var hops = 0
             attempts: while true {
-                let attempt = try await attempt(request, in: group)
+                let attempt = try await attempt(request, in: group, wantsInfo: placed.wantsInfo)
                 switch attempt {
-                case .value(var started):
+                case .value(var reply):
                     // The run has the id of the reservation, whoever made that.
-                    started.existed = started.existed || !isMine
-                    return started
+                    if !isMine { (reply.started.existed, reply.info) = (true, nil) }
+                    return reply
                 case .failed(let error): throw error
                 case .elsewhere(let other, _):
                     hops += 1
@@ -242,7 +266,7 @@ extension WorkflowRouter {
         while true {
             try checkRunning()
             var request = Placement.Request(type: ByteText(placed.start.type), origin: core.node)
-            request.capable = directory.nodes(having: placed.start.type, version: placed.start.version)
+            request.capable = directory.nodes(having: placed.start.type, version: placed.newest)
             request.refused = placed.refused
             switch placements.choose(request, isFresh: placed.isStale) {
             case .cluster(let id):
@@ -298,7 +322,7 @@ extension WorkflowRouter {
         guard core.loop.now < placed.search.deadline else { throw WorkflowError(.unavailable, reason) }
     }
 
-    private static func reason(_ attempt: RunAttempt<StartedRun>) -> String {
+    private static func reason(_ attempt: RunAttempt<Started>) -> String {
         switch attempt {
         case .value: "it has begun"
         case .failed(let error): "\(error)"

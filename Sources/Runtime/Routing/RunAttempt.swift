@@ -23,9 +23,13 @@ package enum RunAttempt<Reply: Sendable>: Sendable {
 
 extension RunAttempt where Reply == AnyReply {
     /// The same with the type that replies to such requests have.
-    package func typed<Request: RunRequest>(as _: Request.Type) -> RunAttempt<Request.Reply> {
+    package func typed<Request: RunRequest>(as _: Request.Type) -> RunAttempt<Request.Reply> { map(Request.typed) }
+}
+
+extension RunAttempt {
+    func map<Other>(_ transform: (Reply) -> Other) -> RunAttempt<Other> {
         switch self {
-        case .value(let reply): .value(Request.typed(reply))
+        case .value(let reply): .value(transform(reply))
         case .failed(let error): .failed(error)
         case .elsewhere(let group, let isMoving): .elsewhere(group, isMoving: isMoving)
         case .unknown(let reason): .unknown(reason)

@@ -174,6 +174,35 @@ struct TenthNodeTests {
         }
     }
 
+    @Test("while a new version reaches only one cluster, new IDs get it, and a repeated start finds its older run")
+    func newVersion() async throws {
+        let newer = Workflow<Int, Int>("quick", version: 2) { input, _ in -input }
+        try await withSimulation(seed: 1, nodes: 10, workflows: Self.workflows) { simulation in
+            let upgraded = try await untilEven(clusters: 2, simulation).clusters[1].members.prefix(3).map {
+                Int($0.node)
+            }
+            func start(_ number: Int) async throws -> (info: WorkflowInfo, isNew: Bool) {
+                try await simulation.node(1 + number % 10).startWorkflow(
+                    WorkflowStart("quick", input: Array("7".utf8)), id: "q\(number)", namespace: "default")
+            }
+            for number in 0..<10 { #expect(try await start(number).isNew) }
+            for node in upgraded {
+                await simulation.stop(node)
+                simulation.restart(node, workflows: Self.workflows + [newer])
+                try await simulation.wait(until: "node \(node) is ready") {
+                    (try? await simulation.node(node).status().ready) == true
+                }
+            }
+            await simulation.advance(by: .seconds(2))
+            for number in 0..<20 {
+                let (info, isNew) = try await start(number)
+                #expect(info.workflowID == "q\(number)" && isNew == (number >= 10) && info.version == (isNew ? 2 : 1))
+                let result = try await simulation.node(1).result(of: "q\(number)", as: Int.self, timeout: .seconds(20))
+                #expect(result == (isNew ? -7 : 7))
+            }
+        }
+    }
+
     @Test("the change completes when the leader of a new home dies during it, and when all nodes lose power")
     func failures() async throws {
         try await withSimulations(seeds: 3, nodes: 9, workflows: Self.workflows) { simulation in

@@ -29,7 +29,8 @@ struct GrowthPlanTests {
     @Test("from 10 to 50 nodes there is one cluster per five nodes, each node is in one, and slots and load are even")
     func growth() throws {
         var world = try GrowthWorld(nodes: 9)
-        #expect(try !world.step())
+        try world.settle()
+        #expect(world.planned.isEmpty)
         for nodes in Array(10...21) + [34, 50] as [UInt64] {
             try world.add(nodes: UInt64(world.state.nodes.count + 1)...nodes)
             try world.settle()

@@ -88,6 +88,7 @@ struct GrowthWorld {
     /// The largest share by which a node's load differs from the mean.
     var loadDeviation: Double {
         let load = fleetLoad
+        guard load.mean > 0 else { return 0 }
         return load.usable.map { abs(load.load(of: $0) / load.mean - 1) }.max() ?? 0
     }
 

@@ -14,6 +14,8 @@ struct RebalanceTests {
         #expect(try !world.step() && world.clusters.isEmpty)
         try world.start(40)
         #expect(world.clusters.count == 2 && world.imbalance == 0)
+        try world.step()
+        #expect(world.state.slots.counts.values.sorted() == [2_048, 2_048])
         #expect(try !world.step())
     }
 
@@ -147,6 +149,7 @@ struct RebalanceTests {
     func idle() throws {
         var world = try RebalanceWorld(seed: 1, nodes: 10)
         try world.start(40)
+        try world.settle()
         let last = try #require(world.clusters.last?.id)
         world.end(40)
         let ended = world.now

@@ -220,10 +220,13 @@ final class FleetPlay: @unchecked Sendable {
             guard isAtRest, let imbalance = try? await node.imbalance(), let policy = try? await node.policy() else {
                 return false
             }
-            guard policy.maximumWorkflowsPerCluster == 0 else { return imbalance <= policy.rebalanceThreshold }
+            let members = clusters.flatMap(\.members)
+            guard policy.maximumWorkflowsPerCluster == 0 else {
+                return members.allSatisfy { $0.role == "voter" } && imbalance <= policy.rebalanceThreshold
+            }
             // The default policy does not move so few runs.
-            let slots = clusters.map(\.slots)
-            return (slots.max() ?? 0) - (slots.min() ?? 0) <= 1
+            let slots = clusters.map { $0.slots / $0.members.count }
+            return Set(members.map(\.node)).count == members.count && (slots.max() ?? 0) - (slots.min() ?? 0) <= 1
         }
     }
 }
