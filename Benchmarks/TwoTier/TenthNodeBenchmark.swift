@@ -91,9 +91,7 @@ enum TenthNodeBenchmark {
         let mean = loads.reduce(0, +) / Double(loads.count)
         let deviation = loads.map { abs($0 / mean - 1) }.max() ?? 0
         recorder.add(Double(fleet.clusters.count), "clusters", "ten nodes")
-        recorder.add(
-            Double(Set(fleet.clusters.compactMap(\.leader)).count), "nodes that lead", "ten nodes", isBetterHigher: true
-        )
+        recorder.add(Double(fleet.clusters.map(\.slots).max() ?? 0), "most slots in one cluster", "ten nodes")
         recorder.add(100 * deviation, "largest deviation from the mean load, %", "ten nodes")
     }
 }
