@@ -31,6 +31,9 @@ package struct AssignmentIndex: Sendable {
         package var time: Int64
         package var sequence: UInt64
 
+        /// Whether a wake-up at `now` is a timer's normal firing, and not part of a backlog.
+        package func isPunctual(at now: Int64) -> Bool { time >= now &- 10_000_000_000 }
+
         package static func < (a: Wake, b: Wake) -> Bool { (a.time, a.sequence) < (b.time, b.sequence) }
     }
 

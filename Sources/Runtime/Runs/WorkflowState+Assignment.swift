@@ -130,6 +130,7 @@ extension WorkflowState {
         guard let due else { return }
         for _ in orphans.count + parked.count..<limit {
             guard let first = assignments.firstWake, first.time <= due else { return }
+            if first.isPunctual(at: due), let key = startOrder[first.sequence] { changes.punctual.insert(key) }
             assign(first.sequence)
         }
     }

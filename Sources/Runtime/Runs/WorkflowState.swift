@@ -80,6 +80,8 @@ extension FinishPosition {
 package struct WorkflowChanges: Sendable {
     /// Runs that got an owner, lost one, ended, or were removed.
     package var runs: [RunKey] = []
+    /// Those among `runs` that their timers woke on time.
+    package var punctual: Set<RunKey> = []
     /// Runs that got a message.
     package var told: [RunKey] = []
     /// Runs with a new reply or stream value, which clients may be waiting for.

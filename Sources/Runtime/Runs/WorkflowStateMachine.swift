@@ -259,7 +259,7 @@ package protocol WorkflowObserver: AnyObject, Sendable {
     /// Tells of records that the last commands made, in their order.
     func runsDidRecord(_ changes: WorkflowChanges, in machine: WorkflowStateMachine)
     /// How many assigned runs wait on this node for their turn to be replayed.
-    var queuedRunCount: Int { get }
+    var queuedRuns: (all: Int, punctual: Int) { get }
     /// The last call.
     func groupDidStop()
 }

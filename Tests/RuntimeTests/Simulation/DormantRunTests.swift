@@ -221,6 +221,70 @@ struct DormantRunTests {
         }
     }
 
+    @Test("a child's end and an awakeable are never lost at the suspension either", arguments: Simulation.seeds(4))
+    func completions(seed: UInt64) async throws {
+        let tokens = Lock<[String]>([])
+        let child = Workflow<Int, Int>("child", version: 1) { milliseconds, context in
+            try await context.step("work") { try await $0.clock.sleep(for: .milliseconds(milliseconds)) }
+            return 1
+        }
+        let parent = Workflow<Int, Int>("parent", version: 1) { milliseconds, context in
+            let first = try await context.child(child, name: "child", input: milliseconds).result()
+            let answer = try await context.awakeable("answer", as: Int.self)
+            try await context.step("token") { _ in tokens.withLock { $0.append(answer.token) } }
+            return first + (try await answer.value())
+        }
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.limits.restsAfter = .milliseconds(10) }
+        try await withSimulation(seed: seed, nodes: 3, workflows: [parent, child], configure: configure) { simulation in
+            for number in 0..<40 {
+                let run = try await simulation.submit(parent, id: "\(number)", input: 3 * number)
+                try await simulation.wait(until: "a token", within: .seconds(2)) { tokens.withLock(\.count) > number }
+                await simulation.advance(by: simulation.world.random(in: .zero ... .milliseconds(1_200)))
+                try await simulation.resolve(tokens.withLock { $0[number] }, 2)
+                #expect(try await simulation.result(of: run.workflowID, as: Int.self, timeout: .seconds(2)) == 3)
+            }
+        }
+    }
+
+    @Test("timers and backoffs end on time while other runs fill the memory, also under a leader that got a snapshot")
+    func punctual() async throws {
+        let lateness = Lock<[Duration]>([])
+        let busy = Workflow<Int, Int>("busy", version: 1) { number, context in
+            try await context.step("long") { try await $0.clock.sleep(for: .seconds(3_600)) }
+            return number
+        }
+        let timed = Workflow<Int64, Int>("timed", version: 1) { due, context in
+            try await context.sleep(until: WallTime(nanoseconds: due))
+            var policy = RetryPolicy(attempts: 2)
+            policy.delay = .seconds(20)
+            return try await context.step("twice", retry: policy) { step in
+                guard step.attempt == 1 else { return step.attempt }
+                let now = context.execution.environment.loop.wallNow.nanoseconds
+                lateness.withLock { $0.append(.nanoseconds(now - due)) }
+                throw Semantics.Declined()
+            }
+        }
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { configuration in
+            (configuration.limits.restsAfter, configuration.limits.replayedBodiesMax) = (.seconds(1), 2)
+            (configuration.groups.snapshotThreshold, configuration.groups.entriesKeptBehindSnapshot) = (200, 1)
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [busy, timed], configure: configure) { simulation in
+            simulation.crash(3)
+            let due = try await simulation.node(1).running().core.loop.wallNow.nanoseconds + 60_000_000_000
+            for number in 0..<900 { try await simulation.submit(timed, id: "timed-\(number)", input: due) }
+            await simulation.advance(by: .seconds(3))
+            simulation.restart(3)
+            try await simulation.untilConverged()
+            for number in 0..<12 { try await simulation.submit(busy, id: "busy-\(number)", input: number) }
+            simulation.crash(1)
+            for number in 0..<900 {
+                #expect(try await simulation.result(of: "timed-\(number)", as: Int.self, timeout: .seconds(200)) == 2)
+            }
+            let late = lateness.withLock { $0.sorted() }
+            #expect(late.count == 900 && late[0] >= .zero && late[899] < .seconds(1), "\(late[0]) to \(late[899])")
+        }
+    }
+
     @Test("runs that rested before an upgrade become dormant after it, and only then can lists use an ID prefix")
     func upgrade() async throws {
         let tally = Tally()

@@ -36,7 +36,9 @@ extension WorkflowEngine: WorkflowObserver {
                     }
                     guard !state.holdBack(assignment, run.value.traps, environment.loop.now) else { continue }
                     // A run that was assigned once is new: what limits those is admission.
-                    state.receive(assignment, waitsForRoom: assignment.epoch > 1 && run.value.cancellation == nil)
+                    state.receive(
+                        assignment, waitsForRoom: assignment.epoch > 1 && run.value.cancellation == nil,
+                        isPunctual: changes.punctual.contains(key))
                     state.listener(of: key)?.touch()
                     state.keepFirstRecord(run, of: key)
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
@@ -98,7 +100,7 @@ extension WorkflowEngine: WorkflowObserver {
         }
     }
 
-    package var queuedRunCount: Int { state.withLock { $0.resting.putOffCount } }
+    package var queuedRuns: (all: Int, punctual: Int) { state.withLock { $0.resting.putOffCounts } }
 
     package func groupDidStop() { end() }
 

@@ -98,8 +98,10 @@ package struct EngineState {
     }
 
     /// Keeps an assignment for the supervisor, and wakes its run if it rests.
-    /// - Parameter waitsForRoom: it is one of many, perhaps, that another node had.
-    package mutating func receive(_ assignment: Assignment, waitsForRoom: Bool = false) {
+    /// - Parameters:
+    ///   - waitsForRoom: it is one of many, perhaps, that another node had.
+    ///   - isPunctual: its timer is due now, so it waits for its turn but not for memory.
+    package mutating func receive(_ assignment: Assignment, waitsForRoom: Bool = false, isPunctual: Bool = false) {
         if let here = running[assignment.key], here.epoch >= assignment.epoch {
             running[assignment.key]?.rest?.isOver = true
             running[assignment.key]?.isOutdated = true
@@ -108,7 +110,9 @@ package struct EngineState {
         // Something has happened to one that rests; and where an earlier assignment has a body here, that has to go.
         let isKnown = resting.contains(assignment) || running[assignment.key] != nil
         if waitsForRoom, !isKnown {
-            guard room > 0, replays.room > 0, !resting.hasPutOff else { return resting.putOff(assignment) }
+            guard room > 0, replays.room > 0, !resting.hasPutOff else {
+                return resting.putOff(assignment, isPunctual: isPunctual)
+            }
             replays.insert(assignment.key)
         }
         resting.remove(assignment.key)
@@ -150,21 +154,25 @@ package struct EngineState {
         }
         let limit = min(limit, replays.room)
         guard limit > 0 else { return false }
-        var count = min(limit, room)
-        if count <= 0 {
-            guard admittedAnywayAt.map({ $0 <= now }) ?? false else {
-                admittedAnywayAt = admittedAnywayAt ?? now.advanced(by: Self.admissionPause)
-                return false
-            }
-            count = min(limit, Self.admittedAnywayCount)
-        }
-        admittedAnywayAt = now.advanced(by: Self.admissionPause)
-        let assignments = resting.takePutOff(limit: count)
+        // Timers and failovers share the window, so that neither starves the other.
+        var assignments = resting.takePutOff(limit: (limit + 1) / 2, punctual: true)
+        assignments += resting.takePutOff(limit: min(limit - assignments.count, admissibleCount(at: now)))
+        assignments += resting.takePutOff(limit: limit - assignments.count, punctual: true)
         for assignment in assignments {
             replays.insert(assignment.key)
             receive(assignment)
         }
-        return true
+        return !assignments.isEmpty
+    }
+
+    /// How many runs that wait for memory may begin now.
+    private mutating func admissibleCount(at now: MonotonicTime) -> Int {
+        guard room > 0 || admittedAnywayAt.map({ $0 <= now }) ?? false else {
+            admittedAnywayAt = admittedAnywayAt ?? now.advanced(by: Self.admissionPause)
+            return 0
+        }
+        admittedAnywayAt = now.advanced(by: Self.admissionPause)
+        return room > 0 ? room : Self.admittedAnywayCount
     }
 
     /// Longer than who only waits takes to make room.

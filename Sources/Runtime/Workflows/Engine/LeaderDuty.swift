@@ -24,15 +24,20 @@ extension WorkflowStateMachine {
     /// Assigns orphans and parked runs, and wakes dormant runs that are due, one portion at a time. Loop only.
     package func assignmentDuty(now: MonotonicTime, wallNow: WallTime) -> LeaderDuty {
         let (orphans, parked) = state.unassigned(limit: 1)
-        let firstWake = state.assignments.firstWake?.time ?? .max
-        // A backlog of timers stays dormant while replays queue up, so that a failover never waits behind it. Runs are
-        // spread evenly, so this node's queue stands for all.
-        let wakes = firstWake <= wallNow.nanoseconds && observer?.queuedRunCount ?? 0 < Self.assignmentPortion
+        let first = state.assignments.firstWake
+        let wakes = first.map { $0.time <= wallNow.nanoseconds && hasRoom(for: $0, at: wallNow) } ?? false
         guard wakes || !orphans.isEmpty || !parked.isEmpty else {
-            return firstWake == .max ? .nothing : .later(firstWake)
+            return first.flatMap { $0.time == .max ? nil : .later($0.time) } ?? .nothing
         }
         if let last = assignmentProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
         assignmentProposedAt = now
         return .ask(WorkflowOperation.assignRuns(limit: UInt32(Self.assignmentPortion), wakes: wakes).encoded)
+    }
+
+    /// Timers stay dormant while replays queue up, so that a failover never waits behind many of them. Runs are spread
+    /// evenly, so this node's queue stands for all.
+    private func hasRoom(for wake: AssignmentIndex.Wake, at now: WallTime) -> Bool {
+        guard let queued = observer?.queuedRuns else { return true }
+        return (wake.isPunctual(at: now.nanoseconds) ? queued.punctual : queued.all) < Self.assignmentPortion
     }
 }

@@ -27,12 +27,14 @@ package struct RestingRuns {
     private var wakeCount: UInt64 = 0
     /// Of those that have not been here yet, and are to begin when there is room for them.
     private var turns = OrderedMap<UInt64, RunKey>()
+    /// The same for those whose timers are due now. They do not wait for memory.
+    private var punctualTurns = OrderedMap<UInt64, RunKey>()
     /// Of those that may become dormant.
     private var suspensions = OrderedMap<UInt64, RunKey>()
     private var turnCount: UInt64 = 0
 
-    package var hasPutOff: Bool { turns.first != nil }
-    package var putOffCount: Int { turns.count }
+    package var hasPutOff: Bool { turns.count + punctualTurns.count > 0 }
+    var putOffCounts: (all: Int, punctual: Int) { (turns.count + punctualTurns.count, punctualTurns.count) }
     var hasSuspensions: Bool { suspensions.count > 0 }
     package var count: Int { runs.count }
     /// When the first of them goes on.
@@ -59,17 +61,21 @@ package struct RestingRuns {
     }
 
     /// A run that goes on when its turn comes, or something happens to it.
-    package mutating func putOff(_ assignment: Assignment) {
+    package mutating func putOff(_ assignment: Assignment, isPunctual: Bool = false) {
         remove(assignment.key)
         turnCount += 1
-        turns.insert(assignment.key, for: turnCount)
+        if isPunctual {
+            punctualTurns.insert(assignment.key, for: turnCount)
+        } else {
+            turns.insert(assignment.key, for: turnCount)
+        }
         runs[assignment.key] = Resting(epoch: assignment.epoch, turn: turnCount)
     }
 
     /// Takes out those that were put off first.
-    package mutating func takePutOff(limit: Int) -> [Assignment] {
+    package mutating func takePutOff(limit: Int, punctual: Bool = false) -> [Assignment] {
         var taken: [Assignment] = []
-        while taken.count < limit, let (_, key) = turns.first {
+        while taken.count < limit, let (_, key) = punctual ? punctualTurns.first : turns.first {
             guard let resting = runs[key] else { preconditionFailure("run \(key) is not put off") }
             taken.append(Assignment(key: key, epoch: resting.epoch))
             remove(key)
@@ -80,7 +86,7 @@ package struct RestingRuns {
     package mutating func remove(_ key: RunKey) {
         guard let resting = runs.removeValue(forKey: key) else { return }
         if let wake = resting.wake { wakes.remove(wake) }
-        if let turn = resting.turn { turns.remove(turn) }
+        if let turn = resting.turn, turns.remove(turn) == nil { punctualTurns.remove(turn) }
         if let suspension = resting.suspension { suspensions.remove(suspension) }
     }
 
