@@ -127,7 +127,8 @@ struct WorkflowControlTests {
             let run = try await second.engine.start(workflow, id: "a", input: 0)
             try await hasBegun.wait()
             try await second.engine.control("a", .cancel)
-            try await first.until { $0.run("a")?.cancellation != nil }
+            // A look sees the cancellation from its recorded position on, which the step's result must not overtake.
+            try await first.until { $0.run("a")?.steps[.endRequest] != nil }
             gate.open()
             try await second.until { $0.run("a")?.timers.count == 1 }
             first.die()
