@@ -10,6 +10,9 @@ extension WorkflowEngine {
     /// Between turns that put to rest.
     private static let turnPause: Duration = .milliseconds(10)
 
+    /// Between looks while many runs are in memory. Evicting seconds' worth of them at once would delay new work.
+    private static let busyPause: Duration = .milliseconds(250)
+
     /// After which bodies that only wait are put to rest while others wait for room.
     private static let crowdedPause: Duration = .milliseconds(100)
 
@@ -82,7 +85,8 @@ extension WorkflowEngine {
             if let pause, let time = state.nextRestLook, time <= now {
                 late = state.bodiesThatGoOn(since: lateBefore)
                 stops = state.putToRest(after: pause, now, limit: Self.runsPerTurn)
-                let untilNext = stops.count < Self.runsPerTurn ? pause / 2 : Self.turnPause
+                let interval = state.running.count > Self.runsPerTurn ? min(pause / 2, Self.busyPause) : pause / 2
+                let untilNext = stops.count < Self.runsPerTurn ? interval : Self.turnPause
                 state.nextRestLook = state.running.isEmpty ? nil : now.advanced(by: untilNext)
             }
             let due = state.resting.takeDue(at: wallNow, limit: Self.runsPerTurn)
