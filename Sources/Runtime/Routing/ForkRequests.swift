@@ -13,7 +13,11 @@ extension WorkflowRouter {
         if let newID { try WorkflowLimits.checkID(newID) }
         try await directory.untilHeard(on: core.loop, patience: Self.patience)
         var request = ForkRunRequest(id: id, step: step, occurrence: occurrence, newID: newID, runID: newRunID())
-        guard directory.read({ $0.mode }) != .single else { return try await perform(request, on: id) }
+        guard directory.read({ $0.mode }) != .single else {
+            // The source may move while the fleet grows, and its new group is not the home of every ID.
+            request.group = GroupID.common
+            return try await perform(request, on: id)
+        }
         guard let newID else {
             request.placement = .generated
             return try await perform(request, on: id)

@@ -7,6 +7,7 @@ import Testing
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
 @testable import FlotillaNode
+@testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
@@ -14,6 +15,22 @@ import Testing
 /// Runs that begin with what another one has recorded.
 @Suite struct ForkTests {
     enum Moment: CaseIterable, Sendable { case before, during, after }
+
+    @Test("a fork that was routed before its source left the first cluster does not take an ID away from its home")
+    func sourceMoves() async throws {
+        let once = Workflow<Int, Int>("once", version: 1) { number, context in
+            try await context.step("only") { _ in number }
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [once]) { simulation in
+            _ = try await simulation.submit(once, id: "a", input: 1).result()
+            try await simulation.migrate(to: [1, 2, 3])
+            try await simulation.untilFirstClusterIsSealed()
+            let late = ForkRunRequest(
+                id: "a", step: "only", occurrence: 0, newID: "b", runID: RunID(high: 1, low: 1), group: GroupID.common)
+            #expect((try? await simulation.node(1).router.perform(late, on: "a")) == nil)
+            #expect(try await simulation.node(1).list().runs.map(\.workflowID) == ["a"])
+        }
+    }
 
     private static func fork(_ step: StepKey, as id: String, run: UInt64, of source: String = "a") -> WorkflowOperation
     {

@@ -14,8 +14,7 @@ extension WorkflowEngine {
         guard !source.type.name.hasPrefix("$") else {
             throw WorkflowError(.wrongState, "'\(request.id)' is Flotilla's own and cannot be forked")
         }
-        // The id's home knows for which group it is reserved.
-        if case .reserved = request.placement, request.group != environment.group {
+        if let group = request.group, group != environment.group {
             throw WorkflowError(.unavailable, "'\(request.id)' has moved to another group meanwhile; try again")
         }
         let generated = GeneratedID(group: environment.group, runID: request.runID).text

@@ -12,7 +12,7 @@ package struct ForkRunRequest: RunRequest {
     package var newID: String?
     package var runID: RunID
     package var placement = StartRunRequest.Placement.alone
-    /// Where the new id is reserved.
+    /// The only group that may take the new ID, if there is one.
     package var group: GroupID?
 
     package var subject: String? { id }
