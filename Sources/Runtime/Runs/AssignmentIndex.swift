@@ -34,6 +34,9 @@ package struct AssignmentIndex: Sendable {
         /// Whether a wake-up at `now` is a timer's normal firing, and not part of a backlog.
         package func isPunctual(at now: Int64) -> Bool { time >= now &- 10_000_000_000 }
 
+        /// Whether the timer's deadline has passed, so that the run has something to do as soon as it is replayed.
+        package func isLate(at now: Int64) -> Bool { time < now &- 2_000_000_000 }
+
         package static func < (a: Wake, b: Wake) -> Bool { (a.time, a.sequence) < (b.time, b.sequence) }
     }
 

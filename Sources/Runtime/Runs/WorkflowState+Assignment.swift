@@ -130,7 +130,10 @@ extension WorkflowState {
         guard let due else { return }
         for _ in orphans.count + parked.count..<limit {
             guard let first = assignments.firstWake, first.time <= due else { return }
-            if first.isPunctual(at: due), let key = startOrder[first.sequence] { changes.punctual.insert(key) }
+            if let key = startOrder[first.sequence] {
+                if first.isPunctual(at: due) { changes.punctual.insert(key) }
+                if first.isLate(at: due) { changes.late.append(key) }
+            }
             assign(first.sequence)
         }
     }

@@ -82,6 +82,8 @@ package struct WorkflowChanges: Sendable {
     package var runs: [RunKey] = []
     /// Those among `runs` that their timers woke on time.
     package var punctual: Set<RunKey> = []
+    /// Those among `runs` that their timers woke after the deadline.
+    package var late: [RunKey] = []
     /// Runs that got a message.
     package var told: [RunKey] = []
     /// Runs with a new reply or stream value, which clients may be waiting for.

@@ -69,6 +69,8 @@ public final class WorkflowStateMachine: StateMachine {
     package private(set) var mostLookupsPerCommand = 0
     /// When this replica proposed an `AssignRuns` that has not been applied since.
     package var assignmentProposedAt: MonotonicTime?
+    /// Kept only while this replica leads.
+    package var lateRuns = LateRuns()
 
     // MARK: StateMachine
 
@@ -130,6 +132,7 @@ public final class WorkflowStateMachine: StateMachine {
         state.changes = WorkflowChanges()
         if changes.executors { state.shareTypes(in: types) }
         checkpoints.append(changes.checkpoints)
+        if isLeader { lateRuns.add(changes.late, in: state) }
         if isLeader, changes.deliveries { deliveries(group) }
         if isLeader, changes.outbox { outbox(group) }
         // A seal changes no run, and is to be reported all the same.
@@ -142,6 +145,7 @@ public final class WorkflowStateMachine: StateMachine {
 
     public func roleDidChange(isLeader: Bool) {
         self.isLeader = isLeader
+        lateRuns = LateRuns()
         if isLeader { callAttention() }
     }
 
@@ -258,8 +262,8 @@ package protocol WorkflowObserver: AnyObject, Sendable {
     func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine)
     /// Tells of records that the last commands made, in their order.
     func runsDidRecord(_ changes: WorkflowChanges, in machine: WorkflowStateMachine)
-    /// How many assigned runs wait on this node for their turn to be replayed.
-    var queuedRuns: (all: Int, punctual: Int) { get }
+    /// How many assigned runs wait on this node for their turn to be replayed; nil until the node has caught up.
+    var queuedRuns: (all: Int, punctual: Int)? { get }
     /// The last call.
     func groupDidStop()
 }

@@ -94,6 +94,26 @@ struct DormantRunTests {
         }
     }
 
+    @Test("a backlog waits for an owner that makes no progress, so that its replica cannot fall ever further behind")
+    func slowOwner() throws {
+        var bench = Bench()
+        try bench.run(Bench.register(1))
+        let ids = (0..<2_000).map { "\($0)" }
+        for id in ids { try bench.run(Bench.start(id)) }
+        try bench.suspend(ids, until: 2_000)
+        bench.machine.roleDidChange(isLeader: true)
+        bench.time = 60_000_000_000
+        try bench.run(.assignRuns(limit: 1_000, wakes: true))
+        bench.machine.didApplyBatch()
+        var counts: [Int] = []
+        for seconds in [0, 1, 6] {
+            let now = MonotonicTime(nanoseconds: 0).advanced(by: .seconds(seconds))
+            counts.append(bench.machine.lateRuns.count(in: bench.state, at: now))
+            try bench.run(.startTimer(Bench.address("0"), StepKey("t", 0), .at(1)), epoch: 2)
+        }
+        #expect(counts == [1_000, 999, 0])
+    }
+
     @Test("runs that are in memory move in portions, and all arrive although the next leader crashes too")
     func orphans() async throws {
         try await withSleepers(4_500, restsAfter: nil) { simulation, tally in

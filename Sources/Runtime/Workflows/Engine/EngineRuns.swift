@@ -100,7 +100,9 @@ extension WorkflowEngine: WorkflowObserver {
         }
     }
 
-    package var queuedRuns: (all: Int, punctual: Int) { state.withLock { $0.resting.putOffCounts } }
+    package var queuedRuns: (all: Int, punctual: Int)? {
+        state.withLock { $0.registration.number == nil ? nil : $0.resting.putOffCounts }
+    }
 
     package func groupDidStop() { end() }
 

@@ -25,7 +25,7 @@ extension WorkflowStateMachine {
     package func assignmentDuty(now: MonotonicTime, wallNow: WallTime) -> LeaderDuty {
         let (orphans, parked) = state.unassigned(limit: 1)
         let first = state.assignments.firstWake
-        let wakes = first.map { $0.time <= wallNow.nanoseconds && hasRoom(for: $0, at: wallNow) } ?? false
+        let wakes = first.map { $0.time <= wallNow.nanoseconds && hasRoom(for: $0, now, wallNow) } ?? false
         guard wakes || !orphans.isEmpty || !parked.isEmpty else {
             return first.flatMap { $0.time == .max ? nil : .later($0.time) } ?? .nothing
         }
@@ -34,10 +34,12 @@ extension WorkflowStateMachine {
         return .ask(WorkflowOperation.assignRuns(limit: UInt32(Self.assignmentPortion), wakes: wakes).encoded)
     }
 
-    /// Timers stay dormant while replays queue up, so that a failover never waits behind many of them. Runs are spread
-    /// evenly, so this node's queue stands for all.
-    private func hasRoom(for wake: AssignmentIndex.Wake, at now: WallTime) -> Bool {
-        guard let queued = observer?.queuedRuns else { return true }
-        return (wake.isPunctual(at: now.nanoseconds) ? queued.punctual : queued.all) < Self.assignmentPortion
+    /// Timers stay dormant while the runs that were woken before them queue up, here or on another node.
+    private func hasRoom(for wake: AssignmentIndex.Wake, _ now: MonotonicTime, _ wallNow: WallTime) -> Bool {
+        // A leader that still replays its log would wake a portion for each old state that it passes.
+        guard let queued = observer?.queuedRuns else { return false }
+        let (time, most) = (wallNow.nanoseconds, Self.assignmentPortion)
+        if wake.isLate(at: time), lateRuns.count(in: state, at: now) >= most { return false }
+        return (wake.isPunctual(at: time) ? queued.punctual : queued.all) < most
     }
 }
