@@ -119,7 +119,11 @@ extension ProgramExecution {
         case .sleepUntil:
             let now = try await context.now(name)
             try await context.sleep(until: WallTime(nanoseconds: now.nanoseconds + 200_000_000), name: name)
-        case .values: return "\(try await context.random()) \(try await context.uuid()) \(try await context.now())"
+        case .values:
+            let values = "\(try await context.random()) \(try await context.uuid()) \(try await context.now())"
+            // The oracle sees inside the function, so it must wait for the commit as any outside observer does.
+            _ = try await context.attributes
+            return values
         case .identity:
             context.logger.debug("a random program logs")
             return "\(context.runID) \(context.isTerminated) \(context.trace == nil)"
