@@ -12,7 +12,7 @@ package final class LeaderDuties: Sendable {
     private struct State {
         /// To be looked at with the next ticks.
         var noted = GroupQueue()
-        /// When runs wake or are kept no longer, by the wall clock.
+        /// The next wake-up or retention deadline of each group, by the wall clock.
         var due = DueTimes()
         /// When what was proposed is looked for, by the loop's clock: a leader may lose its place before it is applied.
         var awaited = DueTimes()

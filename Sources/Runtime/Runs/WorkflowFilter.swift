@@ -98,7 +98,7 @@ package enum RunCensus: Sendable {
         self = state.knownCount(filter).map(Self.known) ?? .toCount(state, RunSearch(filter, in: state))
     }
 
-    /// Where they are to be counted, it takes time in proportion to the candidates.
+    /// The number of runs by status. Unless it is known, this takes time in proportion to the candidates.
     package var count: [WorkflowStatus: Int] {
         switch self {
         case .known(let counts): counts

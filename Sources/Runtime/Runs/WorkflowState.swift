@@ -32,7 +32,7 @@ package struct WorkflowState: Sendable {
     package private(set) var setAside: Set<UInt64> = []
     /// Runs whose outboxes are not empty.
     package private(set) var senders = OrderedMap<UInt64, RunKey>()
-    /// By stored status. Users see `visibleCounts`.
+    /// The number of runs by stored status. Users see `visibleCounts`.
     package private(set) var counts: [WorkflowStatus: Int] = [:]
     package private(set) var typeCounts: [WorkflowType: [WorkflowStatus: Int]] = [:]
 
@@ -80,9 +80,9 @@ extension FinishPosition {
 package struct WorkflowChanges: Sendable {
     /// Runs that got an owner, lost one, ended, or were removed.
     package var runs: [RunKey] = []
-    /// Those among `runs` that their timers woke on time.
+    /// The runs in `runs` that their timers woke on time.
     package var punctual: Set<RunKey> = []
-    /// Those among `runs` that their timers woke after the deadline.
+    /// The runs in `runs` that their timers woke after the deadline.
     package var late: [RunKey] = []
     /// Runs that got a message.
     package var told: [RunKey] = []

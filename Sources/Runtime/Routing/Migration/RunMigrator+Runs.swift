@@ -11,7 +11,7 @@ extension RunMigrator {
     // MARK: On order
 
     /// Freezes the next portion of the runs that are to move.
-    /// - Returns: whether the search goes on.
+    /// - Returns: whether the search continues.
     package func exportRuns(
         of group: GroupID, _ cluster: ExecutionCluster, _ view: ManagementState
     ) async throws -> Bool {
@@ -114,7 +114,7 @@ extension RunMigrator {
         return results
     }
 
-    /// - Returns: whether the target has taken the run; else it has turned it down for good.
+    /// - Returns: whether the target has taken the run; otherwise it has refused it permanently.
     private func isAccepted(
         _ moving: Moving, by result: OperationResult, of group: GroupID, _ view: ManagementState
     ) async throws -> Bool {

@@ -99,7 +99,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
     // MARK: One round
 
     /// Does what can be done by what the group's state says now. Parts of it do not depend on each other: where one
-    /// fails the others go on, without a pause as long as any of them makes progress.
+    /// fails the others continue, without a pause as long as any of them makes progress.
     package func round(_ group: GroupID) async -> Progress {
         let look: Look
         do {
