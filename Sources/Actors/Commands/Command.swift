@@ -70,6 +70,8 @@ public struct Command: Hashable, Sendable {
     /// W3C trace context (`traceparent`), or empty.
     public var traceContext: String
     public var operations: [Operation]
+    /// The group's clock becomes `timestamp`, even if that is earlier. Only an operator asks for this.
+    package var resetsTime = false
 
     public typealias WallTimeNanoseconds = Int64
 

@@ -30,6 +30,7 @@ extension Command {
                 writer.bytes(3, operation.body)
             }
         }
+        writer.bool(10, resetsTime)
         return writer.bytes
     }
 
@@ -54,6 +55,7 @@ extension Command {
             case 9:
                 var inner = try reader.message()
                 operations.append(try Operation(decoding: &inner))
+            case 10: resetsTime = try reader.bool()
             default: throw reader.unknownField(in: "a command")
             }
         }

@@ -13,7 +13,7 @@ public protocol StateMachine: AnyObject, SendableMetatype {
 
     /// Applies one command atomically. If the answer is an error code, the command has no effect.
     /// - Parameters:
-    ///   - time: the group's clock, in nanoseconds since 1970. It never decreases.
+    ///   - time: the group's clock, in nanoseconds since 1970. It decreases only if an operator resets it.
     /// - Throws: `ApplyError` if this version does not understand the command. The group then stops on this node.
     func apply(_ command: Command, at index: LogIndex, time: Int64) throws(ApplyError) -> Answer
 

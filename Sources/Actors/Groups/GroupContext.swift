@@ -50,6 +50,7 @@ final class GroupContext: Sendable {
         var shortage: GroupError?
         var shortNodes: Set<NodeID> = []
         var seeksRoom = false
+        var isRolledBack = false
         var confirmationHandler: (@Sendable (GroupID, Term) -> Void)?
     }
 
@@ -89,6 +90,11 @@ final class GroupContext: Sendable {
     var seeksRoom: Bool { state.withLock { $0.seeksRoom } }
 
     func setSeeksRoom(_ seeksRoom: Bool) { state.withLock { $0.seeksRoom = seeksRoom } }
+
+    /// See `Lineage.isRolledBack`.
+    var isRolledBack: Bool { state.withLock { $0.isRolledBack } }
+
+    func setRolledBack(_ isRolledBack: Bool) { state.withLock { $0.isRolledBack = isRolledBack } }
 
     func setShort(_ node: NodeID, _ isShort: Bool) {
         state.withLock { state in

@@ -15,6 +15,7 @@ struct GroupInbox: Sendable {
         var ownerEpoch: UInt64
         /// In whose name it is asked for.
         var principal = ""
+        var resetsTime = false
         var completion: Completion<Answer>
     }
 

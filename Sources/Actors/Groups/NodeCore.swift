@@ -39,6 +39,7 @@ public final class NodeCore: Sendable {
         public var logger: FlotillaLogger
         /// Set by simulations, to compare replicas.
         package var observer: (any GroupObserver)?
+        package var lineage = LineageFile()
         public init(
             identity: NodeIdentity, boot: UInt64, address: String, loop: any Loop, network: any Network,
             store: any LogStore, logWorker: any Worker, readWorker: any Worker, snapshots: SnapshotStore,
@@ -84,7 +85,8 @@ public final class NodeCore: Sendable {
                 boot: parts.boot, featureLevel: parts.featureLevel.supported, address: parts.address,
                 purpose: .consensus, capabilities: parts.capabilities),
             lastWrite: { [store = parts.store] in store.lastWrite },
-            settings: parts.settings, seed: parts.seed, logger: parts.logger)
+            generation: parts.identity.generation, lineage: parts.lineage, settings: parts.settings, seed: parts.seed,
+            logger: parts.logger)
         context.attach(scheduler)
     }
 
@@ -230,6 +232,11 @@ public final class NodeCore: Sendable {
 
     public func setCluster(_ cluster: UInt64) async {
         await onLoop { [transport] in transport.assumeOnLoop { $0.setCluster(cluster) } }
+    }
+
+    /// The generation of the fleet that this node belongs to, or has just joined.
+    package func generation() async -> FleetGeneration? {
+        await onLoop { [transport] in transport.assumeOnLoop { $0.generation } }
     }
 
     /// Another node's request to join the fleet, with methods to answer it.

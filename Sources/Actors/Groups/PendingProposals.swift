@@ -8,6 +8,7 @@ struct PendingProposals {
     struct Item {
         var completion: Completion<Answer>
         var payload: [UInt8]
+        var timestamp: Int64 = 0
         /// Whether other members wait for it as well.
         var isForOthers: Bool
         var deadline: MonotonicTime

@@ -19,6 +19,8 @@ public actor RaftGroup: LoopConfined {
     var gathered = GatheredCommands()
     /// The last entry that this replica appended for a follower.
     var lastForwarded = LogIndex.zero
+    /// How many `GroupPause`s keep this leader from appending commands.
+    var pauseCount: UInt8 = 0
     /// Kept while commands wait.
     var standstill: Standstill?
     var reads: PendingReads
@@ -338,6 +340,9 @@ public actor RaftGroup: LoopConfined {
     private func route(_ messages: [Message], into sends: inout [GroupOutput.Send]) {
         for message in messages {
             guard let node = node(of: message.to) else { continue }
+            // The votes of other old copies could elect it, and the newest copy would lose committed entries.
+            if case .preVote = message.body, context.isRolledBack { continue }
+            if case .vote = message.body, context.isRolledBack { continue }
             if case .snapshot(let metadata) = message.body {
                 announce(message, metadata, to: node)
             } else {

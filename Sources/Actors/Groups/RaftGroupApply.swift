@@ -100,7 +100,7 @@ extension RaftGroup {
         let answer: Answer
         switch sessions.lookUp(command.request, in: core.configuration) {
         case .fresh:
-            time = max(time, command.timestamp)
+            time = command.resetsTime ? command.timestamp : max(time, command.timestamp)
             answer = try stateMachine.apply(command, at: entry.index, time: time)
             sessions.record(answer, for: command.request)
         case .applied(let known): answer = known

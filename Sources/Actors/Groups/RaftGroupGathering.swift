@@ -22,12 +22,14 @@ extension RaftGroup {
         core.commitIndex < core.lastIndex && core.status.role == .leader && quorumTimer.areRoundsShort
     }
 
-    var hasGatheredEnough: Bool { !gathered.isEmpty && (gathered.isFull || !awaitsShortRound) }
+    var hasGatheredEnough: Bool { !gathered.isEmpty && !isPaused && (gathered.isFull || !awaitsShortRound) }
 
     /// A leader's own commands wait only beside those of followers: among themselves its log batches them sooner.
     /// - Returns: false where they are to go to the core at once.
     func gather(own sequences: [UInt64]) -> Bool {
-        guard !gathered.isEmpty || core.commitIndex < lastForwarded && awaitsShortRound else { return false }
+        guard !gathered.isEmpty || isPaused || core.commitIndex < lastForwarded && awaitsShortRound else {
+            return false
+        }
         gathered.own += sequences
         for sequence in sequences { gathered.bytes += pending.with(sequence) { $0.payload.count } }
         return true
@@ -46,7 +48,7 @@ extension RaftGroup {
 
     /// A replica that leads no more drops what it has gathered: each proposer sends its own to the next leader.
     func proposeGathered() {
-        guard !gathered.isEmpty else { return }
+        guard !gathered.isEmpty, !isPaused else { return }
         let commands = exchange(&gathered, with: GatheredCommands())
         guard core.status.role == .leader else { return }
         if !commands.forwarded.isEmpty, case .appended(_, let last) = core.propose(commands.forwarded) {

@@ -101,18 +101,19 @@ extension RaftGroup {
         }
         let (sequence, acknowledgedBelow) = pending.next
         let isForOthers = proposal.operations.contains { stateMachine.isForOthers($0) }
-        let command = Command(
+        var command = Command(
             kind: identity.kind, featureLevel: context.featureLevel.agreed,
             request: RequestID(client: client, sequence: sequence, acknowledgedBelow: acknowledgedBelow),
             timestamp: timestamp, ownerEpoch: proposal.ownerEpoch, principal: proposal.principal,
             operations: proposal.operations)
+        command.resetsTime = proposal.resetsTime
         let payload = command.encoded()
         guard payload.count <= Command.sizeLimit else {
             throw GroupError(.tooLarge, "a command of \(payload.count) bytes; the limit is \(Command.sizeLimit)")
         }
         return pending.append(
             .init(
-                completion: proposal.completion, payload: payload, isForOthers: isForOthers,
+                completion: proposal.completion, payload: payload, timestamp: timestamp, isForOthers: isForOthers,
                 deadline: now.advanced(by: settings.requestTimeLimit), retryAt: now))
     }
 
@@ -196,7 +197,9 @@ extension RaftGroup {
     /// Everything that waits goes to the new leader; what the old one had replicated is recognised when it is applied.
     func leaderDidChange(term: Term) {
         let now = loop.now
-        send(pending.sequences.filter { pending[$0]!.appendedIn != term }, now: now)
+        let waiting = pending.sequences.filter { pending[$0]!.appendedIn != term }
+        restamp(waiting)
+        send(waiting, now: now)
         askAgain(now: now) { _ in true }
     }
 
@@ -221,6 +224,8 @@ extension RaftGroup {
                 due.append(sequence)
             }
         }
+        guard !isPaused else { return }
+        restamp(due)
         send(due, now: now)
     }
 

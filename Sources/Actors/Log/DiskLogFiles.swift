@@ -97,6 +97,7 @@ extension NodeIdentity {
         writer.varint(1, cluster)
         writer.varint(2, node.rawValue)
         writer.varint(3, instance)
+        if let generation { writer.message(4) { generation.write(to: &$0) } }
         return writer.bytes
     }
 
@@ -108,6 +109,7 @@ extension NodeIdentity {
             case 1: cluster = try reader.varint()
             case 2: node = NodeID(try reader.varint())
             case 3: instance = try reader.varint()
+            case 4: generation = try FleetGeneration(from: &reader)
             default: throw reader.unknownField(in: "NodeIdentity")
             }
         }

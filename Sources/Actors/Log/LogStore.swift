@@ -53,8 +53,11 @@ extension LogStore {
 
 /// A node's identity, which lasts as long as its data.
 public struct NodeIdentity: Hashable, Sendable {
-    /// The fleet's ID, or zero until the node belongs to a fleet.
+    /// The cluster ID, which certificates name, or zero until the node belongs to a fleet. A restore or a rescue keeps
+    /// it.
     public var cluster: UInt64
+    /// Set in a fleet that was restored or rescued.
+    package var generation: FleetGeneration?
     public var node: NodeID
     /// A random number that was chosen when the data was created. It distinguishes a node from a wiped node with the
     /// same ID.

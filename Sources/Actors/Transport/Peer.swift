@@ -30,6 +30,8 @@ struct Peer {
     /// The highest that it named: it has acknowledged on the strength of it.
     var lastWrite: UInt64 = 0
     var featureLevel: UInt32 = 0
+    /// Its wall clock minus this node's monotonic clock, as last heard.
+    var clockOffset: Int64?
 
     /// Can transition to: dialing, then open; back to none when it closes.
     enum BulkState {

@@ -15,7 +15,18 @@ public actor Transport: LoopConfined {
     nonisolated let failureTimeout: Duration
 
     /// What this node says of itself; the cluster is zero until it has joined one.
-    private(set) var me: Hello
+    var me: Hello
+    /// This node's, or that of the fleet that has just accepted it.
+    var generation: FleetGeneration?
+    nonisolated let lineage: LineageFile
+    var sightingsSavedAt: MonotonicTime
+    /// Peers whose data contradicts what this node saw before it started.
+    var oldCopies: Set<NodeID> = []
+    var rollbackHandler: (@Sendable (String) -> Void)?
+    var isRestarting = false
+    /// The fleet's wall clock minus this node's monotonic clock.
+    var agreedOffset: Int64?
+    var isClockSkewed = false
     private nonisolated let lastWrite: @Sendable () -> UInt64
     /// Rises whenever this node may have been silent without knowing it.
     private(set) var livenessEpoch: UInt64 = 1
@@ -35,7 +46,7 @@ public actor Transport: LoopConfined {
     private var lastShown: MonotonicTime
     var random: SeededGenerator
     /// Members by what the management group says: a node under a known id with another instance is an impostor.
-    private var registeredInstances: [NodeID: UInt64] = [:]
+    private(set) var registeredInstances: [NodeID: UInt64] = [:]
     /// Takes a join request and the way to answer it.
     var joinHandler: (@Sendable (JoinRequest, @escaping @Sendable (JoinResponse) -> Void) -> Void)?
     /// What a seed answered this node's own join request.
@@ -73,7 +84,8 @@ public actor Transport: LoopConfined {
 
     init(
         loop: any Loop, network: any Network, hello: Hello, lastWrite: @escaping @Sendable () -> UInt64,
-        settings: GroupSettings, seed: UInt64, logger: FlotillaLogger
+        generation: FleetGeneration? = nil, lineage: LineageFile = LineageFile(), settings: GroupSettings, seed: UInt64,
+        logger: FlotillaLogger
     ) {
         self.loop = loop
         unownedExecutor = loop.asUnownedSerialExecutor()
@@ -86,7 +98,13 @@ public actor Transport: LoopConfined {
         random = SeededGenerator(seed: seed)
         me.life = random.next()
         me.lastWrite = lastWrite()
+        (self.generation, self.lineage) = (generation, lineage)
+        if let generation { (me.cluster, me.clusterName) = (generation.id, hello.cluster) }
+        let known = lineage.value
+        if let start = known.starts.last { me.life = start.life }
+        (me.starts, me.isRolledBack) = (known.starts, known.isRolledBack)
         lastBeat = loop.now
+        sightingsSavedAt = lastBeat
         lastSign = lastBeat
         lastShown = lastBeat
     }
@@ -106,19 +124,22 @@ public actor Transport: LoopConfined {
 
     func start(scheduler: GroupScheduler) {
         self.scheduler = scheduler
+        scheduler.context.setRolledBack(me.isRolledBack)
         lastBeat = loop.now
         lastSign = lastBeat
         armHeartbeat()
     }
 
     func setCluster(_ cluster: UInt64) {
-        precondition(me.cluster == 0 || me.cluster == cluster, "a node belongs to one cluster for life")
-        me.cluster = cluster
+        precondition(me.cluster == 0 || me.certifiedCluster == cluster, "a node belongs to one cluster for life")
+        (me.cluster, me.clusterName) = generation.map { ($0.id, cluster) } ?? (cluster, 0)
     }
 
     func stop() {
         if let timer { loop.cancel(timer) }
         timer = nil
+        noteSightings()
+        rollbackHandler = nil
         listener?.close()
         listener = nil
         scheduler = nil
@@ -157,6 +178,7 @@ public actor Transport: LoopConfined {
                 if case .ready(node) = link.state { link.connection.close() }
             }
             peers[node] = nil
+            lineage.update { $0.peers[node] = nil }
         }
     }
 
@@ -279,6 +301,8 @@ public actor Transport: LoopConfined {
                 dialIfNeeded(node)
             }
         }
+        compareClocks()
+        keepLineage(now)
         callSeed(now)
         closeSilentLinks(now, forgiven)
         expireRequests(now)
@@ -288,7 +312,7 @@ public actor Transport: LoopConfined {
     /// Whether the machine slept since the last call: the loop's clock stands still then, and the calendar does not. A
     /// calendar that was set forward counts as well, which costs little.
     private func hasSlept(_ now: MonotonicTime) -> Bool {
-        let offset = loop.wallNow.nanoseconds - Int64(clamping: now.nanoseconds)
+        let offset = loop.machineTime.nanoseconds - Int64(clamping: now.nanoseconds)
         defer { wallOffset = offset }
         return wallOffset.map { .nanoseconds(offset - $0) > failureTimeout } ?? false
     }
@@ -322,6 +346,7 @@ public actor Transport: LoopConfined {
         var beat = NodeHeartbeat(boot: me.boot, livenessEpoch: livenessEpoch, lastWrite: lastWrite())
         beat.isDistant = isDistant(node)
         beat.isShortOfRoom = scheduler?.context.shortage != nil
+        beat.wallTime = loop.machineTime.nanoseconds
         return .heartbeat(beat)
     }
 

@@ -12,6 +12,7 @@ extension Transport {
         guard let link = links[id] else { return }
         var hello = me
         hello.purpose = link.purpose
+        hello.wallTime = loop.machineTime.nanoseconds
         transmit(.hello(hello), over: id)
     }
 
@@ -71,6 +72,8 @@ extension Transport {
             guard let scheduler else { return }
             switch item {
             case .heartbeat(let beat):
+                // Large frames delay the heartbeats of a bulk connection.
+                if link.purpose == .consensus { noteClock(of: node, beat.wallTime) }
                 heard(
                     node, boot: beat.boot, epoch: beat.livenessEpoch, lastWrite: beat.lastWrite,
                     isDistant: beat.isDistant)
@@ -86,7 +89,9 @@ extension Transport {
             case .companionAnswer(let answer): scheduler.assumeOnLoop { $0.receive(answer, from: node) }
             case .request(let request): receive(request, from: node)
             case .answer(let answer): receive(answer, from: node)
-            case .refusal(let refusal): refused(id, refusal)
+            case .refusal(let refusal):
+                if refusal.code == .rolledBack { rollBack(refusal) }
+                refused(id, refusal)
             case .hello, .joinRequest, .joinResponse: break
             }
         }
@@ -104,9 +109,16 @@ extension Transport {
                 return
             }
             joinHandler(request) { response in
-                self.loop.execute { self.assumeOnLoop { _ = $0.transmit(.joinResponse(response), over: id) } }
+                self.loop.execute {
+                    self.assumeOnLoop { transport in
+                        var response = response
+                        response.generation = transport.generation
+                        transport.transmit(.joinResponse(response), over: id)
+                    }
+                }
             }
         case .joinResponse(let response):
+            if response.refusal == nil, me.cluster == 0 { generation = response.generation }
             answerJoin(.success(response))
             links[id]?.connection.close()
         case .refusal(let refusal): refused(id, refusal)
@@ -179,6 +191,13 @@ extension Transport {
         if me.cluster == 0 {
             return Refusal(code: .notReady, message: "\(me.node) has not joined a cluster yet")
         }
+        if hello.cluster != me.cluster, hello.certifiedCluster == me.certifiedCluster {
+            return Refusal(
+                code: .wrongCluster,
+                message: "\(hello.node) belongs to fleet \(String(hello.cluster, radix: 16)), and \(me.node) to fleet "
+                    + "\(String(me.cluster, radix: 16)): a restore or a rescue has separated them. To move a node to "
+                    + "the other fleet, empty its data directory and start it with --join")
+        }
         if hello.cluster != me.cluster {
             if !link.isInitiator { strangerCalled(hello) }
             return Refusal(
@@ -201,15 +220,7 @@ extension Transport {
                 message: "\(hello.node) is a member with another data directory; "
                     + "remove it first (flotilla node remove \(hello.node.rawValue)) or choose another id")
         }
-        if let peer = peers[hello.node], isOlder(hello, than: peer) {
-            return Refusal(
-                code: .olderBoot,
-                message: "\(hello.node) came back as boot \(hello.boot) at write \(hello.lastWrite), after boot "
-                    + "\(peer.boot) at write \(peer.lastWrite) was seen: this is an old copy of its data; put the newest "
-                    + "back, or remove the node (flotilla node remove \(hello.node.rawValue)), empty its directory and "
-                    + "start it with --join")
-        }
-        return nil
+        return objection(toDataOf: hello)
     }
 
     /// A node is who its certificate says, of the cluster that it says.
@@ -225,22 +236,12 @@ extension Transport {
             return Refusal(
                 code: .notMember, message: "\(hello.node) came with the certificate of node \(id): give it its own")
         }
-        let clusters = [hello.cluster, me.cluster].filter { $0 != 0 && $0 != identity.cluster }
+        let clusters = [hello.certifiedCluster, me.certifiedCluster].filter { $0 != 0 && $0 != identity.cluster }
         guard let other = clusters.first else { return nil }
         return Refusal(
             code: .wrongCluster,
             message: "the certificate of \(hello.node) is for cluster \(ClusterName.text(identity.cluster)), not for "
                 + "\(ClusterName.text(other)): make the certificates of one cluster with one authority")
-    }
-
-    /// Whether this node has heard more of a peer's data than the data that the peer has now can have said: a copy was put
-    /// back, and with it the peer would break promises that it made since. It is remembered as long as this node runs.
-    /// What was acknowledged after the last heartbeat of the previous life is not seen here.
-    private func isOlder(_ hello: Hello, than peer: Peer) -> Bool {
-        guard peer.instance == hello.instance, peer.life != hello.life, !mutated(.welcomesOlderData) else {
-            return false
-        }
-        return hello.boot <= peer.boot || hello.lastWrite < peer.lastWrite
     }
 
     /// Makes this connection the one with its peer, or refuses it where another one is to stay: the one that the lower
@@ -264,6 +265,7 @@ extension Transport {
         peer.link = id
         if !hello.address.isEmpty { peer.address = hello.address }
         peer.lastWrite = max(peer.instance == hello.instance ? peer.lastWrite : 0, hello.lastWrite)
+        let isNewLife = peer.life != hello.life || peer.instance != hello.instance
         peer.instance = hello.instance
         peer.life = hello.life
         peer.featureLevel = hello.featureLevel
@@ -272,7 +274,13 @@ extension Transport {
         peers[hello.node] = peer
         if let previous { links[previous]?.connection.close() }
         transmit(heartbeat(to: hello.node), over: id)
+        noteClock(of: hello.node, hello.wallTime)
         heard(hello.node, boot: hello.boot, epoch: peer.boot == hello.boot ? peer.livenessEpoch : 0)
+        compareClocks()
+        if isNewLife {
+            noteSightings()
+            lineage.saveSoon(on: loop)
+        }
         scheduler?.assumeOnLoop { $0.peerDidChange(hello.node, .newEpoch) }
         logger.debug("connected to \(hello.node)", ["address": peer.address])
     }

@@ -32,7 +32,7 @@ struct Hello: Hashable, Sendable {
     /// The versions of this protocol that the sender speaks.
     var protocolMin: UInt32 = Hello.currentProtocol
     var protocolMax: UInt32 = Hello.currentProtocol
-    /// Zero: not a member of a cluster yet.
+    /// `NodeIdentity.fleet`. Zero: not a member of a cluster yet.
     var cluster: UInt64
     var node: NodeID
     var instance: UInt64
@@ -48,6 +48,15 @@ struct Hello: Hashable, Sendable {
     var life: UInt64 = 0
     /// `LogStore.lastWrite` when the sender started: what it writes later must not hide what it lacked.
     var lastWrite: UInt64 = 0
+    /// The cluster ID that certificates name, if that is not `cluster`; otherwise zero.
+    var clusterName: UInt64 = 0
+    var starts: [Lineage.Start] = []
+    /// See `Lineage.isRolledBack`.
+    var isRolledBack = false
+    /// The sender's own wall clock, in nanoseconds since 1970.
+    var wallTime: Int64 = 0
+
+    var certifiedCluster: UInt64 { clusterName == 0 ? cluster : clusterName }
 
     static let currentProtocol: UInt32 = 1
 }
@@ -64,17 +73,20 @@ struct Refusal: Error, Hashable, Sendable, CustomStringConvertible {
         case replaced = 6
         case olderBoot = 7
         case notMember = 8
+        case rolledBack = 9
 
         /// Whether an operator should hear of it; the others are part of finding each other.
         var isWorthALine: Bool {
             switch self {
-            case .notReady, .replaced: false
+            case .notReady, .replaced, .rolledBack: false
             case .other, .wrongCluster, .duplicateNode, .protocolMismatch, .featureLevel, .olderBoot, .notMember: true
             }
         }
     }
     var code: Code
     var message: String
+    /// With `rolledBack`: the receiver's next boot must be higher than this.
+    var boot: UInt64 = 0
     var description: String { message }
 }
 
@@ -90,6 +102,8 @@ struct NodeHeartbeat: Hashable, Sendable {
     var isDistant = false
     /// The sender's disk is nearly full.
     var isShortOfRoom = false
+    /// As in `Hello`.
+    var wallTime: Int64 = 0
 }
 
 /// A Raft message and the replica life that it is meant for.
@@ -132,6 +146,7 @@ struct JoinResponse: Hashable, Sendable {
     var cluster: UInt64
     /// Nil: the node is a member now.
     var refusal: Refusal?
+    var generation: FleetGeneration?
 }
 
 /// Asks for one chunk of a snapshot.

@@ -65,6 +65,10 @@ enum PeerFrameReader {
             case 10: hello.capabilities.append(try reader.string())
             case 11: hello.life = try reader.fixed64()
             case 12: hello.lastWrite = try reader.varint()
+            case 13: hello.clusterName = try reader.fixed64()
+            case 14: hello.starts.append(try Lineage.Start(from: &reader))
+            case 15: hello.isRolledBack = try reader.bool()
+            case 16: hello.wallTime = try reader.signed()
             default: try reader.skip()
             }
         }
@@ -77,6 +81,7 @@ enum PeerFrameReader {
             switch field {
             case 1: refusal.code = Refusal.Code(rawValue: try reader.uint32()) ?? .other
             case 2: refusal.message = try reader.string()
+            case 3: refusal.boot = try reader.varint()
             default: try reader.skip()
             }
         }
@@ -92,6 +97,7 @@ enum PeerFrameReader {
             case 3: heartbeat.lastWrite = try reader.varint()
             case 4: heartbeat.isDistant = try reader.bool()
             case 5: heartbeat.isShortOfRoom = try reader.bool()
+            case 6: heartbeat.wallTime = try reader.signed()
             default: try reader.skip()
             }
         }
@@ -134,6 +140,7 @@ enum PeerFrameReader {
             case 2:
                 var inner = try reader.message()
                 response.refusal = try refusal(&inner)
+            case 3: response.generation = try FleetGeneration(from: &reader)
             default: try reader.skip()
             }
         }

@@ -42,6 +42,7 @@ struct PeerFrameWriter {
             writer.varint(3, heartbeat.lastWrite)
             writer.bool(4, heartbeat.isDistant)
             writer.bool(5, heartbeat.isShortOfRoom)
+            writer.signed(6, heartbeat.wallTime)
         }
     }
 
@@ -67,6 +68,7 @@ struct PeerFrameWriter {
         writer.message(7) { writer in
             writer.fixed64(1, response.cluster)
             if let refusal = response.refusal { writer.message(2) { $0.encode(refusal) } }
+            if let generation = response.generation { writer.message(3) { generation.write(to: &$0) } }
         }
     }
 
@@ -139,6 +141,10 @@ struct PeerFrameWriter {
             for capability in hello.capabilities { writer.stringAlways(10, capability) }
             writer.fixed64(11, hello.life)
             writer.varint(12, hello.lastWrite)
+            if hello.clusterName != 0 { writer.fixed64(13, hello.clusterName) }
+            for start in hello.starts { writer.message(14) { start.write(to: &$0) } }
+            writer.bool(15, hello.isRolledBack)
+            writer.signed(16, hello.wallTime)
         }
     }
 
@@ -161,6 +167,7 @@ extension ProtobufWriter {
     fileprivate mutating func encode(_ refusal: Refusal) {
         varint(1, UInt64(refusal.code.rawValue))
         string(2, refusal.message)
+        varint(3, refusal.boot)
     }
 
     /// The first five fields of a companion's messages.

@@ -9,17 +9,20 @@ package final class Progress: Sendable {
         var lastText = ""
     }
     private let state = Lock(State())
-    private let isLive = Terminal.isInteractive(.output)
+    private let stream: Terminal.Stream
+    private let isLive: Bool
     private let start = ContinuousClock.now
 
-    package init() {}
+    package init(on stream: Terminal.Stream = .output) {
+        (self.stream, isLive) = (stream, Terminal.isInteractive(stream))
+    }
 
     /// A line that stays.
     package func line(_ text: String) {
         state.withLock { state in
             let clear = state.hasLiveLine ? "\r\u{1B}[2K" : ""
             state.hasLiveLine = false
-            Terminal.write(clear + text + "\n")
+            Terminal.write(clear + text + "\n", to: stream)
         }
     }
 
@@ -36,23 +39,23 @@ package final class Progress: Sendable {
     package func update(_ text: @autoclosure () -> String) {
         state.withLock { state in
             if isLive {
-                let text = text().prefix(max(20, Terminal.width(.output) - 1))
+                let text = text().prefix(max(20, Terminal.width(stream) - 1))
                 guard text != state.lastText || !state.hasLiveLine else { return }
                 state.lastText = String(text)
                 state.hasLiveLine = true
-                return Terminal.write("\r\u{1B}[2K" + text)
+                return Terminal.write("\r\u{1B}[2K" + text, to: stream)
             }
             let now = ContinuousClock.now
             if let last = state.lastPlain, now - last < Self.plainInterval { return }
             state.lastPlain = now
-            Terminal.writeLine("          " + text())
+            Terminal.writeLine("          " + text(), to: stream)
         }
     }
 
     /// Removes the changing line.
     package func clear() {
         state.withLock { state in
-            if state.hasLiveLine { Terminal.write("\r\u{1B}[2K") }
+            if state.hasLiveLine { Terminal.write("\r\u{1B}[2K", to: stream) }
             state.hasLiveLine = false
         }
     }

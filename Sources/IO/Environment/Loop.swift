@@ -34,7 +34,7 @@ public struct TimerToken: Hashable, Sendable {
 public protocol Loop: SerialExecutor {
     /// The monotonic clock. Any thread.
     var now: MonotonicTime { get }
-    /// The wall clock. Any thread.
+    /// The wall clock. On a node whose clock is far from the majority's, this is the majority's time. Any thread.
     var wallNow: WallTime { get }
     /// Runs `work` on the loop, in the order of the calls from one thread. Any thread. Work given to a loop that
     /// has shut down is dropped.

@@ -18,7 +18,7 @@ import Glibc
 ///
 /// `@unchecked Sendable`: `shared` is a lock; every other variable is touched only by the thread
 /// for which `isOnLoop` holds, and those threads follow each other with the lock in between.
-public final class EventLoop: Loop, @unchecked Sendable {
+public final class EventLoop: Loop, NodeLoop, @unchecked Sendable {
     /// How often the queue is drained before sockets and timers get their turn.
     static let drainRoundsMax = 16
     /// What a larger batch took is given back.
@@ -157,7 +157,11 @@ public final class EventLoop: Loop, @unchecked Sendable {
 
     public var now: MonotonicTime { MonotonicTime(nanoseconds: UInt64(clock(CLOCK_MONOTONIC))) }
 
-    public var wallNow: WallTime { WallTime(nanoseconds: clock(CLOCK_REALTIME)) }
+    public var wallNow: WallTime { agreedClock.time(machine: ownWallTime, at: now) }
+
+    package let agreedClock = AgreedClock()
+    package var ownWallTime: WallTime { WallTime(nanoseconds: clock(CLOCK_REALTIME)) }
+    package var suspendedTime: Int64 { clock(CLOCK_BOOTTIME) - clock(CLOCK_MONOTONIC) }
 
     public func execute(_ work: @escaping @Sendable () -> Void) { enqueue(.closure(work)) }
 

@@ -91,7 +91,9 @@ package struct HTTPAPI: Sendable {
         case 2 where path == ["health", "ready"]: return [("GET", ready)]
         case 1 where path == ["metrics"]: return [("GET", metrics)]
         default:
-            if let routes = fleetRoutes(for: path) ?? tokenRoutes(for: path) { return routes }
+            if let routes = fleetRoutes(for: path) ?? tokenRoutes(for: path) ?? recoveryRoutes(for: path) {
+                return routes
+            }
             if let routes = features.lazy.compactMap({ $0(path) }).first { return routes }
             throw .notFound(
                 "there is nothing at /\(path.joined(separator: "/")); workflows are at /v1/workflows, schedules at "

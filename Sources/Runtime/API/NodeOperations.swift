@@ -92,6 +92,15 @@ package protocol NodeOperations: Sendable {
     func policy() async throws -> ExecutionClusterPolicy
     func setPolicy(_ policy: ExecutionClusterPolicy) async throws
 
+    func holdFleet() async throws
+    func resumeFleet() async throws
+    func holdStatus() async throws -> HoldStatus
+    func resetTime() async throws
+    func beginBackup() async throws -> (id: String, manifest: BackupManifest)
+    /// - Returns: nil after the last part.
+    func backupPart(_ number: Int, of id: String) async throws -> [UInt8]?
+    func endBackup(_ id: String) async throws
+
     func tokens() async throws -> [AccessToken]
     /// - Parameter lifetime: nil for ever.
     func createToken(

@@ -10,7 +10,7 @@ enum ClientCommands {
             start, describe, result,
         ]
         + ListCommands.all + ControlCommands.all + HistoryCommands.all + MessageCommands.all
-        + Feature.all.flatMap(\.commands) + [VersionCommands.versions]
+        + FleetCommands.all + Feature.all.flatMap(\.commands) + [VersionCommands.versions]
 
     // MARK: Nodes
 

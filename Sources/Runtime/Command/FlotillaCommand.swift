@@ -33,7 +33,7 @@ public enum FlotillaCommand {
             NodeRunCommand.subcommand(workflows: workflows, services: services),
             WorkerRunCommand.subcommand(workflows: workflows).asking,
         ] + ClientCommands.all.map(\.asking)
-            + StorageCommands.all
+            + BackupCommands.all + StorageCommands.all
             + CertificateCommands.all + ProxyCommands.all
     }
 

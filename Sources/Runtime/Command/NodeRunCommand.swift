@@ -220,11 +220,15 @@ enum NodeRunCommand {
         do {
             // A terminal that is closed sends SIGHUP too, and then the node ends.
             try await TerminationSignals.cancelling(onHangUp: Terminal.isInteractive(.error) ? nil : reload) {
-                let node = Node(configuration, workflows: workflows, services: services)
-                try await withThrowingTaskGroup { group in
-                    group.addTask { await report(node, to: ServiceManager(), hangUps: hangUps) }
-                    try await node.run()
-                    group.cancelAll()
+                while true {
+                    let node = Node(configuration, workflows: workflows, services: services)
+                    do {
+                        return try await withThrowingTaskGroup { group in
+                            group.addTask { await report(node, to: ServiceManager(), hangUps: hangUps) }
+                            try await node.run()
+                            group.cancelAll()
+                        }
+                    } catch let error as NodeError where error.needsRestart {}
                 }
             }
         } catch is CancellationError {
@@ -234,9 +238,9 @@ enum NodeRunCommand {
 
     /// Tells what started the process how far it is, until the task is cancelled.
     private static func report(_ node: Node, to manager: ServiceManager, hangUps: AsyncStream<Void>) async {
-        defer { manager.noteStop() }
         // What keeps it from getting ready is thrown by the node's own task.
         guard (try? await node.untilReady()) != nil else { return }
+        defer { manager.noteStop() }
         manager.noteReady()
         for await _ in hangUps {
             manager.noteReload()

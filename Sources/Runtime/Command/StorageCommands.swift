@@ -63,8 +63,8 @@ enum StorageCommands {
         let nodes = Set(groups.flatMap(\.lost)).sorted().map { "\($0.rawValue)" }
         guard isForced else {
             throw CommandError(
-                "nothing was changed. What this node has not heard of before the loss is lost, and the other nodes must "
-                    + "never start on their old data. Say --accept-loss to do it")
+                "nothing was changed. A rescue loses whatever this node had not received, and makes it a new fleet that "
+                    + "the other nodes can only join with empty data directories. Add --accept-loss to do it")
         }
         Terminal.writeLine(
             "Start this node as always. Then 'flotilla node remove' takes out "

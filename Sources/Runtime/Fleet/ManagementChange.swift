@@ -41,6 +41,7 @@ package struct ManagementChange: Hashable, Sendable {
             isStructural = true
             switch operation {
             case .registerNode, .removeNode, .changeNodeRole, .drainNode: hasNodes = true
+            case .setHold: hasServices = true
             default: break
             }
             for id in operation.clusters(before, after) {
@@ -68,7 +69,7 @@ extension ManagementOperation {
             .drainCluster(let id, _), .resumeCluster(let id), .moveRuns(let id, _, _):
             [id]
         case .raiseFeatureLevel, .changeNodeRole, .setPolicy, .moveSlots, .drainNode, .confirmDeparture, .createToken,
-            .revokeToken, .changeServices, .limitQueue:
+            .revokeToken, .changeServices, .limitQueue, .setHold:
             []
         }
     }

@@ -30,6 +30,9 @@ package final class ManagementStateMachine: StateMachine {
         package var isDraining = false
         /// What its own configuration asks for; nil leaves it to the policy.
         package var wantedRole: NodeRole?
+        /// `FleetGeneration.tokenOffset` of the fleet in which it registered. After a rescue, the abandoned nodes have
+        /// another one than the fleet.
+        package var tokenOffset: UInt64 = 0
 
         package init(
             node: NodeID, instance: UInt64, address: String, httpAddress: String, featureLevel: UInt32, joinedAt: Int64,

@@ -26,8 +26,8 @@ final class GroupMachines: Sendable {
     let pendingHosting = PendingGroups()
     private let followed = Lock(FollowedClusters())
 
-    /// Comes when the fleet turns out to use a feature level that this binary does not support: the node has to end.
-    let unsupported = Promise<NodeError>()
+    /// Comes when the node has to end, such as when the fleet uses a feature level that this binary does not support.
+    let fatalError = Promise<NodeError>()
 
     /// Groups led here that are to add a member.
     let confirmations = ConfirmationQuestions()
@@ -41,7 +41,11 @@ final class GroupMachines: Sendable {
     /// Rings when management says something else of services, or of the nodes that run them.
     let serviceAttention = Bell()
 
+    /// Rings when `isHeld` may have changed.
+    let holdChanges = Bell()
+
     let checkpoints: CheckpointJournal
+    private let membership = Lock<(identity: NodeIdentity?, isRegistered: Bool)>((nil, false))
 
     init(level: FeatureLevel, checkpoints: CheckpointJournal, duties: LeaderDuties) {
         self.level = level
@@ -53,6 +57,12 @@ final class GroupMachines: Sendable {
         self.core.set(core)
         core.setConfirmationHandler { [confirmations] in confirmations.add($0, $1) }
     }
+
+    /// Called before the first group is hosted.
+    func belong(to identity: NodeIdentity) { membership.withLock { $0.identity = identity } }
+
+    /// Whether the node must not run workflows. A new node does not know of a hold before it sees its own registration.
+    var isHeld: Bool { !membership.withLock { $0.isRegistered } || directory.read { $0.isHeld } }
 
     var registry: StateMachineRegistry {
         var registry = StateMachineRegistry()
@@ -76,17 +86,25 @@ final class GroupMachines: Sendable {
     private func managementDidChange(_ view: ManagementState, _ change: ManagementChange) {
         let forcedLosses = directory.replace(with: view).forcedLosses
         if view.featureLevel > level.supported {
-            unsupported.fulfill(
+            fatalError.fulfill(
                 NodeError(
                     .joinRefused,
                     "the fleet uses feature level \(view.featureLevel), and this binary supports \(level.supported): "
                         + "start the node with a newer one"))
         }
         if change.hasServices || change.isStructural { serviceChanges.ring() }
+        let tokenOffset = membership.withLock { known in
+            if let me = known.identity, view.nodes[me.node]?.instance == me.instance { known.isRegistered = true }
+            return known.identity?.tokenOffset ?? 0
+        }
+        if change.isStructural { holdChanges.ring() }
         guard let core = core.value else { return }
         if change.hasServices || change.hasNodes { serviceAttention.ring() }
         guard change.isStructural else { return runsDidChange(in: change.reported, view) }
-        if change.hasNodes { core.setMembers(view.nodes.mapValues { ($0.instance, $0.address) }) }
+        if change.hasNodes {
+            // The nodes that a rescue has abandoned are never dialed.
+            core.setMembers(view.nodes.mapValues { ($0.instance, $0.tokenOffset == tokenOffset ? $0.address : "") })
+        }
         core.setDesired([ManagementState.group: view.desiredMembers])
         var groups = change.groups
         if change.isWhole { followed.withLock { $0.forget() } }

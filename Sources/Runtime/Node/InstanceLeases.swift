@@ -44,7 +44,7 @@ final class InstanceLeases: Sendable {
     private var loop: any Loop { core.loop }
 
     private func isHeld(_ lease: Lease) -> Bool {
-        lease.end.map { loop.now < $0.time && loop.wallNow < $0.wallTime } ?? false
+        lease.end.map { loop.now < $0.time && loop.machineTime < $0.wallTime } ?? false
     }
 
     /// - Throws: `CancellationError`.
@@ -95,7 +95,7 @@ final class InstanceLeases: Sendable {
     /// - Returns: whether the leader has answered.
     private func renew(_ ask: Question) async -> Bool {
         // Before the question: the leader counts from when it answers.
-        let (asked, wallAsked) = (loop.now, loop.wallNow)
+        let (asked, wallAsked) = (loop.now, loop.machineTime)
         do {
             let group = try await core.hosted.group(ManagementState.group)
             guard let leader = try await group.membership().leader else { return false }

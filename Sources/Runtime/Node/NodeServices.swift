@@ -31,6 +31,8 @@ final class NodeServices: Sendable {
     let tasks: TaskExchange
     let serviceManager: ServiceManager
     let keeper: ServiceKeeper
+    let backupSource: BackupSource
+    let backups: BackupDesk
     private let server: RequestServer
     /// Where the HTTP interface listens, with the port that was chosen.
     let httpAddress: String?
@@ -83,7 +85,10 @@ final class NodeServices: Sendable {
                 // Every node is in the one cluster, which also knows who is alive.
                 directory.read({ $0.mode }) == .single ? nil : directory.newestVersion(of: type)
             },
-            didChange: machines.hostingDidChange)
+            tokenOffset: identity.tokenOffset, didChange: machines.hostingDidChange)
+        engines.setHeld(machines.isHeld)
+        backupSource = BackupSource(core, machines.checkpoints, configuration, environment)
+        backups = BackupDesk(loop: environment.loop)
         router = WorkflowRouter(
             core: core, engines: engines, directory: machines.directory,
             placements: PlacementView(core: core, directory: machines.directory), random: environment.random)
@@ -124,15 +129,17 @@ final class NodeServices: Sendable {
             noteMistake()
             access.hearing.tick(core)
             serviceManager.tick()
+            backupSource.expire()
         }
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask {
-                let reason = try? await self.machines.unsupported.wait()
+                let reason = try? await self.machines.fatalError.wait()
                 if let reason { throw reason }
             }
             group.addTask { await self.register() }
             group.addTask { await self.answerJoinRequests() }
             group.addTask { await self.engines.run() }
+            group.addTask { await self.followHold() }
             group.addTask {
                 await ClusterReconciler(
                     core: self.core, machines: self.machines, router: self.router,
@@ -222,7 +229,8 @@ final class NodeServices: Sendable {
             machine: { await self.machine() },
             answers: tasks.answers + [
                 serviceManager.answer, keeper.answer, LeaderDelivery(router, desk: deliveries, logger: logger).answer,
-            ])
+                holdAnswer, resetTimeAnswer, backupAnswer,
+            ] + backupSource.answers)
     }
 
     var groupAccess: NodeGroupAccess {
@@ -246,6 +254,7 @@ final class NodeServices: Sendable {
             labels: configuration.nodeLabels)
         me.types = workflows.map(\.definition.type).sorted()
         me.wantedRole = configuration.managementRole
+        me.tokenOffset = identity.tokenOffset
         await retrying("register this node") { [me] in
             let group = try await self.managementGroup
             try await group.barrier()
@@ -293,9 +302,10 @@ final class NodeServices: Sendable {
     }
 
     private func answer(_ question: NodeCore.JoinQuestion) async {
-        let node = ManagementStateMachine.Node(
+        var node = ManagementStateMachine.Node(
             node: question.node, instance: question.instance, address: question.address,
             httpAddress: question.httpAddress, featureLevel: question.featureLevel, joinedAt: 0)
+        node.tokenOffset = identity.tokenOffset
         // The first to be registered must be the founder: a cluster that knows only the other would move there.
         guard directory.read({ $0.nodes[identity.node] != nil }) else {
             return question.replyNotReady("\(identity.node) has no place in its cluster itself yet; try again")

@@ -67,6 +67,7 @@ struct NodeStart {
             capabilities: workflows.map { "\($0.definition.name)/\($0.definition.version)" }, seed: random.next(),
             logger: configuration.logger)
         parts.observer = environment.observer
+        parts.lineage = store.lineage
         let core = NodeCore(parts)
         self.core = core
         machines.attach(core)
@@ -77,6 +78,13 @@ struct NodeStart {
             throw NodeError(.listenFailed, "cannot listen on \(configuration.listen): \(error.message)")
         }
         let recovered = try await enterCluster(core, &identity)
+        machines.belong(to: identity)
+        await core.setRollbackHandler { [logger = configuration.logger] reason in
+            logger.warning(reason)
+            var error = NodeError(.dataUnusable, "\(reason). Start the node again")
+            error.needsRestart = true
+            machines.fatalError.fulfill(error)
+        }
         do {
             try await core.host(recovered, snapshots: store.snapshots)
         } catch let error as ApplyError {
@@ -89,7 +97,7 @@ struct NodeStart {
         let clients = try await startClients(identity)
         // What the fleet agreed on counts from this node's first command on, where it can be known.
         await core.untilCaughtUp(with: ManagementState.group, within: Self.catchUpTimeLimit)
-        if let reason = machines.unsupported.value { throw reason }
+        if let reason = machines.fatalError.value { throw reason }
         configuration.logger.info(
             "the node has started",
             [
@@ -159,6 +167,7 @@ struct NodeStart {
                         + "found it again, or empty the directory to join another cluster")
             }
             identity.cluster = try await join(core)
+            identity.generation = await core.generation()
             try await store.persist(identity, environment)
         }
         await core.setCluster(identity.cluster)

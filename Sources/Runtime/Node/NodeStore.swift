@@ -21,6 +21,7 @@ struct NodeStore: Sendable {
     let addressHints: [NodeID: String]
     /// The runs whose code has ended this node's process.
     let traps: TrapNotes
+    let lineage: LineageFile
 
     static func open(_ configuration: NodeConfiguration, _ environment: NodeEnvironment) async throws -> NodeStore {
         let store: any LogStore
@@ -46,15 +47,26 @@ struct NodeStore: Sendable {
             executor: WorkerExecutor(environment.bulkWorker, loop: environment.loop),
             options: configuration.groups.snapshotFiles)
         do {
-            let (recovered, hints) = try await environment.logWorker.call(on: environment.loop) {
+            let (recovered, hints, lineage) = try await environment.logWorker.call(on: environment.loop) {
+                if let directory = configuration.dataDirectory {
+                    try RestoredDirectory.checkIsFinished(directory, files: environment.fileSystem)
+                }
                 let recovered = try store.open()
-                return (recovered, try addressHints(in: recovered, store))
+                var random = SeededGenerator(seed: ~environment.seed)
+                let lineage = configuration.dataDirectory.map { directory in
+                    LineageFile(
+                        in: directory, files: environment.fileSystem, bootCounter: recovered.bootCounter,
+                        life: random.next(), lastWrite: store.lastWrite, worker: environment.bulkWorker,
+                        logger: configuration.logger)
+                }
+                return (recovered, try addressHints(in: recovered, store), lineage ?? LineageFile())
             }
             let snapshots = try await snapshotStore.open(for: recovered)
             return NodeStore(
                 store: store, snapshotStore: snapshotStore, checkpoints: checkpoints(configuration, environment),
                 recovered: recovered, snapshots: snapshots,
-                boot: recovered.bootCounter, addressHints: hints, traps: try await traps(configuration, environment))
+                boot: lineage.boot ?? recovered.bootCounter, addressHints: hints,
+                traps: try await traps(configuration, environment), lineage: lineage)
         } catch let error as LogError {
             throw NodeError(.dataUnusable, error.description)
         }
@@ -73,7 +85,9 @@ struct NodeStore: Sendable {
                 guard let last = page.last else { break }
                 next = last.index.next
                 for entry in page where entry.kind == .command {
-                    for node in registeredNodes(in: entry) { hints[node.node] = node.address }
+                    for node in registeredNodes(in: entry) where node.tokenOffset == recovered.identity?.tokenOffset {
+                        hints[node.node] = node.address
+                    }
                 }
             }
         }
@@ -114,12 +128,14 @@ struct NodeStore: Sendable {
             worker: environment.bulkWorker, loop: environment.loop, logger: configuration.logger
         ) { () throws(LogError) -> any CheckpointStore in
             guard let directory else { return MemoryCheckpointStore() }
-            // RocksDB reaches the machine's own disk by itself, which a simulated node must not.
-            guard files is PosixFileSystem else {
-                return try MemoryCheckpointStore(directory: directory, files: files)
-            }
-            return try RocksDBCheckpointStore(directory: directory)
+            return try historyStore(in: directory, files: files)
         }
+    }
+
+    static func historyStore(in directory: String, files: any FileSystem) throws(LogError) -> any CheckpointStore {
+        // RocksDB reaches the machine's own disk by itself, which a simulated node must not.
+        guard files is PosixFileSystem else { return try MemoryCheckpointStore(directory: directory, files: files) }
+        return try RocksDBCheckpointStore(directory: directory)
     }
 
     /// Records who this node is; for a founder, also the first entry of each group.
@@ -149,6 +165,8 @@ struct NodeStore: Sendable {
     }
 
     func close(_ environment: NodeEnvironment) async {
+        // Before the directory is unlocked.
+        try? await environment.bulkWorker.call(on: environment.loop) { lineage.save() }
         // A store that failed cannot leave the marker of a clean end; the next start verifies it.
         _ = try? await environment.logWorker.call(on: environment.loop) { try store.close() }
         try? await environment.bulkWorker.call(on: environment.loop) { checkpoints.close() }

@@ -43,7 +43,7 @@ package final class EngineTable: Sendable {
         limits: WorkflowLimits, codec: PayloadCoding = .json, gate: AdmissionGate = AdmissionGate(),
         spans: (any SpanSink)? = nil, traps: TrapNotes = TrapNotes(), logger: FlotillaLogger,
         random: @escaping @Sendable () -> UInt64,
-        newestVersion: @escaping @Sendable (_ type: String) -> UInt32? = { _ in nil },
+        newestVersion: @escaping @Sendable (_ type: String) -> UInt32? = { _ in nil }, tokenOffset: UInt64 = 0,
         didChange: @escaping @Sendable ([GroupID]) -> Void
     ) throws(WorkflowError) {
         hosted = core.hosted
@@ -51,7 +51,7 @@ package final class EngineTable: Sendable {
         context = EngineContext(
             boot: boot, definitions: try WorkflowEngine.definitions(of: workflows), checkpoints: checkpoints,
             loop: core.loop, limits: limits, codec: codec, featureLevel: core.featureLevel, gate: gate, spans: spans,
-            traps: traps, logger: logger, random: random, newestVersion: newestVersion)
+            traps: traps, logger: logger, random: random, newestVersion: newestVersion, tokenOffset: tokenOffset)
     }
 
     /// Whether this node can run any version of a workflow.
@@ -78,10 +78,24 @@ package final class EngineTable: Sendable {
         for cluster in state.withLock({ $0.clusters }).sorted(by: { $0.key < $1.key }) { cluster.value.engine.end() }
     }
 
+    private var engines: [WorkflowEngine] {
+        state.withLock { $0.clusters }.sorted { $0.key < $1.key }.map(\.value.engine)
+    }
+
+    /// Puts all engines on hold, including those that come later, or resumes them. One call at a time.
+    package func setHeld(_ isHeld: Bool) {
+        guard context.isHeld.withLock({ exchange(&$0, with: isHeld) }) != isHeld else { return }
+        for engine in engines { if isHeld { engine.hold() } else { engine.resumeAfterHold() } }
+    }
+
+    package var isHeld: Bool { context.isHeld.withLock { $0 } }
+
+    /// How many workflow functions are in memory on this node.
+    package var executionCount: Int { engines.reduce(0) { $0 + $1.state.withLock { $0.running.count } } }
+
     /// Gives running steps their grace period before the node stops. Everything else on the node still works meanwhile.
     /// - Parameter isKilled: ends the wait early.
     package func drain(hasPeers: Bool, unless isKilled: @Sendable () -> Bool) async {
-        let engines = state.withLock { $0.clusters }.sorted { $0.key < $1.key }.map(\.value.engine)
         var busy = engines.flatMap { $0.drain(hasPeers: hasPeers) }
         guard !busy.isEmpty else { return }
         context.logger.info(

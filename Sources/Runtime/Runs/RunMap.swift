@@ -54,6 +54,11 @@ package struct RunMap: Sendable {
     /// Calls `body` with every run, in no order, without collecting them.
     package func visit(_ body: (RunKey, borrowing Run) -> Void) { runs.visit { key, box in body(key, box.value) } }
 
+    /// All runs by descending sequence number, without copying them. Not for a loop.
+    func newestFirst() -> [(key: RunKey, value: Boxed<Run>)] {
+        runs.members.sorted { $0.value.value.sequence > $1.value.value.sequence }
+    }
+
     /// All runs by ascending sequence number. Takes time in proportion to the map: not for a loop.
     package func inStartOrder() -> some RandomAccessCollection<(key: RunKey, run: Run)> {
         runs.members.map { (sequence: $0.value.value.sequence, key: $0.key, run: $0.value) }

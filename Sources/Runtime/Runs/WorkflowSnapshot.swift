@@ -9,7 +9,7 @@ package struct WorkflowSnapshot: SnapshotView {
     /// 3: runs carry their sequence numbers, steps who recorded them, timers their times.
     package static let formatVersion: UInt32 = 3
 
-    private let runs: RunMap
+    private var runs: RunMap
     private let executors: ExecutorTable
     private let knownTypes: Set<WorkflowType>
     private let startCount: UInt64
@@ -26,6 +26,9 @@ package struct WorkflowSnapshot: SnapshotView {
     }
 
     package func prepare() throws(LogError) { try checkpoints.sync() }
+
+    /// Takes the runs out, for a writer that serializes them in pieces.
+    mutating func takeRuns() -> RunMap { exchange(&runs, with: RunMap()) }
 
     /// Everything in a fixed order, so that equal states give equal bytes.
     package func serialize() -> [UInt8] {

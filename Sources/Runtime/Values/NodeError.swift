@@ -27,6 +27,8 @@ public struct NodeError: Error, Hashable, Sendable, CustomStringConvertible {
     public var code: Code
     /// A human-readable description of the error and its remedy.
     public var message: String
+    /// The node has ended only to start again on the same data.
+    package var needsRestart = false
     /// Creates an error from a code and a message.
     public init(_ code: Code, _ message: String) {
         self.code = code

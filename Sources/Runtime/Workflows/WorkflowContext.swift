@@ -158,11 +158,12 @@ public struct StepContext: Sendable {
     /// A key that is the same for every attempt of this step. Send it with requests, so that the receiver can drop
     /// duplicates.
     public var idempotencyKey: String { heart.idempotencyKey + innerPath }
-    /// The owner's epoch, which increases with every change of owner.
+    /// A number that increases with every change of the run's owner, and with every restore or rescue of the fleet.
     ///
     /// A receiver that remembers the highest token can reject requests from a stale owner, such as one that was
     /// partitioned.
     public let fencingToken: UInt64
+    let epoch: UInt64
     /// The number of this attempt, starting at 1. It counts the failures under a `RetryPolicy` across all owners.
     public internal(set) var attempt: Int
     /// The node's clock, for waits inside the step's closure. Unlike the system's clocks, it uses virtual time in a
@@ -181,5 +182,5 @@ public struct StepContext: Sendable {
     /// Whether the run was cancelled. The step can return early, and its result is still recorded.
     public var isCancelled: Bool { cancel.isMade }
     /// Whether an earlier owner may already have run this closure without recording a result.
-    public var mayBeRepetition: Bool { fencingToken > 1 }
+    public var mayBeRepetition: Bool { epoch > 1 }
 }

@@ -70,6 +70,16 @@ extension FakeNode {
     func setRoles(_ roles: [NodeID: NodeRole]) async throws {
         try note(roles.sorted { $0.key < $1.key }.map { "\($0.key.rawValue)=\($0.value)" }.joined(separator: " "))
     }
+    func holdFleet() async throws { try note("hold") }
+    func resumeFleet() async throws { try note("resume") }
+    func holdStatus() async throws -> HoldStatus { HoldStatus(isHeld: false) }
+    func resetTime() async throws { try note("reset time") }
+    func beginBackup() async throws -> (id: String, manifest: BackupManifest) {
+        throw NodeError(.refused, "this node has nothing to back up")
+    }
+    func backupPart(_ number: Int, of id: String) async throws -> [UInt8]? { nil }
+    func endBackup(_ id: String) async throws {}
+
     func policy() async throws -> ExecutionClusterPolicy { ExecutionClusterPolicy() }
     func setPolicy(_ policy: ExecutionClusterPolicy) async throws {
         try note("policy \(policy.maximumWorkflowsPerCluster) \(policy.strategy.name) \(policy.idleTimeToLive)")

@@ -26,7 +26,6 @@ extension Scenario {
 private final class CompositionPlay: @unchecked Sendable {
     // Unchecked: see above.
     private static let clientCount = 2
-    private static let readyLimit: Duration = .seconds(60)
     /// For what has begun to end, once there are no faults.
     private static let endLimit: Duration = .seconds(120)
 
@@ -69,7 +68,7 @@ private final class CompositionPlay: @unchecked Sendable {
             configuration.limits.restsAfter = .milliseconds(500)
         }
         for _ in 0..<run.nodeCount { cluster.addNode(workflows: families.all) }
-        try await untilReady()
+        try await nodes.untilReady()
         for number in 0..<Families.tallyCount {
             guard try await nodes.start(families.tally, id: Families.tallyID(number), input: []) else {
                 throw ScenarioFailure("tally \(number) cannot be started")
@@ -87,23 +86,13 @@ private final class CompositionPlay: @unchecked Sendable {
             group.addTask { [self] in try await run.inject(into: nodes, until: end) }
             try await group.waitForAll()
         }
-        try await untilReady()
+        try await nodes.untilReady()
         try await awaitParents()
         try await schedules.check(steps)
         try await closeTallies()
         try await untilNothingRuns()
         try checkChildren()
         try steps.check()
-    }
-
-    private func untilReady() async throws {
-        try await world.wait(until: "all nodes are ready", within: Self.readyLimit, every: .milliseconds(200)) {
-            [self] in
-            for id in nodes.nodes {
-                guard let status = try? await nodes.node(id)?.status(), status.ready else { return false }
-            }
-            return true
-        }
     }
 
     // MARK: What happens

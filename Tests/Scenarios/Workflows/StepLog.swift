@@ -31,6 +31,9 @@ final class StepLog: Sendable {
 
     func hasRun(_ step: String) -> Bool { state.withLock { $0.effects[step] != nil } }
 
+    /// The fencing tokens of all effects.
+    var tokens: [UInt64] { state.withLock { $0.effects.values.flatMap { $0.map(\.token) } } }
+
     func check() throws(ScenarioFailure) {
         let state = state.withLock { $0 }
         for (step, effects) in state.effects.sorted(by: { $0.key < $1.key }) {

@@ -56,6 +56,15 @@ extension WorkflowNodes {
         return node(running[Int(world.random(below: UInt64(running.count)))])
     }
 
+    func untilReady() async throws {
+        try await world.wait(until: "all nodes are ready", within: .seconds(120), every: .milliseconds(200)) { [self] in
+            for id in nodes {
+                guard let status = try? await node(id)?.status(), status.ready else { return false }
+            }
+            return true
+        }
+    }
+
     /// A node that stands still does not answer, and its callers are not part of it.
     func withTimeLimit<Value: Sendable>(
         _ limit: Duration, _ body: @escaping @Sendable () async throws -> Value

@@ -20,7 +20,7 @@ public struct StorageMigration {
     /// The same within a folder that was there before.
     private static let asideName = "migrating"
     /// What a fresh volume holds.
-    private static let volumeNames: Set<String> = ["lost+found"]
+    static let volumeNames: Set<String> = ["lost+found"]
 
     private let source: String
     private let target: String
@@ -147,6 +147,7 @@ public struct StorageMigration {
         }
         try copySnapshots(of: recovered)
         try copyHistory()
+        try copyLineage()
         return try compare(recovered)
     }
 
@@ -160,6 +161,14 @@ public struct StorageMigration {
                 let name = SnapshotID(group.replica, snapshot).fileName
                 try files.writeWhole(try files.readWhole("\(from)/\(name)"), to: name, in: to)
             }
+        }
+    }
+
+    private func copyLineage() throws(LogError) {
+        let path = "\(source)/\(LineageFile.name)"
+        guard files.exists(path) else { return }
+        try io { () throws(FileError) in
+            try files.writeWhole(try files.readWhole(path), to: LineageFile.name, in: aside)
         }
     }
 

@@ -6,7 +6,8 @@ public import FlotillaRaft
 /// The node becomes the only voter of all its groups, including the management group, and keeps its whole log. Other
 /// nodes can then join it again.
 ///
-/// The other nodes must never run on their old data: two of them could form a quorum and cause a split brain.
+/// The rescued fleet has a new identity, so it never connects to the other nodes or accepts them. If a majority of those
+/// is still alive, they continue as a separate fleet, and both fleets run the open workflows.
 public enum StorageRescue {
     /// A group that had other members.
     public struct Group: Hashable, Sendable {
@@ -25,6 +26,12 @@ public enum StorageRescue {
     public static func run(
         on directory: String, files: any FileSystem, isForced: Bool
     ) throws(LogError) -> [Group] {
+        try run(on: directory, files: files, isForced: isForced, time: .now, random: .random(in: .min ... .max))
+    }
+
+    package static func run(
+        on directory: String, files: any FileSystem, isForced: Bool, time: WallTime, random: UInt64
+    ) throws(LogError) -> [Group] {
         let format = try DataDirectory.existingFormat(of: directory, files: files)
         let store = format.store(in: directory, files: files)
         let recovered = try store.open()
@@ -36,7 +43,14 @@ public enum StorageRescue {
                     batch.writes.append(write)
                 }
             }
-            if isForced, !batch.isEmpty { try store.write(batch) }
+            if isForced, !batch.isEmpty, var identity = recovered.identity {
+                identity.generation = FleetGeneration(
+                    after: identity.tokenOffset, incarnation: recovered.groups.map(\.replica.incarnation).max() ?? 1,
+                    time: time, random: random)
+                // First, so that the former peers never see the entries, whenever this is interrupted.
+                try store.persistIdentity(identity)
+                try store.write(batch)
+            }
             try store.close()
         } catch {
             try? store.close()

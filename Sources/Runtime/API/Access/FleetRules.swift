@@ -36,7 +36,7 @@ extension AccessTable {
             "removeMember", "Takes a node out of a cluster.", answers: [204: .nothing]),
     ]
 
-    static let fleet: [AccessRule] = clusters + others
+    static let fleet: [AccessRule] = clusters + others + recovery
 
     private static let others: [AccessRule] = [
         AccessRule("GET", "/v1/nodes", .reader).says(

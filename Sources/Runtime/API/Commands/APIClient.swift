@@ -110,6 +110,8 @@ package struct APIClient {
                 "status \(answer.status): \(String(decoding: answer.body.prefix(500), as: UTF8.self))"
             )
         }
-        return CommandError("\(title): \(detail)")
+        var error = CommandError("\(title): \(detail)")
+        error.status = answer.status
+        return error
     }
 }

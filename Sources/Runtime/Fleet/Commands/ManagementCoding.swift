@@ -63,6 +63,7 @@ extension ManagementStateMachine.Node {
         writer.bool(9, isDraining)
         for type in types { writer.message(10) { type.write(to: &$0) } }
         writer.varint(11, UInt64(wantedRole?.rawValue ?? 0))
+        writer.varint(12, tokenOffset)
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
@@ -82,6 +83,7 @@ extension ManagementStateMachine.Node {
                 var inner = try reader.message()
                 types.append(try WorkflowType(from: &inner))
             case 11: wantedRole = try NodeRole(from: &reader)
+            case 12: tokenOffset = try reader.varint()
             default: throw reader.unknownField(in: "a node")
             }
         }

@@ -44,13 +44,15 @@ package enum ManagementOperation: Hashable, Sendable {
     case changeServices(ServiceChange)
     /// From `FeatureLevel.queueLimits` on.
     case limitQueue(String, QueueLimits)
+    /// From `FeatureLevel.operations` on.
+    case setHold(Bool)
 
     private enum Number: UInt32 {
         case registerNode = 1
         case removeNode, createCommonCluster, raiseFeatureLevel, createCluster, destroyCluster, associateNode,
             disassociateNode, reportWorkflows, changeNodeRole, setPolicy, moveSlots, drainCluster, resumeCluster,
             moveRuns, drainNode, beginMigration, confirmDeparture, recoverCluster, createToken, revokeToken,
-            changeServices, limitQueue
+            changeServices, limitQueue, setHold
     }
 
     private static let version: UInt32 = 1
@@ -127,6 +129,9 @@ package enum ManagementOperation: Hashable, Sendable {
         case .limitQueue(let queue, let limits):
             number = .limitQueue
             limits.write(queue, to: &writer)
+        case .setHold(let isHeld):
+            number = .setHold
+            writer.bool(1, isHeld)
         }
         return Operation(type: number.rawValue, version: Self.version, body: writer.bytes)
     }
@@ -170,6 +175,13 @@ package enum ManagementOperation: Hashable, Sendable {
         case .limitQueue:
             let (queue, limits) = try QueueLimits.read(from: &reader)
             return .limitQueue(queue, limits)
+        case .setHold:
+            var isHeld = false
+            while let field = try reader.next() {
+                guard field == 1 else { throw reader.unknownField(in: "\(number)") }
+                isHeld = try reader.bool()
+            }
+            return .setHold(isHeld)
         case .revokeToken:
             var id: UInt64 = 0
             while let field = try reader.next() {

@@ -35,6 +35,7 @@ extension ManagementState: SnapshotView {
         for (queue, limits) in queueLimits.sorted(by: { $0.key < $1.key }) {
             writer.message(14) { limits.write(queue, to: &$0) }
         }
+        writer.bool(15, isHeld)
         return writer.bytes
     }
 
@@ -79,6 +80,7 @@ extension ManagementState: SnapshotView {
                 var inner = try reader.message()
                 let (queue, limits) = try QueueLimits.read(from: &inner)
                 queueLimits[queue] = limits
+            case 15: isHeld = try reader.bool()
             default: throw reader.unknownField(in: "the management state")
             }
         }

@@ -88,6 +88,13 @@ package struct FleetServices: Sendable {
         return dropped
     }
 
+    /// Replaces all instances after a restore or a rescue, because their numbers are fencing tokens.
+    mutating func beginGeneration(tokenOffset: UInt64) {
+        guard tokenOffset > lastInstance else { return }
+        (members, numbersByNode, numbersByService) = (BucketedMap(), [:], [:])
+        lastInstance = tokenOffset
+    }
+
     private static func remove(_ number: UInt64, from numbers: inout [UInt64]?) {
         numbers?.removeAll { $0 == number }
         if numbers?.isEmpty ?? false { numbers = nil }

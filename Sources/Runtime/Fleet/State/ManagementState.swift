@@ -28,6 +28,8 @@ package struct ManagementState: Sendable {
     package var services = FleetServices()
     /// Of tasks on workers, by the queues' names.
     package var queueLimits: [String: QueueLimits] = [:]
+    /// While the fleet is on hold, it runs no steps and no services.
+    package var isHeld = false
     /// What the next departure is called.
     package var nextDeparture: UInt64 = 1
 
@@ -82,6 +84,7 @@ package struct ManagementState: Sendable {
         case .revokeToken(let id): return try revokeToken(id)
         case .changeServices(let change): return try self.change(change, time: time)
         case .limitQueue(let queue, let limits): return try limit(queue, limits)
+        case .setHold(let isHeld): return exchange(&self.isHeld, with: isHeld) != isHeld
         }
     }
 
@@ -162,6 +165,7 @@ package struct ManagementState: Sendable {
         node.isDraining = known?.isDraining ?? false
         guard node != known else { return false }
         nodes[node.node] = node
+        services.beginGeneration(tokenOffset: node.tokenOffset)
         if clusters[ExecutionCluster.common]?.spansFleet == true { joinCommonCluster(node.node) }
         return true
     }

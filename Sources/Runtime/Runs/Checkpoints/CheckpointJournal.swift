@@ -1,5 +1,6 @@
 package import FlotillaActors
 package import FlotillaIO
+package import FlotillaRaft
 package import FlotillaValues
 
 /// The way to a node's checkpoint store. Commands are applied on a loop and the store blocks, so changes wait here until
@@ -174,6 +175,18 @@ package final class CheckpointJournal: Sendable {
         _ body: @escaping @Sendable (any CheckpointStore) throws(LogError) -> Result
     ) async throws -> Result {
         try await worker.call(on: loop) { try self.withStore(body) }
+    }
+
+    /// Begins a scan for each group, of all that was appended before the call.
+    /// - Parameter isOnDisk: whether there is a store already. A backup must not create one.
+    /// - Returns: no scans if there is no history at all.
+    package func scan(
+        _ groups: [GroupID], isOnDisk: @escaping @Sendable () -> Bool
+    ) async throws -> [GroupID: HistoryScan] {
+        try await worker.call(on: loop) {
+            guard !self.isUnused || isOnDisk() else { return [:] }
+            return try self.withStore { store in Dictionary(uniqueKeysWithValues: groups.map { ($0, store.scan($0)) }) }
+        }
     }
 
     /// A part of a key's history. The records that there must be are there, or it throws.

@@ -23,6 +23,8 @@ package protocol CheckpointStore: AnyObject, Sendable {
     func history(
         of key: CheckpointKey, from start: UInt64, limit: Int, bytesMax: Int
     ) throws(LogError) -> [CheckpointRecord]
+    /// Begins to read the records that a group has now.
+    func scan(_ group: GroupID) -> HistoryScan
     /// Makes everything durable that was applied.
     /// - Throws: `diskFull` where it may be called again.
     func sync() throws(LogError)
@@ -103,6 +105,11 @@ extension CheckpointRun {
         bytes += runID.bytes
         return bytes
     }
+}
+
+extension GroupID {
+    /// What the keys of all its records begin with.
+    var historyPrefix: [UInt8] { withUnsafeBytes(of: rawValue.bigEndian) { Array($0) } }
 }
 
 extension CheckpointKey {

@@ -1,5 +1,6 @@
 package import FlotillaActors
 package import FlotillaIO
+package import FlotillaRaft
 import FlotillaValues
 
 /// The history of checkpoints in memory: for nodes without a directory, and for simulations, whose disks RocksDB cannot
@@ -53,6 +54,15 @@ package final class MemoryCheckpointStore: CheckpointStore {
                 defer { bytes += record.encoded.count }
                 return bytes < bytesMax
             })
+    }
+
+    package func scan(_ group: GroupID) -> HistoryScan {
+        let series = state.withLock { $0.records }.filter { $0.key.group == group }.flatMap { run, names in
+            names.map { (key: CheckpointKey(run: run, name: $0.key), records: $0.value) }
+        }
+        var records = series.sorted { $0.key.bytes.lexicographicallyPrecedes($1.key.bytes) }.lazy
+            .flatMap { key, records in records.lazy.map { CheckpointChange.append(key, $0) } }.makeIterator()
+        return HistoryScan { records.next() }
     }
 
     package func sync() throws(LogError) {

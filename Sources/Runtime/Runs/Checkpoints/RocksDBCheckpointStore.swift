@@ -1,5 +1,6 @@
 package import FlotillaActors
 package import FlotillaIO
+package import FlotillaRaft
 
 /// The history of checkpoints in RocksDB.
 ///
@@ -10,6 +11,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
 
     private let database: RocksDatabase
     private let path: String
+    private let scans = Lock<[HistoryScan]>([])
 
     /// - Parameters:
     ///   - directory: the node's.
@@ -90,7 +92,29 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         }
     }
 
-    package func close() { database.close() }
+    package func scan(_ group: GroupID) -> HistoryScan {
+        let cursor = database.cursor(in: Self.family, from: group.historyPrefix, before: group.historyPrefix.prefixEnd)
+        let scan = HistoryScan { [unowned self] () throws(LogError) in
+            let found: (key: [UInt8], value: [UInt8])?
+            do throws(RocksDBError) {
+                found = try cursor.next()
+            } catch {
+                throw LogError(checkpoints: path, error)
+            }
+            guard let found else { return nil }
+            guard let (key, _) = CheckpointKey.decode(found.key) else {
+                throw .damagedCheckpoints(path, "a key cannot be decoded")
+            }
+            return .append(key, try record(found.key, found.value))
+        }
+        scans.withLock { $0 = $0.filter { !$0.hasEnded } + [scan] }
+        return scan
+    }
+
+    package func close() {
+        for scan in scans.withLock({ $0 }) { scan.end() }
+        database.close()
+    }
 
     /// Reads everything, in the order of the keys.
     /// - Parameter body: gets a key of the database and its value.

@@ -52,13 +52,18 @@ extension WorkflowOperation.StartTimer: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         try state.withOwnedRun(address, context) { run in
-            if let running = run.timers[timer] {
+            if var running = run.timers[timer] {
+                if case .after(let duration) = setting, !running.hasFired, context.isAhead(running.startedAt) {
+                    running.deadline = min(running.deadline, context.time(after: duration))
+                    run.timers.insert(running, for: timer)
+                }
                 return OperationResult(wasDone: true, deadline: running.deadline)
             }
             let startedAt = run.place(context)
             let deadline: Int64
             switch setting {
             case .at(let moment): deadline = moment
+            case .after(let duration) where context.isAhead(startedAt): deadline = context.time(after: duration)
             case .after(let duration):
                 let (sum, isTooLarge) = startedAt.addingReportingOverflow(max(0, duration))
                 deadline = isTooLarge ? .max : sum

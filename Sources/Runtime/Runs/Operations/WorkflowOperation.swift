@@ -24,6 +24,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case commitCalls(CommitCalls)
     case suspendRuns(SuspendRuns)
     case assignRuns(AssignRuns)
+    case replayRunsAhead(ReplayRunsAhead)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -60,6 +61,7 @@ enum OperationNumber: UInt32 {
     case archiveEnded = 92
     case lendRun = 94
     case releaseRun, commitCalls, retryChild, suspendRuns, assignRuns
+    case replayRunsAhead = 105
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -118,6 +120,7 @@ extension WorkflowOperation {
         case .commitCalls: .commitCalls(try CommitCalls(from: &reader))
         case .suspendRuns: .suspendRuns(try SuspendRuns(from: &reader))
         case .assignRuns: .assignRuns(try AssignRuns(from: &reader))
+        case .replayRunsAhead: .replayRunsAhead(try ReplayRunsAhead(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -176,6 +179,7 @@ extension WorkflowOperation {
         case .commitCalls(let operation): operation.encoded
         case .suspendRuns(let operation): operation.encoded
         case .assignRuns(let operation): operation.encoded
+        case .replayRunsAhead(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -219,6 +223,7 @@ extension WorkflowOperation {
         case .commitCalls(let operation): operation.subject
         case .suspendRuns(let operation): operation.subject
         case .assignRuns(let operation): operation.subject
+        case .replayRunsAhead(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -254,6 +259,7 @@ extension WorkflowState {
         case .commitCalls(let operation): try operation.apply(to: &self, context)
         case .suspendRuns(let operation): try operation.apply(to: &self, context)
         case .assignRuns(let operation): try operation.apply(to: &self, context)
+        case .replayRunsAhead(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

@@ -17,7 +17,7 @@ extension SimulatedCluster {
     /// time. To simulate every second instead, use `advance`.
     public func skip(_ duration: Duration) async {
         for number in nodes { jumpWallClock(of: number, by: duration) }
-        skipped += duration
+        world.skipped += duration
         // Who waits for a moment looks at the wall clock this often.
         await advance(by: Self.wallClockCheckInterval * 2)
     }

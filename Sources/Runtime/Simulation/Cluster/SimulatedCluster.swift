@@ -42,8 +42,6 @@ public final class SimulatedCluster: @unchecked Sendable {
     let stepFaults = StepFaults()
     /// How many signals were sent without a sender.
     var unnamedSignalCount = 0
-    /// How far the calendar has been turned ahead, for machines that come later.
-    var skipped: Duration = .zero
     private var lives: [Int: Life] = [:]
     /// What each node's process says that it is at work on, and what the one before it said when it was killed.
     private let workTables = Lock<[Int: (table: WorkTable?, former: [[UInt8]])]>([:])
@@ -101,7 +99,7 @@ public final class SimulatedCluster: @unchecked Sendable {
         let number = (nodes.last ?? 0) + 1
         (self.workflows[number], self.services[number]) = (workflows, services)
         note("added", node: number)
-        if skipped != .zero { jumpWallClock(of: number, by: skipped) }
+        if world.skipped != .zero { jumpWallClock(of: number, by: world.skipped) }
         start(number)
         return number
     }
@@ -246,7 +244,7 @@ public final class SimulatedCluster: @unchecked Sendable {
     /// Small, so that scenarios see segments change and come into use again.
     private static let logSegmentSizeLimit: UInt64 = 256 << 10
 
-    private func environment(of process: SimulatedProcess) -> NodeEnvironment {
+    func environment(of process: SimulatedProcess) -> NodeEnvironment {
         let random = Lock(SeededGenerator(seed: world.nextSeed()))
         var environment = NodeEnvironment(
             loop: process.loop, network: process.network, fileSystem: process.fileSystem,

@@ -6,7 +6,7 @@ public import FlotillaRaft
 /// The items of one loop run in order, and the seeded generator picks which loop runs next. A node gets a new loop at
 /// each start. The loop of a crashed process keeps running, but is disconnected from the network and the disk (see
 /// `SimulatedProcess`).
-public final class SimulatedLoop: Loop, @unchecked Sendable {
+public final class SimulatedLoop: Loop, NodeLoop, @unchecked Sendable {
     // Unchecked: everything here is touched on the simulation's thread only; `enqueue`, `execute` and the rest check.
     /// The node that owns the loop.
     public let node: NodeID
@@ -34,7 +34,11 @@ public final class SimulatedLoop: Loop, @unchecked Sendable {
     }
 
     public var now: MonotonicTime { clock.time(at: world.now) }
-    public var wallNow: WallTime { clock.wallTime(at: world.now) }
+    public var wallNow: WallTime { agreedClock.time(machine: ownWallTime, at: now) }
+
+    package let agreedClock = AgreedClock()
+    package var ownWallTime: WallTime { clock.wallTime(at: world.now) }
+    package var suspendedTime: Int64 { world.skipped.wholeNanoseconds }
 
     public func enqueue(_ job: consuming ExecutorJob) {
         append(.job(UnownedJob(job)))

@@ -146,6 +146,9 @@ public final class SimulationWorld: @unchecked Sendable {
         timers.insert(timers.makeSequence(), at: deadline, .world(work))
     }
 
+    /// The time that has really passed for all machines without being simulated, as in a suspension.
+    var skipped: Duration = .zero
+
     /// Shifts a node's wall clock for the rest of the simulation. Its monotonic clock is unaffected.
     public func jumpWallClock(of node: NodeID, by offset: Duration) {
         preconditionOnThread()

@@ -70,3 +70,19 @@ extension WorkflowEngine {
         return busy
     }
 }
+
+extension WorkflowEngine {
+    var isHeld: Bool { environment.context.isHeld.withLock { $0 } }
+
+    /// Gives the running steps their grace period, after `EngineContext.isHeld` was set. The runs stay assigned.
+    package func hold() {
+        let executions = state.withLock { $0.running.values.compactMap(\.execution) }
+        for execution in executions.sorted(by: { $0.key < $1.key }) { execution.drain() }
+    }
+
+    /// Looks at all of this node's runs again, because their assignments were dropped during the hold.
+    package func resumeAfterHold() {
+        state.withLock { $0.readAfter = 0 }
+        ring()
+    }
+}

@@ -36,6 +36,10 @@ package final class EngineContext: Sendable {
     package let registrations = RegistrationPace()
     package let traps: TrapNotes
     let slowSteps: SlowSteps
+    /// See `FleetGeneration.tokenOffset`.
+    package let tokenOffset: UInt64
+    /// Set while the fleet is on hold: no workflow function runs.
+    package let isHeld = Lock(false)
     /// What the tasks of runs that rest have left: some 20 KiB each.
     package let freed = FreedMemory(few: 100, many: 4_096)
 
@@ -45,8 +49,9 @@ package final class EngineContext: Sendable {
         featureLevel: FeatureLevel = FeatureLevel(agreed: FeatureLevel.newest), gate: AdmissionGate = AdmissionGate(),
         spans: (any SpanSink)? = nil, traps: TrapNotes = TrapNotes(), logger: FlotillaLogger = .silent,
         random: @escaping @Sendable () -> UInt64 = { .random(in: .min ... .max) },
-        newestVersion: @escaping @Sendable (_ type: String) -> UInt32? = { _ in nil }
+        newestVersion: @escaping @Sendable (_ type: String) -> UInt32? = { _ in nil }, tokenOffset: UInt64 = 0
     ) {
+        self.tokenOffset = tokenOffset
         self.boot = boot
         self.definitions = definitions
         self.checkpoints = checkpoints

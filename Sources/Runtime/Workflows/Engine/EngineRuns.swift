@@ -143,7 +143,7 @@ extension WorkflowEngine: WorkflowObserver {
 
     package func launch(_ assignment: Assignment, in group: inout DiscardingTaskGroup) {
         let (begun, isFirst) = state.withLock { state in
-            let begun = state.isDraining ? nil : state.begin(assignment)
+            let begun = state.isDraining || isHeld ? nil : state.begin(assignment)
             return (begun, begun != nil && noteRun(in: &state))
         }
         guard let (stop, cancel, previous) = begun else { return }
@@ -229,8 +229,14 @@ extension WorkflowEngine: WorkflowObserver {
                 let execution = RunExecution(
                     key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel,
                     loan: loan(of: run, assignment.key))
-                let (isEntered, isDraining) = state.withLock { ($0.enter(execution), $0.isDraining) }
-                guard !isDraining else { return nil }
+                let (isEntered, mayRun) = state.withLock { state in
+                    guard isHeld else { return (state.enter(execution), !state.isDraining) }
+                    // The hold may end before this task does, so the assignment goes back to the supervisor.
+                    let rest = EngineState.Rest(until: nil, beganAt: environment.loop.now, isOver: true)
+                    if state.holds(stop, for: assignment.key) { _ = state.setRest(rest, of: assignment.key) }
+                    return (false, false)
+                }
+                guard mayRun else { return nil }
                 if isEntered { return execution }
             }
         } catch is CancellationError {

@@ -100,7 +100,7 @@ extension RunExecution {
 
     package func stepContext(_ step: StepKey, attempt: Int, _ heart: StepHeart) -> StepContext {
         StepContext(
-            fencingToken: epoch, attempt: attempt,
+            fencingToken: epoch &+ environment.context.tokenOffset, epoch: epoch, attempt: attempt,
             clock: NodeClock(loop: environment.loop), cancel: cancel, heart: heart,
             payloads: environment.codec, trace: span(of: step, attempt: attempt))
     }

@@ -47,6 +47,8 @@ struct BodyTerms: Codable, Sendable {
     var restsAfter: Duration?
     /// Nil from older nodes.
     var stepGracePeriod: Duration?
+    /// Nil from older nodes.
+    var tokenOffset: UInt64?
     var wantsSpans: Bool
     /// The body is only replayed, to answer the query of this name.
     var query: String?
@@ -60,6 +62,7 @@ struct BodyTerms: Codable, Sendable {
         (inputBytesMax, resultBytesMax) = (limits.inputBytesMax, limits.resultBytesMax)
         (stepsInMemory, progressInterval) = (limits.stepsInMemory, limits.progressInterval)
         stepGracePeriod = limits.stepGracePeriod
+        tokenOffset = environment.context.tokenOffset
         wantsSpans = environment.context.spans != nil
     }
 

@@ -112,7 +112,7 @@ package struct BodyWorker: Sendable {
         let context = EngineContext(
             boot: 0, definitions: [:], checkpoints: .standAlone(), loop: loop, limits: terms.limits, codec: codec,
             featureLevel: FeatureLevel(agreed: min(terms.featureLevel, FeatureLevel.newest)),
-            spans: terms.wantsSpans ? owner : nil, logger: logger, random: random)
+            spans: terms.wantsSpans ? owner : nil, logger: logger, random: random, tokenOffset: terms.tokenOffset ?? 0)
         context.caller.set { try await owner.update($0, $1, $2, id: $3) }
         return EngineEnvironment(withoutReplicaOf: terms.group, context: context, owner: owner)
     }

@@ -34,6 +34,10 @@ package struct ServicePlanner {
         for instance in instances where instance.phase != .failed {
             board.note(instance, draft.spec(of: instance), stays: stays(instance))
         }
+        guard !state.isHeld else {
+            for instance in instances where instance.isLiving { stop(instance, "the fleet is on hold") }
+            return
+        }
         let services = draft.releases.keys.sorted()
         for _ in 0..<Self.passesMax {
             let count = changes.count

@@ -33,7 +33,14 @@ extension MessageOperation.Limit: ReplicatedOperation {
         try state.withOwnedRun(address, context) { run in
             let place = run.place(context)
             return run.withMessages { messages in
-                if let known = messages.asks[ask]?.deadline { return OperationResult(wasDone: true, deadline: known) }
+                if var known = messages.asks[ask], let deadline = known.deadline {
+                    guard context.isAhead(known.recordedAt) else {
+                        return OperationResult(wasDone: true, deadline: deadline)
+                    }
+                    known.deadline = min(deadline, context.time(after: duration))
+                    messages.asks.insert(known, for: ask)
+                    return OperationResult(wasDone: true, deadline: known.deadline ?? deadline)
+                }
                 let deadline = context.time(after: duration)
                 messages.asks.insert(RunMessages.Ask(deadline: deadline, recordedAt: place), for: ask)
                 return OperationResult(deadline: deadline)

@@ -74,7 +74,7 @@ extension RunExecution {
         var traits = Journal.Traits()
         traits.listens = listens
         let reply = try await ask(RecordKey(.sleep, timer), .wait, look: nil, traits: traits) { [self] in
-            if let known = recorded.timers[timer] {
+            if let known = recorded.timers[timer], !isAhead(known.startedAt) {
                 wait(for: timer, until: known.deadline)
             } else {
                 submit(
@@ -83,6 +83,12 @@ extension RunExecution {
             }
         }
         if case .cancelled = reply { throw Self.cancelled }
+    }
+
+    /// Whether a wait began while the group's time was ahead. Proposing it again lets the group correct its deadline.
+    private func isAhead(_ start: Int64) -> Bool {
+        start &- environment.loop.wallNow.nanoseconds > AgreedClock.tolerance
+            && environment.context.featureLevel.agreed >= FeatureLevel.operations
     }
 
     private func wait(for timer: StepKey, until deadline: Int64) {
@@ -116,7 +122,9 @@ extension RunExecution {
         _ record: RecordKey, as ask: StepKey, within limit: Duration?, late: @escaping @Sendable () -> Void
     ) {
         let known = recorded.messages?.asks[ask]
-        if let deadline = known?.deadline { return wait(record, until: deadline, late) }
+        if let known, let deadline = known.deadline, limit == nil || !isAhead(known.recordedAt) {
+            return wait(record, until: deadline, late)
+        }
         guard let limit else {
             guard known == nil else { return wait(record, until: nil) }
             // Most are over before they are worth an entry.

@@ -1,0 +1,51 @@
+import FlotillaAPI
+import FlotillaIO
+import FlotillaValues
+
+/// `flotilla fleet ...`: what concerns all nodes at once.
+enum FleetCommands {
+    static let all = [hold, resume, resetTime]
+
+    private static let hold = Subcommand(
+        description: CommandDescription(
+            "flotilla fleet hold",
+            summary: "Stops all steps, jobs, schedules and services, and waits until the running ones have finished.",
+            options: [APIClient.option, .flag("no-wait", "return as soon as the hold is recorded")])
+    ) { options in
+        let (client, progress) = (APIClient(options), Progress())
+        var status = try APIClient.parse(try client.send("POST", "/v1/fleet/hold").body)
+        while !options.has("no-wait"), let busy = nodes(status["busyNodes"]) {
+            progress.update("Waiting for running steps and services on node \(busy)")
+            try await Task.sleep(for: .milliseconds(200))
+            status = try client.get("/v1/fleet/hold")
+        }
+        guard status["isHeld"] == .bool(true) else { throw CommandError("the fleet was resumed in the meantime") }
+        progress.line("The fleet is on hold. It answers reads, and runs nothing until 'flotilla fleet resume'.")
+        guard let unreachable = nodes(status["unreachableNodes"]) else { return }
+        progress.line("Node \(unreachable) did not answer, and stops as soon as it learns of the hold.")
+    }
+
+    private static func nodes(_ list: JSONValue?) -> String? {
+        let names = (list?.elements ?? []).map { String(decoding: $0.canonicalBytes, as: UTF8.self) }
+        return names.isEmpty ? nil : names.joined(separator: ", ")
+    }
+
+    private static let resume = Subcommand(
+        description: CommandDescription(
+            "flotilla fleet resume", summary: "Ends a hold, such as the one that a restored fleet starts with.",
+            options: [APIClient.option])
+    ) { options in
+        _ = try APIClient(options).send("POST", "/v1/fleet/resume")
+        Terminal.writeLine("The fleet is running.")
+    }
+
+    private static let resetTime = Subcommand(
+        description: CommandDescription(
+            "flotilla fleet reset-time",
+            summary: "Sets the fleet's time back to the nodes' clocks. Correct the clocks first.",
+            options: [APIClient.option])
+    ) { options in
+        _ = try APIClient(options).send("POST", "/v1/fleet/reset-time", wait: .seconds(600))
+        Terminal.writeLine("The fleet's time follows the nodes' clocks again.")
+    }
+}

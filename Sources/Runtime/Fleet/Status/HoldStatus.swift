@@ -1,0 +1,11 @@
+/// Whether a fleet is on hold, and which nodes may still be running something.
+public struct HoldStatus: Codable, Hashable, Sendable {
+    /// Whether the fleet is on hold.
+    public var isHeld: Bool
+    /// The nodes that are still finishing steps or stopping services.
+    public var busyNodes: [UInt64] = []
+    /// The nodes that did not answer. They stop as soon as they learn of the hold.
+    public var unreachableNodes: [UInt64] = []
+
+    package init(isHeld: Bool) { self.isHeld = isHeld }
+}

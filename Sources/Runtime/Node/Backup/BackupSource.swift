@@ -1,0 +1,211 @@
+import FlotillaActors
+import FlotillaFleet
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+/// Captures the groups that this node leads for a backup, and serializes them on request.
+///
+/// A capture shares its memory with the live state, so it costs only what changes while it is kept.
+final class BackupSource: Sendable {
+    /// The longest time for which a capture delays commands.
+    static let pauseLimit: Duration = .milliseconds(500)
+    /// A capture that nobody asks for is released after this.
+    static let idleLimit: Duration = .seconds(300)
+    private static let capturesMax = 8
+
+    private struct Entry {
+        var pause: GroupPause
+        var captures: [GroupPause.Capture]
+        var scans: [GroupID: HistoryScan]
+        var stream: Lock<CaptureStream>?
+        var usedAt: MonotonicTime
+    }
+
+    private let core: NodeCore
+    private let checkpoints: CheckpointJournal
+    private let worker: any Worker
+    private let hasHistory: @Sendable () -> Bool
+    private let entries = Lock<[UInt64: Entry]>([:])
+
+    init(
+        _ core: NodeCore, _ checkpoints: CheckpointJournal, _ configuration: NodeConfiguration,
+        _ environment: NodeEnvironment
+    ) {
+        (self.core, self.checkpoints, worker) = (core, checkpoints, environment.bulkWorker)
+        hasHistory = { [directory = configuration.dataDirectory, files = environment.fileSystem] in
+            directory.map { files.exists(DataDirectory.historyDirectory(of: $0)) } ?? false
+        }
+    }
+
+    var answers: [NodeAnswer] {
+        [
+            // The worker may be writing a snapshot, or have to open the history.
+            NodeAnswer(to: PrepareCapture.self) { [self] _ in
+                try await checkpoints.scan([], isOnDisk: hasHistory).isEmpty
+            },
+            NodeAnswer(to: CaptureGroups.self) { [self] in try await capture($0.capture) },
+            NodeAnswer(to: ConfirmCapture.self) { [self] in try await confirm($0) },
+            NodeAnswer(to: ReadCapture.self) { [self] in try await read($0) },
+            NodeAnswer(to: KeepCapture.self) { [self] request in
+                guard request.isWanted else { return release(request.capture) }
+                return (try? use(request.capture)) != nil
+            },
+        ]
+    }
+
+    private func capture(_ id: UInt64) async throws -> CaptureGroups.Reply {
+        guard entries.withLock({ $0.count }) < Self.capturesMax else {
+            throw WorkflowError(.overloaded, "\(core.node) takes part in \(Self.capturesMax) backups already")
+        }
+        let pause = await GroupPause(of: core, limit: Self.pauseLimit)
+        do {
+            guard let captures = try await pause.capture() else {
+                throw WorkflowError(.unavailable, "a group that \(core.node) leads does not commit its last entries")
+            }
+            let groups = captures.map(\.group.identity).filter { $0.kind == .workflow }.map(\.group)
+            let scans = try await checkpoints.scan(groups, isOnDisk: hasHistory)
+            // It expires soon unless it is confirmed, because the coordinator may have given up.
+            let usedAt = core.loop.now.advanced(by: .seconds(5) - Self.idleLimit)
+            entries.withLock { $0[id] = Entry(pause: pause, captures: captures, scans: scans, usedAt: usedAt) }
+            return CaptureGroups.Reply(captures)
+        } catch {
+            pause.end()
+            throw error
+        }
+    }
+
+    private func confirm(_ request: ConfirmCapture) async throws -> Bool {
+        let (entry, groups) = (try use(request.capture), Set(request.groups))
+        let captures = entry.captures.filter { groups.contains($0.group.identity.group) }
+        let isUnchanged = await entry.pause.confirm(captures)
+        entry.pause.end()
+        let stream = Lock(CaptureStream(captures, entry.scans.filter { groups.contains($0.key) }))
+        entries.withLock { entries in
+            entries[request.capture]?.captures = []
+            entries[request.capture]?.stream = stream
+        }
+        return isUnchanged
+    }
+
+    private func read(_ request: ReadCapture) async throws -> [BackupRecord] {
+        guard let stream = try use(request.capture).stream else { throw lost }
+        return try await worker.call(on: core.loop) { try stream.withLock { try $0.read(request) } }
+    }
+
+    private var lost: WorkflowError {
+        WorkflowError(.notFound, "\(core.node) has restarted, or has waited too long for the backup to be read")
+    }
+
+    private func use(_ id: UInt64) throws -> Entry {
+        let entry = entries.withLock { entries in
+            entries[id]?.usedAt = core.loop.now
+            return entries[id]
+        }
+        guard let entry else { throw lost }
+        return entry
+    }
+
+    /// Called with every tick.
+    func expire() {
+        let now = core.loop.now
+        let expired = entries.withLock { $0.filter { $0.value.usedAt.duration(to: now) > Self.idleLimit }.keys }
+        for id in expired.sorted() { release(id) }
+    }
+
+    @discardableResult
+    private func release(_ id: UInt64) -> Bool {
+        let last = Lock(entries.withLock { $0.removeValue(forKey: id) })
+        guard let pause = last.withLock({ $0?.pause }) else { return false }
+        pause.end()
+        // Freeing an old state takes time in proportion to its size.
+        worker.submit({ last.withLock { $0.take()?.scans.values.forEach { $0.end() } } }, then: {}, on: core.loop)
+        return true
+    }
+}
+
+extension CaptureGroups.Reply {
+    fileprivate init(_ captures: [GroupPause.Capture]) {
+        self.init()
+        for capture in captures {
+            groups.append(.init(group: capture.group.identity.group, incarnation: capture.group.identity.incarnation))
+            runCounts.append((capture.view as? WorkflowSnapshot).map { SnapshotPieces($0).runCount } ?? 0)
+            guard let state = capture.view as? ManagementState else { continue }
+            var fleet = CaptureGroups.Fleet(
+                nodeCount: state.nodes.count, featureLevel: state.featureLevel, required: [], sealed: [])
+            for (_, cluster) in state.clusters.sorted() {
+                let group = CaptureGroups.Group(group: cluster.group, incarnation: cluster.incarnation)
+                if case .sealed = cluster.phase { fleet.sealed.append(group) } else { fleet.required.append(group) }
+            }
+            self.fleet = fleet
+        }
+    }
+}
+
+/// The records of a node's captured groups that have not been read yet.
+private struct CaptureStream {
+    private var management: ManagementState?
+    private var managementBytes: ArraySlice<UInt8> = []
+    private var states: [(group: GroupID, pieces: SnapshotPieces)] = []
+    private var scans: [(key: GroupID, value: HistoryScan)]
+    private var last: (number: Int, records: [BackupRecord]) = (-1, [])
+
+    init(_ captures: [GroupPause.Capture], _ scans: [GroupID: HistoryScan]) {
+        for capture in captures {
+            if let state = capture.view as? ManagementState { management = state }
+            if let snapshot = capture.view as? WorkflowSnapshot {
+                states.append((capture.group.identity.group, SnapshotPieces(snapshot)))
+            }
+        }
+        self.scans = scans.sorted { $0.key > $1.key }
+    }
+
+    /// Blocks.
+    mutating func read(_ request: ReadCapture) throws -> [BackupRecord] {
+        if request.number == last.number { return last.records }
+        guard request.number == last.number + 1 else {
+            throw WorkflowError(.conflict, "read \(request.number) of a backup does not follow read \(last.number)")
+        }
+        // After an error the position is unknown, so no read may follow.
+        last.number = .min
+        var (records, size) = ([BackupRecord](), 0)
+        while size < BackupRecord.targetSize, let record = try next(request.kind) {
+            records.append(record)
+            size += Int(record.size)
+        }
+        last = (request.number, records)
+        return records
+    }
+
+    private mutating func next(_ kind: BackupRecord.Kind) throws -> BackupRecord? {
+        let size = BackupRecord.targetSize
+        switch kind {
+        case .management:
+            if let state = management.take() { managementBytes = state.serialize()[...] }
+            defer { managementBytes = managementBytes.dropFirst(size) }
+            return managementBytes.isEmpty ? nil : BackupRecord(kind, Array(managementBytes.prefix(size)))
+        case .state:
+            while let group = states.last?.group {
+                if let (bytes, count) = states[states.count - 1].pieces.next(bytesMax: size) {
+                    return BackupRecord(kind, group: group.rawValue, count: count, bytes)
+                }
+                states.removeLast()
+            }
+        case .history:
+            while let (group, scan) = scans.last {
+                let changes = try scan.next(bytesMax: size)
+                var writer = ProtobufWriter()
+                for change in changes { writer.bytes(1, change.encoded) }
+                if !changes.isEmpty {
+                    return BackupRecord(kind, group: group.rawValue, count: changes.count, writer.bytes)
+                }
+                scans.removeLast()
+            }
+        case .manifest, .end: break
+        }
+        return nil
+    }
+}

@@ -1,0 +1,94 @@
+import FlotillaActors
+public import FlotillaFleet
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaValues
+import FlotillaWorkflows
+
+extension Node {
+    /// Puts the fleet on hold, so that it runs no steps, jobs, schedules or services until `resumeFleet()`.
+    ///
+    /// The fleet still answers reads, and stores starts and signals. Running steps get
+    /// `WorkflowLimits.stepGracePeriod` to finish. The hold is durable on return; `holdStatus()` shows when they have.
+    /// - Throws: `NodeError` with `refused` if a node of the fleet has an older version.
+    public func holdFleet() async throws { try await running().setHold(true) }
+
+    /// Ends a hold. A restored fleet starts on hold.
+    public func resumeFleet() async throws { try await running().setHold(false) }
+
+    /// Asks all nodes whether the hold has taken effect.
+    public func holdStatus() async throws -> HoldStatus {
+        let services = try await running()
+        let view = try await services.groupAccess.freshView()
+        var status = HoldStatus(isHeld: view.isHeld)
+        guard view.isHeld else { return status }
+        for (node, reply) in await services.askEach(view.nodes.keys.sorted(), { _ in InspectHold() }) {
+            switch try? reply.get() {
+            case nil: status.unreachableNodes.append(node.rawValue)
+            case false?: status.busyNodes.append(node.rawValue)
+            case true?: break
+            }
+        }
+        return status
+    }
+}
+
+/// Asks whether a node is on hold and runs nothing any more.
+private struct InspectHold: RemoteRequest {
+    typealias Reply = Bool
+    static let name = "inspectHold"
+    var patience: Duration { .seconds(1) }
+}
+
+extension NodeServices {
+    fileprivate func setHold(_ isHeld: Bool) async throws {
+        try await requireOperationsLevel(for: "a hold")
+        try await core.manage([.setHold(isHeld)])
+    }
+
+    /// - Throws: `NodeError` with `refused` while the fleet has older nodes.
+    func requireOperationsLevel(for what: String) async throws {
+        guard try await groupAccess.freshView().featureLevel < FeatureLevel.operations else { return }
+        throw NodeError(.refused, "\(what) needs feature level \(FeatureLevel.operations): upgrade all nodes first")
+    }
+
+    /// Until the task is cancelled.
+    func followHold() async {
+        var wasAnnounced = false
+        machines.holdChanges.ring()
+        for await _ in machines.holdChanges.rings {
+            engines.setHeld(machines.isHeld)
+            let isHeld = directory.read { $0.isHeld }
+            guard exchange(&wasAnnounced, with: isHeld) != isHeld else { continue }
+            if isHeld {
+                logger.warning("the fleet is on hold, and runs nothing until 'flotilla fleet resume'")
+            } else {
+                logger.info("the fleet has resumed")
+            }
+        }
+    }
+
+    var holdAnswer: NodeAnswer {
+        NodeAnswer(to: InspectHold.self) { [engines, keeper] _ in
+            engines.isHeld && engines.executionCount == 0 && keeper.runningCount == 0
+        }
+    }
+
+    /// Asks nodes at the same time.
+    /// - Returns: the outcomes, by ascending node ID.
+    func askEach<Request: RemoteRequest>(
+        _ nodes: [NodeID], _ request: (NodeID) -> Request
+    ) async -> [(node: NodeID, reply: Result<Request.Reply, any Error>)] {
+        await withTaskGroup(of: (node: NodeID, reply: Result<Request.Reply, any Error>).self) { group in
+            for node in nodes {
+                group.addTask { [request = request(node)] in
+                    do { return (node, .success(try await self.ask(request, of: node))) } catch {
+                        return (node, .failure(error))
+                    }
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }.sorted { $0.node < $1.node }
+        }
+    }
+}

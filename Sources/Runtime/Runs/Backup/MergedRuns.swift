@@ -1,0 +1,90 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRaft
+import FlotillaValues
+
+/// The runs of all groups of a backup, as the state of one new group. Not for a loop.
+///
+/// The groups' states must be those of one instant. Messages between runs then need no care: each is in its sender's
+/// outbox until it is delivered, and receivers drop duplicates. Only a run that is moving can be in several groups.
+package struct MergedRuns {
+    private struct Copy {
+        var key: RunKey
+        var run: Boxed<Run>
+        var group: GroupID
+        var isFrozen: Bool
+
+        /// Every move raises a run's epoch.
+        func supersedes(_ other: Copy) -> Bool {
+            let (mine, theirs) = (run.value, other.run.value)
+            guard mine.runID == theirs.runID else {
+                return (mine.startedAt, mine.runID) > (theirs.startedAt, theirs.runID)
+            }
+            return (mine.epoch, isFrozen ? 0 : 1) > (theirs.epoch, other.isFrozen ? 0 : 1)
+        }
+    }
+
+    package private(set) var state = WorkflowState()
+    /// For each series of the history that is still incomplete, the number after its last record.
+    private var missing: [CheckpointKey: UInt64] = [:]
+    /// The histories of the copies that were kept.
+    private var histories: Set<CheckpointRun> = []
+
+    package init(_ groups: [GroupID: WorkflowState]) {
+        var copies: [RunKey: Copy] = [:]
+        func add(_ copy: Copy) {
+            if copies[copy.key].map(copy.supersedes) ?? true { copies[copy.key] = copy }
+        }
+        for (group, source) in groups.sorted(by: { $0.key < $1.key }) {
+            state.knownTypes.formUnion(source.knownTypes)
+            for (key, run) in source.runs.newestFirst() { add(Copy(key: key, run: run, group: group, isFrozen: false)) }
+            for (id, transfer) in source.transfers.outgoing
+            where groups[id.target]?.transfers.inboxes[group]?.hasImported(id.number) != true {
+                add(Copy(key: transfer.key, run: Boxed(transfer.run), group: group, isFrozen: true))
+            }
+        }
+        let ordered = copies.values.sorted {
+            ($0.run.value.startedAt, $0.group, $0.run.value.sequence) < (
+                $1.run.value.startedAt, $1.group, $1.run.value.sequence
+            )
+        }
+        for copy in ordered { enter(copy) }
+        state.changes = WorkflowChanges()
+    }
+
+    private mutating func enter(_ copy: Copy) {
+        var run = copy.run.value
+        state.startCount += 1
+        run.sequence = state.startCount
+        // No registered node has tenure 0, so a running run is an orphan, whichever nodes join.
+        (run.tenure, run.isListed, run.worker, run.pausedOwner) = (0, false, nil, nil)
+        // The former fleet may have run its steps after the backup, so no owner counts as its first.
+        run.epoch = max(run.epoch, 1)
+        state.restore(run, for: copy.key)
+        guard run.hasHistory else { return }
+        let owner = run.checkpointRun(copy.key, in: copy.group)
+        histories.insert(owner)
+        for series in run.historySeries where series.end > 0 {
+            missing[CheckpointKey(run: owner, name: series.name)] = series.end
+        }
+    }
+
+    /// Returns a record of the backup's history as the new group stores it, or nil if it belongs to a discarded copy.
+    package mutating func adopt(_ change: CheckpointChange, into group: GroupID) -> CheckpointChange? {
+        guard case .append(var key, let record) = change, histories.contains(key.run) else { return nil }
+        if let end = missing[key], record.sequence >= end - 1 { missing[key] = nil }
+        key.run.group = group
+        return .append(key, record)
+    }
+
+    /// The workflow IDs of the runs whose history has not been adopted to its end.
+    package var incompleteRuns: [String] { Set(missing.keys.map(\.run.run.workflowID.text)).sorted() }
+}
+
+extension Transfers.Inbox {
+    /// Whether the group has certainly taken the run. It may have finished and been removed since.
+    fileprivate func hasImported(_ number: UInt64) -> Bool {
+        number < next && turnedDown[number] == nil
+            && IncarnationNumbers.base(below: number) == IncarnationNumbers.base(below: next)
+    }
+}

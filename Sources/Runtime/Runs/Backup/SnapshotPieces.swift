@@ -1,0 +1,36 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaValues
+
+/// Serializes a snapshot piece by piece. The pieces together are a state that `WorkflowSnapshot` reads.
+package struct SnapshotPieces: Sendable {
+    package let runCount: Int
+    /// Until the first piece.
+    private var snapshot: (rest: WorkflowSnapshot, runs: RunMap)?
+    private var runs: [(key: RunKey, value: Boxed<Run>)] = []
+    private var pending: ArraySlice<UInt8> = []
+
+    package init(_ snapshot: WorkflowSnapshot) {
+        var rest = snapshot
+        let runs = rest.takeRuns()
+        (runCount, self.snapshot) = (runs.count, (rest, runs))
+    }
+
+    /// Not for a loop.
+    /// - Returns: the next piece and the number of runs that begin in it; nil after the last piece.
+    package mutating func next(bytesMax: Int) -> (bytes: [UInt8], runCount: Int)? {
+        if let (rest, all) = snapshot.take() { (pending, runs) = (rest.serialize()[...], all.newestFirst()) }
+        var count = 0
+        if pending.count < bytesMax {
+            var writer = ProtobufWriter(reservingCapacity: bytesMax)
+            while writer.bytes.count + pending.count < bytesMax, let (key, run) = runs.popLast() {
+                writer.message(3) { run.value.write(key, to: &$0) }
+                count += 1
+            }
+            pending = (Array(pending) + writer.bytes)[...]
+        }
+        guard !pending.isEmpty else { return nil }
+        defer { pending = pending.dropFirst(bytesMax) }
+        return (Array(pending.prefix(bytesMax)), count)
+    }
+}
