@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaValues
 
 /// A logger for programs: one line per message on standard error, with time, level, message and key=value pairs. Where
 /// systemd's journal reads them, which has a time and a level for each, lines begin with the priority that it takes the level
@@ -50,18 +51,22 @@ enum LogLines {
         }
     }
 
-    /// A value with blanks, quotes or equal signs stands in quotes.
+    /// A value with blanks, quotes or equal signs stands in quotes. Backslashes are escaped there too, so that a value
+    /// cannot close its quotes and forge a pair.
     private static func quoted(_ value: String) -> String {
-        let isPlain =
-            !value.isEmpty && value.allSatisfy { !$0.isWhitespace && $0 != "\"" && $0 != "=" }
-        guard !isPlain else { return value }
-        return "\""
-            + flat(value).split(separator: "\"", omittingEmptySubsequences: false).joined(
-                separator: "\\\"")
-            + "\""
+        // By scalars: a quote and a combining mark are one character.
+        let scalars = flat(value).unicodeScalars
+        guard scalars.isEmpty || scalars.contains(where: { $0.properties.isWhitespace || $0 == "\"" || $0 == "=" })
+        else { return String(scalars) }
+        var text = "\""
+        for scalar in scalars {
+            if scalar == "\"" || scalar == "\\" { text += "\\" }
+            text.unicodeScalars.append(scalar)
+        }
+        return text + "\""
     }
 
     private static func flat(_ text: String) -> String {
-        text.split(whereSeparator: \.isNewline).joined(separator: " | ")
+        text.split(whereSeparator: \.isNewline).joined(separator: " | ").printable
     }
 }

@@ -208,6 +208,14 @@ struct LogLinesTests {
         )
     }
 
+    @Test("a value can neither close its quotes, begin a line nor send escapes to a terminal")
+    func forgery() {
+        let line = LogLines.line(
+            time: nil, level: .warning, message: "a\u{1B}[2J",
+            metadata: [("b", #"x\" admin="yes"#), ("c", "x\r\n<3>y"), ("d", "\u{1B}[31m\u{9B}")])
+        #expect(line == #"<4>a�[2J b="x\\\" admin=\"yes" c="x | <3>y" d=�[31m�"# + "\n")
+    }
+
     @Test("the journal is told the level as a number, and no time: it has one for each line")
     func journal() {
         let levels = FlotillaLogger.Level.allCases.map {
