@@ -19,11 +19,21 @@ package enum FleetJSON {
         .object(["nodes": .array(try nodes.map(plain))])
     }
 
-    package static func value(_ fleet: FleetStatus, _ machines: [MachineStatus]) throws -> JSONValue {
+    package static func value(_ facts: FleetFacts) throws -> JSONValue {
+        let fleet = facts.view.fleet
         guard case .object(var members) = try plain(fleet) else { preconditionFailure("a fleet is an object") }
         members["clusters"] = .array(try fleet.clusters.map(value))
-        members["machines"] = .array(try machines.map(plain))
+        members["machines"] = .array(try facts.machines.map(plain))
+        members["problems"] = .array(facts.problems.map(value))
         return .object(members)
+    }
+
+    package static func value(_ problem: FleetProblem) -> JSONValue {
+        .object([
+            "code": .string(problem.code.rawValue), "severity": .string(problem.severity.rawValue),
+            "subject": .string(problem.subject), "message": .string(problem.message),
+            "remedy": .string(problem.code.remedy), "runbook": .string(problem.code.runbook),
+        ])
     }
 
     package static func value(_ plan: ClusterRecoveryPlan) throws -> JSONValue {

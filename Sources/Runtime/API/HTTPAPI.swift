@@ -15,6 +15,10 @@ package struct HTTPAPI: Sendable {
     package static let listLimitMax = 1_000
     /// How many workflows one request removes; whoever wants more gone asks again.
     package static let pruneLimit = 10_000
+    /// A run's description omits further steps that wait for workers.
+    private static let queuedStepsMax = 100
+    /// Scrapes reuse facts of this age, so that frequent scrapes do not multiply the requests between nodes.
+    package static let scrapedFactsAgeMax: Duration = .seconds(2)
 
     package typealias Handler = @Sendable (HTTPRequest) async throws -> HTTPResponse
     package typealias Route = (method: String, handler: Handler)
@@ -144,7 +148,8 @@ package struct HTTPAPI: Sendable {
         guard let description = try await node.describeWorkflow(id, namespace: namespace) else {
             throw Self.unknown(id)
         }
-        return .json(WorkflowJSON.value(description).bytes)
+        let queued = try await node.queuedTasks(of: description.info, limit: Self.queuedStepsMax)
+        return .json(WorkflowJSON.value(description, queued: queued).bytes)
     }
 
     private func checkpoints(_ key: String, of id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
@@ -262,8 +267,7 @@ package struct HTTPAPI: Sendable {
         let status = try JSONValue(
             parsing: try JSONCoding.encode(try await node.status(withHashes: try request.flag("hash"))))
         guard try request.flag("fleet"), case .object(var members) = status else { return .json(status) }
-        async let machines = node.machines()
-        members["fleet"] = try FleetJSON.value(try await node.fleet(), try await machines)
+        members["fleet"] = try FleetJSON.value(try await node.facts(maxAge: .zero))
         return .json(.object(members))
     }
 
@@ -312,6 +316,7 @@ package struct HTTPAPI: Sendable {
     private func metrics(_ request: HTTPRequest) async throws -> HTTPResponse {
         let status = try await node.status(withHashes: false)
         var page = MetricsPage()
+        Metrics.add(try await node.facts(maxAge: Self.scrapedFactsAgeMax), to: &page)
         for add in figures { try await add(&page) }
         return .text(
             Metrics.text(status, try await node.counters(), try await node.figures()) + page.text,

@@ -14,6 +14,8 @@ package protocol NodeOperations: Sendable {
     ) async throws -> (info: WorkflowInfo, isNew: Bool)
     /// - Returns: nil if there is no such run.
     func describeWorkflow(_ id: String, namespace: String) async throws -> WorkflowDescription?
+    /// The tasks of a run that wait for a worker; none if its owner does not answer.
+    func queuedTasks(of run: WorkflowInfo, limit: Int) async throws -> [QueuedTasks]
     /// - Returns: nil if there is no such run.
     func listCheckpoints(
         _ key: String, of id: String, namespace: String, from start: UInt64, limit: Int
@@ -76,8 +78,8 @@ package protocol NodeOperations: Sendable {
 
     // What they are is said at `Node`.
     func fleet() async throws -> FleetStatus
-    /// Those of nodes that answer.
-    func machines() async throws -> [MachineStatus]
+    /// Asks all nodes, unless the last facts are younger than `maxAge`.
+    func facts(maxAge: Duration) async throws -> FleetFacts
     func cluster(_ id: String) async throws -> ClusterStatus
     func createCluster(on nodes: [NodeID]?, pinnedType type: String?) async throws -> String
     func destroyCluster(_ id: String, isForced: Bool) async throws

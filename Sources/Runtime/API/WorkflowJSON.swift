@@ -46,9 +46,17 @@ package enum WorkflowJSON {
         return .object(object)
     }
 
-    package static func value(_ description: WorkflowDescription) -> JSONText {
+    /// As one of a run's waits.
+    private static func wait(for tasks: QueuedTasks) -> JSONText {
+        .object([
+            "reason": .string("worker"), "name": .string(tasks.step), "occurrence": number(tasks.occurrence),
+            "queue": .string(tasks.queue), "since": time(tasks.since), "description": .string(tasks.description),
+        ])
+    }
+
+    package static func value(_ description: WorkflowDescription, queued: [QueuedTasks] = []) -> JSONText {
         var object = members(description.info)
-        object["waits"] = .array(description.waits.map(value))
+        object["waits"] = .array(description.waits.map(value) + queued.map(wait))
         object["epoch"] = number(description.epoch)
         object["input"] = document(description.input)
         if let origin = description.forkedFrom { object["forkedFrom"] = .string(origin) }

@@ -6,30 +6,11 @@ import FlotillaValues
 /// The commands that ask a node over HTTP.
 enum ClientCommands {
     static let all =
-        [status] + NodeCommands.all + ClusterCommands.all + PolicyCommands.all + TokenCommands.all + [
+        [StatusCommand.status] + NodeCommands.all + ClusterCommands.all + PolicyCommands.all + TokenCommands.all + [
             start, describe, result,
         ]
         + ListCommands.all + ControlCommands.all + HistoryCommands.all + MessageCommands.all
         + FleetCommands.all + Feature.all.flatMap(\.commands) + [VersionCommands.versions]
-
-    // MARK: Nodes
-
-    private static let status = Subcommand(
-        description: CommandDescription(
-            "flotilla status",
-            summary: "Shows a node and its groups, all nodes and clusters, and what is stuck and why.",
-            options: [
-                APIClient.option, SharedOptions.json, .flag("hash", "with the hashes of the replicas' states"),
-            ])
-    ) { options in
-        let query = [("hash", options.has("hash") ? "1" : nil), ("fleet", "1")]
-        let value = try APIClient(options).get("/v1/status", query: query)
-        if options.has("json") {
-            Terminal.writeJSON(value)
-        } else {
-            Terminal.write(ClientTables.status(value))
-        }
-    }
 
     // MARK: Workflows
 

@@ -26,12 +26,17 @@ enum ClientTables {
         ])
         let fleet = status["fleet"] ?? .null
         for row in FleetTables.summary(fleet) { facts.add(row) }
-        let problem = fleet["problem"]?.text.map { ["stuck: \($0)"] } ?? []
-        let warnings = problem + (status["warnings"]?.elements ?? []).map { "warning: \($0.cell)" }
-        return facts.text + warnings.map { $0 + "\n" }.joined() + "\n"
-            + FleetTables.nodes(fleet["nodes"]?.elements ?? []) + "\n"
-            + FleetTables.clusters(fleet["clusters"]?.elements ?? []) + "\nThis node's groups:\n"
+        let clusters = fleet["clusters"]?.elements ?? []
+        return facts.text + "\n" + problems(status) + "\n" + FleetTables.nodes(fleet["nodes"]?.elements ?? []) + "\n"
+            + FleetTables.clusters(clusters, withProblems: fleet["problems"] == nil) + "\nThis node's groups:\n"
             + groups(status["groups"]?.elements ?? [])
+    }
+
+    private static func problems(_ status: JSONValue) -> String {
+        if let problems = status["fleet"]?["problems"] { return StatusCommand.text(problems.elements) }
+        // A node of an earlier version.
+        let stuck = status["fleet"]?["problem"]?.text.map { "stuck: \($0)\n" } ?? ""
+        return stuck + (status["warnings"]?.elements ?? []).map { "warning: \($0.cell)\n" }.joined()
     }
 
     private static func groups(_ groups: [JSONValue]) -> String {

@@ -16,7 +16,7 @@ enum FleetTables {
         return table.text + waits(nodes) { "node \(cell($0, "id"))" }
     }
 
-    static func clusters(_ clusters: [JSONValue]) -> String {
+    static func clusters(_ clusters: [JSONValue], withProblems: Bool = true) -> String {
         let names = shortNames(clusters)
         var table = TextTable(
             ["CLUSTER", "GROUP", "PHASE", "LEADER", "MEMBERS", "RUNS", "SLOTS", "CREATED", "TYPE"],
@@ -28,7 +28,8 @@ enum FleetTables {
                 String(cell(cluster, "createdAt").prefix(19)), cell(cluster, "pinnedType"),
             ])
         }
-        return table.text + problems(clusters) + waits(clusters) { "cluster \(names[cell($0, "id")] ?? "")" }
+        return table.text + (withProblems ? problems(clusters) : "")
+            + waits(clusters) { "cluster \(names[cell($0, "id")] ?? "")" }
     }
 
     static func cluster(_ cluster: JSONValue) -> String {

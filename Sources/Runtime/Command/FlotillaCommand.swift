@@ -50,7 +50,7 @@ public enum FlotillaCommand {
             return 130
         } catch {
             Terminal.writeLine(LogLines.remark("flotilla: \(error)", level: .error), to: .error)
-            return 1
+            return (error as? CommandError)?.exitStatus ?? 1
         }
     }
 

@@ -58,7 +58,8 @@ private final class KnownTokens: AccessDirectory {
         guard let services = services.value, hearing.isFresh(at: services.core.loop.now) else {
             throw .unavailable(
                 "node \(node) has heard nothing of the management group for \(ManagementHearing.limit), and cannot "
-                    + "know whether the token was revoked: ask another node, or come with a certificate")
+                    + "know whether the token was revoked. The fleet may have lost its majority: ask another node, or "
+                    + "come with a certificate")
         }
         return services.directory.read { $0.tokens[hash] }
     }

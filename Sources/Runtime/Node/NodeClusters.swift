@@ -35,20 +35,6 @@ extension Node {
         return await services.view(view, asking: view.clusters.sorted().map(\.value)).fleet
     }
 
-    /// How the machines of all nodes are that answer.
-    func machines() async throws -> [MachineStatus] {
-        let services = try await running()
-        let view = services.directory.state
-        let observation = await services.observe(view)
-        let nodes = view.nodes.keys.filter { !observation.isSilent($0, for: FleetStatus.silenceLimit) }
-        var machines: [MachineStatus] = []
-        await withTaskGroup(of: MachineStatus?.self) { group in
-            for node in nodes { group.addTask { try? await services.ask(InspectMachine(), of: node) } }
-            for await machine in group { if let machine { machines.append(machine) } }
-        }
-        return machines.sorted { $0.node < $1.node }
-    }
-
     /// Makes a cluster.
     /// - Parameters:
     ///   - nodes: its members; nil takes those with the fewest places, as many as the policy wants.
@@ -196,9 +182,7 @@ extension NodeServices {
                 group.addTask { (node, await self.inspect(groups, on: node)) }
             }
             for await (node, inspections) in group {
-                guard let inspections else { continue }
-                view.answering.insert(node)
-                for inspection in inspections { view.inspections[inspection.group, default: [:]][node] = inspection }
+                if let inspections { view.add(inspections, of: node) }
             }
         }
         return view

@@ -5,6 +5,7 @@ import FlotillaRaft
 import FlotillaRouting
 import FlotillaRuns
 import FlotillaValues
+import FlotillaWorkflows
 
 extension NodeServices {
     func figures() async -> FleetFigures {
@@ -30,6 +31,9 @@ extension NodeServices {
                     quorumRounds: report.quorumRounds, quorumTime: report.quorumTime))
         }
         figures.certificateSeconds = certificateSeconds
+        let disk = disk
+        (figures.diskSize, figures.diskLeft) = (disk?.size, disk?.left)
+        figures.failures = failedRuns.totals
         figures.utilisation = view.utilisation(figures.workflows)
         return figures
     }
@@ -37,10 +41,10 @@ extension NodeServices {
     /// How this node's machine is.
     func machine() async -> MachineStatus {
         var machine = MachineStatus(node: core.node.rawValue, load: environment.load())
-        machine.warnings = (try? await status(withHashes: false).warnings) ?? []
-        if case .directory(let path) = configuration.data, let room = environment.fileSystem.room(at: path) {
-            (machine.diskSize, machine.diskLeft) = (room.size, room.left)
-        }
+        let (status, disk) = (try? await status(withHashes: false), disk)
+        (machine.warnings, machine.isReady) = (status?.warnings ?? [], status?.ready ?? false)
+        (machine.diskSize, machine.diskLeft) = (disk?.size, disk?.left)
+        machine.recentFailures = failedRuns.recent
         machine.certificateSeconds = certificateSeconds
         for group in core.hosted.all where group.identity.kind == .workflow {
             let led = try? await group.withState { ($0 as? WorkflowStateMachine)?.ledCheckpoints }
@@ -50,6 +54,10 @@ extension NodeServices {
             machine.quorumSeconds += report.quorumTime / .seconds(1)
         }
         return machine
+    }
+
+    private var disk: DiskRoom? {
+        if case .directory(let path) = configuration.data { environment.fileSystem.room(at: path) } else { nil }
     }
 
     private var certificateSeconds: Int64? {

@@ -1,3 +1,4 @@
+import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaValues
@@ -132,7 +133,8 @@ final class NodeSecurity: Sendable {
 
     private func endWarning(at now: WallTime) -> String? {
         guard let notAfter, peers.credentials.own?.endsSoon(at: now) == true else { return nil }
-        return "the node's certificate (\(files.certificate)) \(notAfter > now ? "expires" : "expired") on "
+        return MachineStatus.certificateWarningPrefix
+            + "\(files.certificate)) \(notAfter > now ? "expires" : "expired") on "
             + "\(notAfter.rfc3339.prefix(10)): 'flotilla certs create-node \(nodeID) --overwrite' makes another, which is "
             + "read without a restart"
     }

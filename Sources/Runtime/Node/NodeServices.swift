@@ -29,6 +29,9 @@ final class NodeServices: Sendable {
     let router: WorkflowRouter
     let gate: AdmissionGate
     let tasks: TaskExchange
+    let failedRuns: FailedRuns
+    /// The facts that were gathered last, and when.
+    let lastFacts = Lock<(time: MonotonicTime, facts: FleetFacts)?>(nil)
     let serviceManager: ServiceManager
     let keeper: ServiceKeeper
     let backupSource: BackupSource
@@ -93,6 +96,9 @@ final class NodeServices: Sendable {
             core: core, engines: engines, directory: machines.directory,
             placements: PlacementView(core: core, directory: machines.directory), random: environment.random)
         tasks = TaskExchange(router, logger: configuration.logger)
+        failedRuns = FailedRuns(
+            types: Set(workflows.map(\.definition.type.name)), now: { [loop = core.loop] in loop.now }, logger: logger)
+        engines.tools.add(failedRuns)
         engines.tools.add(tasks)
         engines.tools.add(tasks as any BodyLender)
         if configuration.jobs.sender == .leader {

@@ -1,5 +1,9 @@
+import FlotillaAPI
 package import FlotillaFeatures
 package import FlotillaFleet
+import FlotillaRouting
+import FlotillaRuns
+import FlotillaWorkflows
 
 // Tasks, for workers that ask this node.
 
@@ -25,6 +29,15 @@ extension Node {
     }
 
     package func taskQueues() async throws -> TaskQueues { try await exchange.queues() }
+
+    func queuedTasks(of run: WorkflowInfo, limit: Int) async throws -> [QueuedTasks] {
+        try await exchange.queuedTasks(of: run, limit: limit)
+    }
+
+    func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks] {
+        let run = try await router.perform(DescribeRun(id: id, isBrief: true), on: id)
+        return try await queuedTasks(of: run.info, limit: TaskGraph.tasksMax)
+    }
 
     package func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {
         try await exchange.limit(queue, limits)

@@ -2,6 +2,7 @@ import FlotillaActors
 package import FlotillaFleet
 package import FlotillaRaft
 package import FlotillaRuns
+import FlotillaValues
 
 /// What a node's replicas of some groups say of themselves: one request for all that it hosts.
 package struct InspectGroups: NodeLevelRequest {
@@ -33,9 +34,13 @@ package struct InspectGroups: NodeLevelRequest {
 extension WorkflowStateMachine {
     /// Loop only.
     package var holdings: GroupHoldings {
-        GroupHoldings(
+        let held = state.visibleCounts.map {
+            GroupHoldings.Held(type: $0.key, parked: $0.value[.parked] ?? 0, paused: $0.value[.paused] ?? 0)
+        }
+        return GroupHoldings(
             active: [WorkflowStatus.running, .parked, .paused].reduce(0) { $0 + count(of: $1) }, left: state.holdings,
             owned: Dictionary(
-                uniqueKeysWithValues: executors.filter { $0.ownedRuns > 0 }.map { ($0.node.rawValue, $0.ownedRuns) }))
+                uniqueKeysWithValues: executors.filter { $0.ownedRuns > 0 }.map { ($0.node.rawValue, $0.ownedRuns) }),
+            held: held.filter { $0.parked + $0.paused > 0 }.sorted { $0.type < $1.type })
     }
 }

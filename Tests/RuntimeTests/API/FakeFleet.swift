@@ -29,8 +29,12 @@ extension FakeNode {
         FleetView(state: Self.fleetState, observation: FleetObservation(now: 0)).fleet
     }
 
-    func machines() async throws -> [MachineStatus] {
-        [MachineStatus(node: 1, load: 0.25, diskSize: 1_000, diskLeft: 900, checkpoints: 7)]
+    func facts(maxAge: Duration) async throws -> FleetFacts {
+        var machine = MachineStatus(node: 1, load: 0.25, diskSize: 1_000, diskLeft: 900, checkpoints: 7)
+        machine.isReady = true
+        machine.recentFailures = [RecentFailures(type: "order", count: 2, latest: "order-17", secondsAgo: 5)]
+        return FleetFacts(
+            view: FleetView(state: Self.fleetState, observation: FleetObservation(now: 0)), machines: [machine])
     }
 
     func cluster(_ id: String) async throws -> ClusterStatus {

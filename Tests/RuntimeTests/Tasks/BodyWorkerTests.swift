@@ -3,6 +3,7 @@ import FlotillaRaft
 import FlotillaSimulation
 import Testing
 
+@testable import FlotillaAPI
 @testable import FlotillaFeatures
 @testable import FlotillaNode
 @testable import FlotillaRuns
@@ -167,6 +168,24 @@ struct BodyWorkerTests {
                     }
                 }
             }
+        }
+    }
+
+    @Test("a run says that it waits for a workflow worker, and its failure there is logged once")
+    func waitAndFailure() async throws {
+        let failing = Workflow<Int, Int>("failing", version: 1) { _, _ in throw Broken() }
+        try await Self.withNodes([failing]) { simulation in
+            _ = try await simulation.submit(failing, id: "a", input: 0)
+            await simulation.advance(by: .seconds(1))
+            let queued = try await simulation.node(1).queuedTasks(of: try await Self.info("a", simulation), limit: 9)
+            #expect(queued.count == 1 && queued.first?.step == "" && queued.first?.hasWorkers == false)
+            try await SimulatedBodyWorkers().run(["w"], [failing], in: simulation) {
+                try await simulation.wait(until: "it has failed") {
+                    try await Self.info("a", simulation).status == .failed
+                }
+                await simulation.advance(by: .seconds(1))
+            }
+            #expect(simulation.eventLog.ranges(of: "run failed id=a type=failing").count == 1)
         }
     }
 

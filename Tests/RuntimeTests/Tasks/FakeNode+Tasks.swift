@@ -2,7 +2,9 @@ import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 
+@testable import FlotillaAPI
 @testable import FlotillaFeatures
+@testable import FlotillaRuns
 @testable import FlotillaValues
 
 extension FakeNode {
@@ -52,6 +54,9 @@ extension FakeNode {
             workers: [TaskBroker.Known(worker: worker, silence: .seconds(1))], lengths: ["media": 3],
             limits: ["mail": QueueLimits(concurrency: 2, rate: 0.5)])
     }
+
+    func queuedTasks(of run: WorkflowInfo, limit: Int) async throws -> [QueuedTasks] { [] }
+    func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks] { [] }
 
     func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {
         calls.withLock { $0.changes.append("limit \(queue) \(limits.concurrency ?? 0) \(limits.rate ?? 0)") }

@@ -82,7 +82,7 @@ extension AccessTable {
             "describeCaller", "Who asks, and which requests their role allows.",
             ["name": .text, "role": .text, "may": .list(.text)]),
         AccessRule("GET", "/v1/status", .reader).says(
-            "readStatus", "This node and its groups; with fleet=1 all nodes, their machines, and clusters as well.",
+            "readStatus", "This node and its groups; with fleet=1 also all nodes, machines, clusters and problems.",
             query: ["hash?": .bit, "fleet?": .bit], .nodeStatus),
         AccessRule("GET", "/health", .nothing).says(
             "readHealth", "Whether the node is ready, and what its operator should know.",

@@ -22,7 +22,7 @@ extension Schema {
             "traceparent?": .text, "earlierSteps": .whole,
             "waits": .list([
                 "reason": .text, "name": .text, "occurrence": .whole, "description": .text, "since?": .moment,
-                "until?": .moment, "attempts?": .whole, "failure?": failure,
+                "until?": .moment, "attempts?": .whole, "failure?": failure, "queue?": .text,
             ]),
             "steps": .list([
                 "name": .text, "occurrence": .whole, "epoch": .whole, "recordedAt": .moment, "owner": .whole,
@@ -69,6 +69,14 @@ extension Schema {
     private static let machine: Schema = [
         "node": .whole, "load": .number, "diskSize?": .whole, "diskLeft?": .whole, "certificateSeconds?": .number,
         "checkpoints": .whole, "quorumRounds": .whole, "quorumSeconds": .number, "warnings": .list(.text),
+        "isReady?": .flag,
+        "recentFailures?": .list(["type": .text, "count": .whole, "latest": .text, "secondsAgo": .whole]),
+    ]
+
+    /// The code is no choice, because later versions add codes.
+    private static let fleetProblem: Schema = [
+        "code": .text, "severity": .choice(FleetProblem.Severity.allCases.map(\.rawValue)), "subject": .text,
+        "message": .text, "remedy": .text, "runbook": .text,
     ]
 
     static let nodeStatus = Schema.named(
@@ -86,7 +94,7 @@ extension Schema {
             "fleet?": [
                 "mode": .text, "leader?": .whole, "nodes": .list(.node), "clusters": .list(.cluster),
                 "machines": .list(machine), "workflows": .whole, "utilisation": .number, "imbalance": .number,
-                "problem?": .text,
+                "problem?": .text, "problems": .list(fleetProblem),
             ],
         ])
 

@@ -22,6 +22,7 @@ extension Feature {
                     "tasks": .list([
                         "name": .text, "status": .choice(GraphTaskState.Status.allCases.map(\.rawValue)),
                         "reason?": .text, "after": .list(.text), "done?": .whole, "count?": .whole,
+                        "queued?": .whole, "queue?": .text,
                     ]),
                 ]),
         ],
@@ -33,6 +34,8 @@ package protocol GraphOperations: Sendable {
         _ start: WorkflowStart, id: String?, namespace: String
     ) async throws -> (info: WorkflowInfo, isNew: Bool)
     func queryWorkflow(_ id: String, namespace: String, name: String, input: JSONText) async throws -> [UInt8]
+    /// The tasks of a graph that wait for a worker.
+    func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks]
 }
 
 /// Graphs over HTTP. What else there is to do with one, workflows have.
@@ -69,9 +72,18 @@ package struct GraphRoutes: Sendable {
 
     private func show(_ id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
         try request.allowQuery("namespace")
-        let tasks = try await node.queryWorkflow(
+        let answer = try await node.queryWorkflow(
             id, namespace: request.text("namespace") ?? HTTPAPI.namespaceDefault, name: GraphWorkflow.tasksQuery,
             input: .bool(true))
-        return .json(JSONText.object(["id": .string(id), "tasks": WorkflowJSON.document(tasks)]).bytes)
+        var tasks = try JSONCoding.decode([GraphTaskState].self, from: answer)
+        if tasks.contains(where: { $0.status == .running }) {
+            let queued = Dictionary(grouping: try await node.queuedTasks(ofGraph: id), by: \.step)
+            for index in tasks.indices where tasks[index].status == .running {
+                let waiting = queued[tasks[index].name]?.first
+                (tasks[index].queued, tasks[index].queue) = (waiting?.count, waiting?.queue)
+            }
+        }
+        let document = WorkflowJSON.document(try JSONCoding.encode(tasks))
+        return .json(JSONText.object(["id": .string(id), "tasks": document]).bytes)
     }
 }

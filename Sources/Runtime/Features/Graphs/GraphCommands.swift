@@ -81,11 +81,18 @@ struct GraphDrawing {
     private static let indentMax = 60
 
     init(_ values: [JSONValue]) {
+        func number(_ value: JSONValue?) -> Int64 { if case .integer(let number)? = value { number } else { 0 } }
         for value in values {
             let count = value["count"].map { "\(value["done"]?.cell ?? "0") of \($0.cell)" }
-            let note = [count, value["reason"]?.cell].compactMap(\.self).joined(separator: ", ")
+            let (queued, done, all) = (number(value["queued"]), number(value["done"]), number(value["count"]))
+            let waits = value["queue"].map {
+                (all > 1 ? "\(queued) waiting" : "waits") + " for a worker of queue '\($0.cell.printable)'"
+            }
+            // The API calls a task running as soon as its dependencies are done.
+            let status = queued > 0 && queued >= all - done ? "queued" : value["status"]?.cell ?? ""
+            let note = [count, waits, value["reason"]?.cell].compactMap(\.self).joined(separator: ", ")
             let after = (value["after"]?.elements ?? []).map(\.cell)
-            tasks[value["name"]?.cell ?? ""] = Task(status: value["status"]?.cell ?? "", after: after, note: note)
+            tasks[value["name"]?.cell ?? ""] = Task(status: status, after: after, note: note)
         }
         for (name, task) in tasks.sorted(by: { $0.key < $1.key }) {
             if let first = task.after.first { branches[first, default: []].append(name) } else { roots.append(name) }
@@ -117,7 +124,9 @@ struct GraphDrawing {
     }
 
     var dot: String {
-        let colors = ["done": "palegreen", "running": "lightblue", "failed": "salmon", "left out": "lightgray"]
+        let colors = [
+            "done": "palegreen", "queued": "khaki", "running": "lightblue", "failed": "salmon", "left out": "lightgray",
+        ]
         var lines = ["digraph {", "    node [shape=box, style=filled, fillcolor=white]"]
         for (name, task) in tasks.sorted(by: { $0.key < $1.key }) {
             let color = colors[task.status].map { ", fillcolor=\($0)" } ?? ""

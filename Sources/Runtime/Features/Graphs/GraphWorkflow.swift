@@ -27,6 +27,10 @@ package struct GraphTaskState: Codable, Hashable, Sendable {
     /// How many of a list are done, and of how many.
     package var done: Int?
     package var count: Int?
+    /// How many of a running task's items wait for a worker, and in which queue. The history does not have this, so the
+    /// HTTP API adds it.
+    package var queued: Int?
+    package var queue: String?
 }
 
 /// A graph that was started by itself is a workflow that every node has.

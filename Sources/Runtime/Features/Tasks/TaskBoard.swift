@@ -54,6 +54,7 @@ package struct TaskBoard: Sendable {
         var turns: [String: UInt64] = [:]
         /// How many tasks workers have, where that is counted.
         var given = 0
+        var waiting = 0
     }
 
     private struct Habit: Hashable {
@@ -95,9 +96,7 @@ package struct TaskBoard: Sendable {
     package func count(of node: NodeID) -> Counts { counts[node] ?? Counts() }
 
     /// How many wait in each queue.
-    package var lengths: [String: Int] {
-        places.values.reduce(into: [:]) { if !$1.isGiven { $0[$1.queue, default: 0] += 1 } }
-    }
+    package var lengths: [String: Int] { queues.mapValues(\.waiting).filter { $0.value > 0 } }
 
     // MARK: Tasks
 
@@ -119,6 +118,7 @@ package struct TaskBoard: Sendable {
     private mutating func insert(_ place: Place, _ name: Name) {
         places[name] = place
         queues[place.queue, default: Queue()].given += place.isGiven ? 1 : 0
+        queues[place.queue, default: Queue()].waiting += place.isGiven ? 0 : 1
         counts[name.node, default: Counts()].given += place.isGiven ? 1 : 0
         counts[name.node, default: Counts()].waiting += place.isGiven ? 0 : 1
     }
@@ -132,6 +132,7 @@ package struct TaskBoard: Sendable {
             queues[place.queue]?.given -= 1
             counts[node]?.given -= 1
         } else {
+            queues[place.queue]?.waiting -= 1
             counts[node]?.waiting -= 1
             queues[place.queue]?.lines[place.kind]?.remove(place.order, of: place.tenant)
             if queues[place.queue]?.lines[place.kind]?.first == nil { queues[place.queue]?.lines[place.kind] = nil }

@@ -1,3 +1,4 @@
+package import FlotillaAPI
 package import FlotillaIO
 package import FlotillaRaft
 package import FlotillaValues
@@ -11,10 +12,15 @@ package final class TaskDesk: Sendable {
         let work = Promise<TaskWork?>()
     }
 
+    /// A run and its step. There is no step if the run waits for a workflow worker.
+    typealias Waiter = (id: String, step: StepKey?)
+
     private struct State {
         var lastNumber: UInt64
         /// Nobody has taken them yet.
         var waiting: [UInt64: (offer: TaskOffer, taker: Promise<Taker>)] = [:]
+        /// The same tasks by workflow ID and number, for describing a run.
+        var queued: [String: [UInt64: QueuedTasks]] = [:]
         /// Workers have them.
         var given: [UInt64: TaskOffer] = [:]
         /// By the digests of their tokens.
@@ -136,7 +142,7 @@ package final class TaskDesk: Sendable {
         let work = TaskWork(
             token: token.text, task: offer.task, input: input, idempotencyKey: step.idempotencyKey,
             attempt: step.attempt, needs: offer.needs, progress: progress)
-        let given = try await give(work, offer) { worker in
+        let given = try await give(work, offer, for: (workflowID, step.heart.step)) { worker in
             let record = TaskRecord(
                 worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,
                 losses: losses, progress: progress)
@@ -154,11 +160,13 @@ package final class TaskDesk: Sendable {
     }
 
     /// Waits for a worker, and gives it the work; the caller leaves the number once the worker has it no more.
-    /// - Parameter record: comes before the worker begins, so that whoever owns the run next knows who is at it.
+    /// - Parameters:
+    ///   - waiter: the run whose description shows the wait; nil for a query.
+    ///   - record: comes before the worker begins, so that whoever owns the run next knows who is at it.
     func give<Recorded>(
-        _ work: TaskWork, _ offer: TaskOffer, record: (TaskWorker) async throws -> Recorded
+        _ work: TaskWork, _ offer: TaskOffer, for waiter: Waiter?, record: (TaskWorker) async throws -> Recorded
     ) async throws -> (number: UInt64, worker: TaskWorker, recorded: Recorded) {
-        let (number, taker) = try await taker(for: offer)
+        let (number, taker) = try await taker(for: offer, waiter)
         do {
             let recorded = try await record(taker.worker)
             taker.work.fulfill(work)
@@ -170,16 +178,22 @@ package final class TaskDesk: Sendable {
         }
     }
 
-    private func taker(for offer: TaskOffer) async throws -> (number: UInt64, Taker) {
+    private func taker(for offer: TaskOffer, _ waiter: Waiter?) async throws -> (number: UInt64, Taker) {
         let promise = Promise<Taker>()
+        let now = loop.wallNow.nanoseconds
         let offer = state.withLock { state in
             state.lastNumber += 1
             var offer = offer
             offer.number = state.lastNumber
             state.waiting[offer.number] = (offer, promise)
             state.changes.added.append(offer)
+            if let (id, step) = waiter {
+                state.queued[id, default: [:]][offer.number] = QueuedTasks(
+                    step: step?.name.text ?? "", occurrence: step?.occurrence ?? 0, queue: offer.queue, since: now)
+            }
             return offer
         }
+        defer { if let waiter { unlist(offer.number, of: waiter.id) } }
         bell.ring()
         do {
             return (offer.number, try await promise.wait())
@@ -193,6 +207,32 @@ package final class TaskDesk: Sendable {
             promise.value?.work.fulfill(nil)
             throw error
         }
+    }
+
+    private func unlist(_ number: UInt64, of id: String) {
+        state.withLock { state in
+            state.queued[id]?[number] = nil
+            if state.queued[id]?.isEmpty == true { state.queued[id] = nil }
+        }
+    }
+
+    /// The tasks of a run that wait for a worker, oldest first. Steps "name[0]", "name[1]" and so on count as one.
+    package func queuedTasks(of id: String) -> [QueuedTasks] {
+        var (steps, positions) = ([QueuedTasks](), [[String]: Int]())
+        for (_, var task) in state.withLock({ $0.queued[id] ?? [:] }).sorted(by: { $0.key < $1.key }) {
+            if task.step.hasSuffix("]"), let bracket = task.step.lastIndex(of: "["), bracket > task.step.startIndex,
+                Int(task.step[bracket...].dropFirst().dropLast()) != nil
+            {
+                task.step.removeSubrange(bracket...)
+            }
+            if let position = positions[[task.step, task.queue]] {
+                steps[position].count += 1
+            } else {
+                positions[[task.step, task.queue]] = steps.count
+                steps.append(task)
+            }
+        }
+        return steps
     }
 
     /// A worker has had the task since before this node had its run.

@@ -1,9 +1,10 @@
+package import FlotillaAPI
 import FlotillaActors
 package import FlotillaFleet
 package import FlotillaIO
 import FlotillaRaft
 package import FlotillaRouting
-import FlotillaRuns
+package import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -61,6 +62,7 @@ package final class TaskExchange: Sendable {
         return [
             answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
             answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
+            answer(ListQueuedTasks.self),
         ]
     }
 
@@ -302,29 +304,28 @@ package final class TaskExchange: Sendable {
 
     /// The queues and workers of the fleet; nodes that do not answer are left out.
     package func queues() async -> TaskQueues {
-        let nodes = router.directory.read { Array($0.nodes.keys) }
-        let replies = await withTaskGroup(of: ListQueues.Reply?.self) { group in
+        TaskQueues(
+            await listQueues(on: router.directory.read { Array($0.nodes.keys) }),
+            limits: router.directory.read { $0.queueLimits })
+    }
+
+    private func listQueues(on nodes: [NodeID]) async -> [ListQueues.Reply] {
+        await withTaskGroup(of: ListQueues.Reply?.self) { group in
             for node in nodes { group.addTask { try? await self.ask(ListQueues(), of: node) } }
             return await group.reduce(into: [ListQueues.Reply]()) { replies, next in next.map { replies.append($0) } }
         }
-        // A worker whose queue has moved is known to two keepers.
-        let workers = Dictionary(grouping: replies.flatMap(\.workers), by: \.worker.id)
-            .compactMap { $0.value.min { $0.silence < $1.silence } }
-        let lengths = replies.reduce(into: [String: Int]()) { $0.merge($1.lengths, uniquingKeysWith: +) }
-        return TaskQueues(
-            workers: workers.sorted { ($0.worker.queue, $0.worker.id) < ($1.worker.queue, $1.worker.id) },
-            lengths: lengths, limits: router.directory.read { $0.queueLimits })
     }
-}
 
-/// What is known of the fleet's queues.
-package struct TaskQueues: Sendable {
-    package var workers: [TaskBroker.Known]
-    /// How many tasks wait, by the queues' names.
-    package var lengths: [String: Int]
-    package var limits: [String: QueueLimits]
-
-    package init(workers: [TaskBroker.Known], lengths: [String: Int], limits: [String: QueueLimits]) {
-        (self.workers, self.lengths, self.limits) = (workers, lengths, limits)
+    /// The tasks of a run that wait for a worker. Empty if its owner does not answer, or is of an earlier version.
+    package func queuedTasks(of run: WorkflowInfo, limit: Int) async -> [QueuedTasks] {
+        guard run.status == .running, let owner = run.owner,
+            var tasks = try? await ask(ListQueuedTasks(id: run.workflowID, limit: limit), of: owner), !tasks.isEmpty
+        else { return [] }
+        let keepers = Set(Set(tasks.map(\.queue)).map(keeper)).sorted()
+        let replies = await listQueues(on: keepers)
+        guard replies.count == keepers.count else { return tasks }
+        let served = Set(replies.flatMap(\.workers).map(\.worker.queue))
+        for index in tasks.indices { tasks[index].hasWorkers = served.contains(tasks[index].queue) }
+        return tasks
     }
 }

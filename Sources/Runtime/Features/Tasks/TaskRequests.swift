@@ -1,3 +1,4 @@
+import FlotillaAPI
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
@@ -121,17 +122,32 @@ struct ExchangeWithBody: TaskRequest {
 }
 
 /// Asks a node for the queues that it keeps.
-struct ListQueues: TaskRequest {
-    static let name = "listQueues"
-    var patience: Duration { .seconds(3) }
+package struct ListQueues: TaskRequest {
+    package static let name = "listQueues"
+    package var patience: Duration { .seconds(3) }
 
-    struct Reply: Codable, Sendable {
+    package struct Reply: Codable, Sendable {
         var workers: [TaskBroker.Known]
         var lengths: [String: Int]
     }
 
+    package init() {}
+
     func perform(on exchange: TaskExchange) async throws -> Reply {
         Reply(workers: exchange.broker.workers, lengths: exchange.broker.lengths)
+    }
+}
+
+/// Asks the owner of a run which of its tasks wait for a worker.
+struct ListQueuedTasks: TaskRequest {
+    typealias Reply = [QueuedTasks]
+    static let name = "listQueuedTasks"
+    var id: String
+    var limit: Int
+    var patience: Duration { .seconds(1) }
+
+    func perform(on exchange: TaskExchange) async throws -> Reply {
+        Array(exchange.desk.queuedTasks(of: id).prefix(max(0, limit)))
     }
 }
 

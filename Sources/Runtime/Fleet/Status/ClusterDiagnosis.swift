@@ -9,7 +9,7 @@ extension FleetView {
         var status = ClusterStatus(cluster, state)
         let answers = inspections[cluster.group] ?? [:]
         guard let best = best(of: answers) else {
-            if !cluster.members.isEmpty { status.problem = noQuorum(cluster.voters, answers) }
+            status.problem = lostQuorum(of: cluster).map { "it has no quorum: \($0)" }
             return status
         }
         status.voters = best.membership.voters.map(\.rawValue)
@@ -24,11 +24,10 @@ extension FleetView {
         status.leader = leader?.rawValue
         if best.membership.incarnation < cluster.incarnation {
             status.problem = notFoundedYet(cluster, answers)
-        } else if !best.membership.hasQuorum(where: { votes(answers[$0], cluster) }) {
-            let voters = Set(best.membership.voters + best.membership.outgoingVoters).sorted()
+        } else if let cause = lostQuorum(of: cluster) {
             let isManaged = state.voters.count { !isSilent($0) } * 2 > state.voters.count
             status.problem =
-                noQuorum(voters, answers) + "; if they are lost for good: "
+                "it has no quorum: \(cause); if they are lost for good: "
                 + (isManaged ? "flotilla cluster recover" : "stop this node, and flotilla storage rescue on its data")
         } else if let problem = noRoom(best.membership, answers) {
             status.problem = problem
@@ -39,6 +38,30 @@ extension FleetView {
         }
         status.waitsFor = membersToCome(cluster, best.membership) + ends(cluster, best.holdings)
         return status
+    }
+
+    /// Which voters a cluster lacks for its quorum. Nil if it has one, or is being recovered.
+    func lostQuorum(of cluster: ExecutionCluster) -> String? {
+        let answers = inspections[cluster.group] ?? [:]
+        guard let own = best(of: answers)?.membership else {
+            return cluster.members.isEmpty ? nil : missingVoters(cluster.voters, answers)
+        }
+        guard own.incarnation >= cluster.incarnation, !own.hasQuorum(where: { votes(answers[$0], cluster) }) else {
+            return nil
+        }
+        return missingVoters(Set(own.voters + own.outgoingVoters).sorted(), answers)
+    }
+
+    /// The same for the management group, in a view for which all nodes were asked.
+    var lostManagementQuorum: String? {
+        // The configuration in force, which can differ from the wanted one while voters are replaced.
+        guard let management, !management.voters.isEmpty, !management.hasQuorum(where: answering.contains) else {
+            return nil
+        }
+        let voters = Set(management.voters + management.outgoingVoters).sorted()
+        let absent = voters.filter { !answering.contains($0) }
+        return "\(voters.count - absent.count) of \(voters.count) voters answer; "
+            + absent.map(whyAbsent).joined(separator: ", ")
     }
 
     /// The leader's word, or the one that has heard most.
@@ -71,7 +94,7 @@ extension FleetView {
             + (obstacle.map { ", and \($0): flotilla cluster recover chooses another one" } ?? "")
     }
 
-    private func noQuorum(_ voters: [NodeID], _ answers: [NodeID: GroupInspection]) -> String {
+    private func missingVoters(_ voters: [NodeID], _ answers: [NodeID: GroupInspection]) -> String {
         let absent = voters.filter { answers[$0] == nil }.map(whyAbsent)
         let stopped = voters.filter { answers[$0]?.stopReason != nil }.map { "\($0) has stopped" }
         let recovering = voters.filter {
@@ -79,7 +102,7 @@ extension FleetView {
         }
         .map { "\($0) lacks entries of its log" }
         let count = voters.count - absent.count - stopped.count - recovering.count
-        return "it has no quorum: \(count) of \(voters.count) voters answer; "
+        return "\(count) of \(voters.count) voters answer; "
             + (absent + stopped + recovering).joined(separator: ", ")
     }
 

@@ -39,6 +39,11 @@ package struct FleetFigures: Sendable {
     package var workflows = 0
     /// For how many seconds the node's certificate is still good; nil without one.
     package var certificateSeconds: Int64?
+    /// Of the disk with the node's data, in bytes; nil for a node without one.
+    package var diskSize: UInt64?
+    package var diskLeft: UInt64?
+    /// The runs that have failed on the node since it started, by workflow type.
+    package var failures: [String: UInt64] = [:]
     /// See `FleetStatus.utilisation`.
     package var utilisation = 0.0
 

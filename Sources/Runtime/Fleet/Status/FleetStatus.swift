@@ -53,7 +53,7 @@ public struct FleetStatus: Codable, Hashable, Sendable {
 }
 
 /// What a node gathered of its fleet.
-package struct FleetView {
+package struct FleetView: Sendable {
     package var state: ManagementState
     package var observation: FleetObservation
     /// Nodes that answered when they were asked for their replicas.
@@ -61,6 +61,12 @@ package struct FleetView {
     package var inspections: [GroupID: [NodeID: GroupInspection]] = [:]
     /// Of the management group, on the node itself.
     package var management: GroupMembership?
+
+    /// Takes a node's answer.
+    package mutating func add(_ answers: [GroupInspection], of node: NodeID) {
+        answering.insert(node)
+        for answer in answers { inspections[answer.group, default: [:]][node] = answer }
+    }
 
     package func isSilent(_ node: NodeID) -> Bool { observation.isSilent(node, for: FleetStatus.silenceLimit) }
 

@@ -1,5 +1,6 @@
 package import FlotillaActors
 package import FlotillaRaft
+package import FlotillaValues
 
 /// One replica's word on its group.
 package struct GroupInspection: Codable, Hashable, Sendable {
@@ -25,14 +26,28 @@ package struct GroupInspection: Codable, Hashable, Sendable {
 
 /// What a group that runs workflows has.
 package struct GroupHoldings: Codable, Hashable, Sendable {
+    /// The runs of one workflow version that cannot continue without an operator.
+    package struct Held: Codable, Hashable, Sendable {
+        package var type: WorkflowType
+        package var parked: Int
+        package var paused: Int
+
+        package init(type: WorkflowType, parked: Int, paused: Int) {
+            (self.type, self.parked, self.paused) = (type, parked, paused)
+        }
+    }
+
     /// Runs that have not ended.
     package var active: Int
     /// What keeps it from being sealed; nil for nothing.
     package var left: String?
     /// How many runs each node runs.
     package var owned: [UInt64: Int]
+    /// Nil from earlier versions.
+    package var held: [Held]?
 
-    package init(active: Int, left: String? = nil, owned: [UInt64: Int]) {
+    package init(active: Int, left: String? = nil, owned: [UInt64: Int], held: [Held]? = nil) {
+        self.held = held
         self.active = active
         self.left = left
         self.owned = owned

@@ -1,3 +1,5 @@
+package import FlotillaValues
+
 /// How a node's machine is, and what the node has counted since it started. A fleet's counts are the sums of its nodes'.
 package struct MachineStatus: Codable, Hashable, Sendable {
     package var node: UInt64
@@ -15,6 +17,12 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     package var quorumSeconds: Double
     /// `NodeStatus.warnings`
     package var warnings: [String]
+    /// Both are nil from earlier versions.
+    package var isReady: Bool?
+    package var recentFailures: [RecentFailures]?
+
+    /// How the warning about an expiring certificate begins, in earlier versions too.
+    package static let certificateWarningPrefix = "the node's certificate ("
 
     package init(
         node: UInt64, load: Double, diskSize: UInt64? = nil, diskLeft: UInt64? = nil, certificateSeconds: Int64? = nil,

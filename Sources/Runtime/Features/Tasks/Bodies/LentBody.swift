@@ -147,7 +147,8 @@ final class LentBody: BodyLoan {
         let work = TaskWork(
             token: token.text, task: offer.task, input: Array("null".utf8), idempotencyKey: "", attempt: 1,
             needs: offer.needs, progress: nil)
-        let given = try await exchange.desk.give(work, offer) { worker in
+        let waiter: TaskDesk.Waiter? = execution == nil ? nil : (key.workflowID.text, nil)
+        let given = try await exchange.desk.give(work, offer, for: waiter) { worker in
             guard let execution else { return }
             _ = try await execution.propose(.lendRun(execution.address, to: worker.name.cut(TaskOffer.nameBytesMax)))
         }

@@ -36,7 +36,12 @@ extension RunExecution {
         environment.submit(operation, ownerEpoch: epoch) { [self] result in
             progress.withLock { $0.activity.openCommands -= 1 }
             switch result {
-            case .success(let result): done?(result)
+            case .success(let result):
+                if case .finishRun(let finish) = operation, case .failure(let failure) = finish.result {
+                    environment.context.tools.get(FailedRuns.self)?
+                        .note(key.workflowID.text, type: recorded.type.name, failure)
+                }
+                done?(result)
             case .failure(let error): refused?(stopping(error))
             }
         }

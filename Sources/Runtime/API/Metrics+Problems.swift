@@ -1,0 +1,45 @@
+package import FlotillaFleet
+
+// What alert rules need: the fleet's problems and queues, and this node's disk and failed runs.
+
+extension Metrics {
+    /// At most so many queues have series, and so many problems of each code.
+    package static let subjectLimit = 100
+
+    package static func add(_ facts: FleetFacts, to page: inout MetricsPage) {
+        let byCode = Dictionary(grouping: facts.problems, by: \.code)
+        let codes = FleetProblem.Code.allCases
+        page.gauges(
+            "flotilla_problems", "The number of problems in the fleet by code, as this node sees them.",
+            codes.map { (["code": $0.rawValue], UInt64(byCode[$0]?.count ?? 0)) })
+        page.gauges(
+            "flotilla_problem", "1 for each problem in the fleet, as this node sees it.",
+            codes.flatMap { code -> [(labels: MetricsPage.Labels, value: UInt64)] in
+                // Prometheus rejects duplicate series, and a subject can have several problems of one code.
+                var subjects: Set<String> = []
+                return (byCode[code] ?? []).filter { subjects.insert($0.subject).inserted }.prefix(subjectLimit).map {
+                    (["code": code.rawValue, "severity": $0.severity.rawValue, "subject": $0.subject], 1)
+                }
+            })
+        let queues = facts.queues.sorted { ($1.waiting, $0.name) < ($0.waiting, $1.name) }.prefix(subjectLimit)
+        page.gauges(
+            "flotilla_queue_waiting_tasks", "Tasks in the fleet that wait for a worker, by queue.",
+            queues.map { (["queue": $0.name], UInt64($0.waiting)) })
+        page.gauges(
+            "flotilla_queue_workers", "Workers in the fleet that were heard within the last minute, by queue.",
+            queues.map { (["queue": $0.name], UInt64($0.workers)) })
+        page.gauge(
+            "flotilla_queues_omitted", "Queues that the figures above leave out.",
+            UInt64(facts.queues.count - queues.count))
+    }
+
+    static func addDiskAndFailures(_ figures: FleetFigures, to page: inout MetricsPage) {
+        if let size = figures.diskSize, let left = figures.diskLeft {
+            page.gauge("flotilla_disk_size_bytes", "The size of the disk with this node's data.", size)
+            page.gauge("flotilla_disk_free_bytes", "The free space on the disk with this node's data.", left)
+        }
+        page.family(
+            "flotilla_workflow_failures_total", .counter, "Runs that failed on this node, by workflow type.",
+            figures.failures.sorted { $0.key < $1.key }.map { .init(labels: ["type": $0.key], value: "\($0.value)") })
+    }
+}

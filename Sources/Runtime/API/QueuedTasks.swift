@@ -1,0 +1,26 @@
+import FlotillaValues
+
+/// Tasks of one step of a run that no worker has taken yet. Only the run's owner knows them.
+package struct QueuedTasks: Codable, Hashable, Sendable {
+    /// The step's name, without the index of a graph's `each`. Empty if the run itself waits for a workflow worker.
+    package var step: String
+    package var occurrence: UInt64
+    package var queue: String
+    package var count = 1
+    /// When this owner queued the first of them, in nanoseconds since 1970.
+    package var since: Int64
+    /// Nil if that is unknown.
+    package var hasWorkers: Bool?
+
+    package init(step: String, occurrence: UInt64, queue: String, since: Int64) {
+        (self.step, self.occurrence, self.queue, self.since) = (step, occurrence, queue, since)
+    }
+
+    package var description: String {
+        let subject =
+            step.isEmpty
+            ? "the workflow function waits" : count == 1 ? "task '\(step)' waits" : "\(count) tasks '\(step)' wait"
+        return ("\(subject) for a worker of queue '\(queue)'" + (hasWorkers == false ? ", which has no workers" : ""))
+            .printable
+    }
+}

@@ -1,0 +1,176 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRaft
+import FlotillaValues
+
+// The rules that derive problems from facts, one for each code.
+
+extension FleetFacts {
+    /// All problems: the critical ones first, and otherwise in the order of their codes.
+    package var problems: [FleetProblem] {
+        let all = FleetProblem.Code.allCases.flatMap(problems)
+        return FleetProblem.Severity.allCases.flatMap { severity in all.filter { $0.severity == severity } }
+    }
+
+    private func problems(_ code: FleetProblem.Code) -> [FleetProblem] {
+        switch code {
+        case .noQuorum: lostQuorums
+        case .clusterStuck: stuckClusters
+        case .nodeUnreachable: unreachableNodes
+        case .nodeNotReady: unreadyNodes
+        case .diskLow: machines.compactMap(Self.lowDisk)
+        case .certificateExpiring: machines.compactMap(Self.expiringCertificate)
+        case .queueWithoutWorkers: queuesWithoutWorkers
+        case .serviceDegraded: degradedServices
+        case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
+        case .runsPaused: heldRuns(code, \.paused, "paused")
+        case .runsFailed: failedRuns
+        case .nodeWarning: nodeWarnings
+        }
+    }
+
+    // MARK: Groups
+
+    private static let management = "management"
+
+    private var clusters: [ExecutionCluster] { view.state.clusters.sorted().map(\.value) }
+
+    private func name(of cluster: ExecutionCluster) -> String {
+        cluster.spansFleet ? "the execution cluster" : "cluster \(cluster.id.text)"
+    }
+
+    private var lostQuorums: [FleetProblem] {
+        let management = view.lostManagementQuorum.map {
+            FleetProblem(.noQuorum, .critical, subject: Self.management, "the management group has no quorum: \($0)")
+        }
+        return [management].compactMap(\.self)
+            + clusters.compactMap { cluster in
+                view.lostQuorum(of: cluster).map {
+                    FleetProblem(
+                        .noQuorum, .critical, subject: cluster.id.text,
+                        "\(name(of: cluster)) has no quorum, so its runs have stopped: \($0)")
+                }
+            }
+    }
+
+    private var stuckClusters: [FleetProblem] {
+        var found: [FleetProblem] = []
+        if let management = view.management, management.leader == nil, view.lostManagementQuorum == nil {
+            found.append(
+                FleetProblem(.clusterStuck, .critical, subject: Self.management, "the management group has no leader"))
+        }
+        for cluster in clusters where view.lostQuorum(of: cluster) == nil {
+            guard let cause = view.status(of: cluster).problem else { continue }
+            found.append(
+                FleetProblem(.clusterStuck, .critical, subject: cluster.id.text, "\(name(of: cluster)): \(cause)"))
+        }
+        return found
+    }
+
+    // MARK: Nodes
+
+    /// A disk is low when less than this share of it is free.
+    private static let diskShareMin = 0.1
+    /// A certificate that expires sooner is critical.
+    private static let certificateSecondsMin: Int64 = 7 * 86_400
+
+    private var unreachableNodes: [FleetProblem] {
+        view.state.nodes.values.sorted { $0.node < $1.node }.filter { !view.answering.contains($0.node) }.map {
+            FleetProblem(
+                .nodeUnreachable, .warning, subject: "\($0.node.rawValue)",
+                "\(view.whyAbsent($0.node)) (\($0.address))")
+        }
+    }
+
+    private var unreadyNodes: [FleetProblem] {
+        // A lost quorum makes its nodes unready, and is the cause to report.
+        guard lostQuorums.isEmpty else { return [] }
+        return machines.filter { $0.isReady == false }.map {
+            FleetProblem(.nodeNotReady, .warning, subject: "\($0.node)", "node \($0.node) is not ready")
+        }
+    }
+
+    private static func lowDisk(_ machine: MachineStatus) -> FleetProblem? {
+        guard let size = machine.diskSize, let left = machine.diskLeft, size > 0 else { return nil }
+        // A node that has run out of space resumes at twice its reserve.
+        let isFull = left < 2 * DiskRoom(size: size, left: left).kept
+        let share = Double(left) / Double(size)
+        guard isFull || share < diskShareMin else { return nil }
+        let amount = left < 10 << 30 ? "\(left >> 20) MiB" : "\(left >> 30) GiB"
+        return FleetProblem(
+            .diskLow, isFull ? .critical : .warning, subject: "\(machine.node)",
+            "node \(machine.node) has \(amount) of free disk space (\(Int(share * 100))%)")
+    }
+
+    private static func expiringCertificate(_ machine: MachineStatus) -> FleetProblem? {
+        guard let seconds = machine.certificateSeconds, .seconds(seconds) <= CertificateSummary.warningTime else {
+            return nil
+        }
+        let left = seconds < 2 * 86_400 ? counted(Int(seconds / 3_600), "hour") : "\(seconds / 86_400) days"
+        return FleetProblem(
+            .certificateExpiring, seconds < certificateSecondsMin ? .critical : .warning, subject: "\(machine.node)",
+            "the certificate of node \(machine.node) " + (seconds > 0 ? "expires in \(left)" : "has expired"))
+    }
+
+    /// Nodes with the same warning share one problem.
+    private var nodeWarnings: [FleetProblem] {
+        var nodes: [String: Set<UInt64>] = [:]
+        for machine in machines {
+            for text in machine.warnings where !text.hasPrefix(MachineStatus.certificateWarningPrefix) {
+                nodes[text, default: []].insert(machine.node)
+            }
+        }
+        return nodes.sorted { $0.key < $1.key }.map { text, nodes in
+            let ids = nodes.sorted().map { "\($0)" }
+            return FleetProblem(
+                .nodeWarning, .warning, subject: ids.joined(separator: ","),
+                "\(ids.count == 1 ? "node" : "nodes") \(ids.joined(separator: ", ")): \(text)")
+        }
+    }
+
+    // MARK: Work
+
+    private var queuesWithoutWorkers: [FleetProblem] {
+        queues.filter { $0.waiting > 0 && $0.workers == 0 }.map {
+            FleetProblem(
+                .queueWithoutWorkers, .warning, subject: $0.name,
+                "queue '\($0.name)' has \(counted($0.waiting, "waiting task")) and no workers")
+        }
+    }
+
+    private var degradedServices: [FleetProblem] {
+        serviceProblems.sorted { $0.key < $1.key }.map {
+            FleetProblem(.serviceDegraded, .warning, subject: $0.key, "service '\($0.key)': \($0.value)")
+        }
+    }
+
+    private func heldRuns(
+        _ code: FleetProblem.Code, _ count: KeyPath<GroupHoldings.Held, Int>, _ state: String
+    ) -> [FleetProblem] {
+        var counts: [WorkflowType: Int] = [:]
+        for answers in view.inspections.values {
+            for held in view.best(of: answers)?.holdings?.held ?? [] {
+                counts[held.type, default: 0] += held[keyPath: count]
+            }
+        }
+        return counts.filter { $0.value > 0 }.sorted { $0.key < $1.key }.map { type, count in
+            FleetProblem(
+                code, .warning, subject: type.name,
+                "\(counted(count, "run")) of '\(type.name)' v\(type.version) \(count == 1 ? "is" : "are") \(state)")
+        }
+    }
+
+    private var failedRuns: [FleetProblem] {
+        let byType = Dictionary(grouping: machines.flatMap { $0.recentFailures ?? [] }, by: \.type)
+        return byType.sorted { $0.key < $1.key }.map { type, failures in
+            let count = failures.reduce(0) { $0 + $1.count }
+            let latest = failures.min { $0.secondsAgo < $1.secondsAgo }?.latest ?? ""
+            return FleetProblem(
+                .runsFailed, .warning, subject: type,
+                "\(counted(count, "run")) of '\(type)' failed in the last \(RecentFailures.minutes) minutes, "
+                    + "most recently '\(latest)'")
+        }
+    }
+}
+
+private func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }

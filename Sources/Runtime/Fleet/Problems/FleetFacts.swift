@@ -1,0 +1,28 @@
+/// What one node has gathered from all nodes that answer. Gathering it needs no quorum.
+package struct FleetFacts: Sendable {
+    /// A task queue that has waiting tasks or workers.
+    package struct Queue: Hashable, Sendable {
+        package var name: String
+        package var waiting: Int
+        package var workers: Int
+
+        package init(name: String, waiting: Int, workers: Int) {
+            (self.name, self.waiting, self.workers) = (name, waiting, workers)
+        }
+    }
+
+    /// Every node of the fleet was asked.
+    package var view: FleetView
+    /// Sorted by node.
+    package var machines: [MachineStatus]
+    /// Sorted by name.
+    package var queues: [Queue]
+    /// Why services have fewer ready instances than wanted, by name.
+    package var serviceProblems: [String: String]
+
+    package init(
+        view: FleetView, machines: [MachineStatus] = [], queues: [Queue] = [], serviceProblems: [String: String] = [:]
+    ) {
+        (self.view, self.machines, self.queues, self.serviceProblems) = (view, machines, queues, serviceProblems)
+    }
+}

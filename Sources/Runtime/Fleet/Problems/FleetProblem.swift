@@ -1,0 +1,73 @@
+import FlotillaValues
+
+/// Something that needs an operator's attention. `flotilla status`, the dashboard and `/metrics` all show the list that
+/// `FleetFacts.problems` derives.
+package struct FleetProblem: Hashable, Sendable {
+    package enum Severity: String, CaseIterable, Sendable {
+        /// Work has stopped, or is about to.
+        case critical
+        case warning
+    }
+
+    /// The raw values are stable: scripts and alert rules match on them.
+    package enum Code: String, CaseIterable, Sendable {
+        case noQuorum = "no_quorum"
+        case clusterStuck = "cluster_stuck"
+        case nodeUnreachable = "node_unreachable"
+        case nodeNotReady = "node_not_ready"
+        case diskLow = "disk_low"
+        case certificateExpiring = "certificate_expiring"
+        case queueWithoutWorkers = "queue_without_workers"
+        case serviceDegraded = "service_degraded"
+        case runsParked = "runs_parked"
+        case runsPaused = "runs_paused"
+        case runsFailed = "runs_failed"
+        case nodeWarning = "node_warning"
+    }
+
+    package var code: Code
+    package var severity: Severity
+    /// The affected node, cluster, queue, service or workflow type.
+    package var subject: String
+    /// One line that names the subject and the cause.
+    package var message: String
+
+    package init(_ code: Code, _ severity: Severity, subject: String, _ message: String) {
+        (self.code, self.severity, self.subject) = (code, severity, subject)
+        // It can contain names that users chose.
+        self.message = message.printable
+    }
+}
+
+extension FleetProblem.Code {
+    /// The first thing to do.
+    package var remedy: String { advice.remedy }
+    /// The runbook entry, as a path in the repository.
+    package var runbook: String { "docs/operations/runbooks.md#" + advice.anchor }
+
+    private var advice: (anchor: String, remedy: String) {
+        switch self {
+        case .noQuorum:
+            ("a-majority-is-unreachable", "Bring the unreachable nodes back. Work resumes when a majority answers.")
+        case .clusterStuck: ("a-cluster-is-stuck", "Fix the named cause. An election ends by itself within seconds.")
+        case .nodeUnreachable:
+            (
+                "a-node-is-unreachable",
+                "Start the node or repair its network. If it is gone, run 'flotilla node remove'."
+            )
+        case .nodeNotReady: ("a-node-is-not-ready", "Wait until it has caught up. If it does not, read its log.")
+        case .diskLow: ("a-disk-is-full", "Enlarge the disk, or delete finished runs with 'flotilla workflow prune'.")
+        case .certificateExpiring:
+            (
+                "a-certificate-is-expiring",
+                "Renew it with 'flotilla certs create-node ID --overwrite'. The node reloads it without a restart."
+            )
+        case .queueWithoutWorkers: ("a-queue-has-no-workers", "Start a worker for the queue.")
+        case .serviceDegraded: ("a-service-is-degraded", "Add a node that can run it, or correct its blueprint.")
+        case .runsParked: ("a-workflow-is-stuck", "Start a node that registers this version.")
+        case .runsPaused: ("a-workflow-is-stuck", "Fix the cause, then run 'flotilla workflow resume'.")
+        case .runsFailed: ("runs-are-failing", "Fix the cause, then run 'flotilla workflow retry'.")
+        case .nodeWarning: ("a-node-reports-a-warning", "The node's log may have details.")
+        }
+    }
+}

@@ -1,0 +1,76 @@
+import FlotillaActors
+import FlotillaFeatures
+import FlotillaFleet
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+
+// Gathers the facts from which problems are derived. Nothing here waits for a quorum.
+
+extension Node {
+    func facts(maxAge: Duration) async throws -> FleetFacts {
+        let running = try await running()
+        let start = running.core.loop.now
+        if let last = running.lastFacts.withLock({ $0 }), last.time.duration(to: start) < maxAge { return last.facts }
+        var facts = await running.gatherFacts()
+        for service in try await services.status() { facts.serviceProblems[service.name] = service.problem }
+        // A cancelled request has gathered nothing, which would look like a lost majority.
+        try Task.checkCancellation()
+        running.lastFacts.withLock { [facts] in $0 = (start, facts) }
+        return facts
+    }
+}
+
+extension NodeServices {
+    /// One node's answers. A node of an earlier version may lack some.
+    private struct Answers: Sendable {
+        var inspections: [GroupInspection]?
+        var machine: MachineStatus?
+        var queues: ListQueues.Reply?
+    }
+
+    /// How often an open request checks whether its node has gone silent.
+    private static let silenceCheckInterval: Duration = .milliseconds(200)
+
+    fileprivate func gatherFacts() async -> FleetFacts {
+        let state = directory.state
+        let answers = await withTaskGroup(of: (NodeID, Answers?).self) { group in
+            for node in Set(state.nodes.keys).union([core.node]).sorted() {
+                let groups = state.clusters(on: node).map(\.group)
+                group.addTask { (node, await self.answers(of: node, about: groups)) }
+            }
+            return await group.reduce(into: [NodeID: Answers]()) { $0[$1.0] = $1.1 }
+        }.sorted { $0.key < $1.key }
+        // Observed afterwards: nodes that share no group exchange heartbeats rarely, and would appear silent.
+        var view = FleetView(state: state, observation: await observe(state))
+        view.management = try? await core.hosted[ManagementState.group]?.membership()
+        for (node, answer) in answers {
+            if let inspections = answer.inspections { view.add(inspections, of: node) }
+        }
+        return FleetFacts(
+            view: view, machines: answers.compactMap(\.value.machine),
+            queues: TaskQueues(answers.compactMap(\.value.queues), limits: [:]).loads)
+    }
+
+    /// - Returns: nil as soon as the node is silent. A frozen node keeps its connections open, so its requests would
+    ///   otherwise run into their timeouts.
+    private func answers(of node: NodeID, about groups: [GroupID]) async -> Answers? {
+        await withTaskGroup(of: Answers?.self) { group in
+            group.addTask {
+                async let inspections = try? self.ask(InspectGroups(groups: groups), of: node)
+                async let machine = try? self.ask(InspectMachine(), of: node)
+                async let queues = try? self.ask(ListQueues(), of: node)
+                return await Answers(inspections: inspections, machine: machine, queues: queues)
+            }
+            group.addTask { [core] in
+                while (try? await core.loop.sleep(for: Self.silenceCheckInterval)) != nil {
+                    let silence = await core.onLoop { core.silence(of: node) }
+                    if let silence, silence > FleetStatus.silenceLimit { break }
+                }
+                return nil
+            }
+            defer { group.cancelAll() }
+            return await group.next() ?? nil
+        }
+    }
+}
