@@ -94,6 +94,25 @@ struct DashboardTests {
         }
     }
 
+    @Test("without a majority every page says so while its requests for runs still wait, and recovers by itself")
+    func lostMajority() async throws {
+        try await withDesk("majority") { desk, browser in
+            try await start(desk, "waits", ["signal"])
+            let address = await desk.cluster.api(1).address
+            for node in [2, 3] { await desk.cluster.kill(node) }
+            for page in ["", "runs", "run/waits"] {
+                try await browser.open("about:blank")
+                try await browser.wait(for: "location.href === 'about:blank'")
+                try await browser.open("http://\(address)/#/\(page)")
+                try await browser.wait(says: "The execution cluster has no quorum")
+                #expect(try await browser.evaluate("document.querySelector('#notice').hidden") == true, "\(page)")
+            }
+            try await desk.cluster.spawn(2)
+            try await browser.wait(says: "waits for signal 'word'")
+            try await browser.wait(for: "!document.body.innerText.includes('no quorum')")
+        }
+    }
+
     @Test("a run is started, told, paused, resumed, forked and ended in the page, which says what came of it")
     func actions() async throws {
         try await withDesk("actions") { desk, browser in

@@ -44,6 +44,9 @@ static const struct cdashboard_file files[] = {
     {"parts.js", (const char[]){
 #embed "web/parts.js" suffix(, 0)
     }},
+    {"problems.js", (const char[]){
+#embed "web/problems.js" suffix(, 0)
+    }},
     {"rates.js", (const char[]){
 #embed "web/rates.js" suffix(, 0)
     }},

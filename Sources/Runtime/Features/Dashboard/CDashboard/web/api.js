@@ -51,6 +51,8 @@ export async function ask(method, address, { body, signal } = {}) {
 
 export const get = (address, signal) => ask("GET", address, { signal });
 
+export const delay = (milliseconds) => new Promise((resume) => setTimeout(resume, milliseconds));
+
 async function send(method, address, options) {
   try {
     return await fetch(address, { method, cache: "no-store", ...options });

@@ -1,11 +1,12 @@
 // Finds the page that the address names, draws it, and keeps it up to date.
 
-import { get, may, Problem, setCaller } from "./api.js";
+import { delay, get, may, Problem, setCaller } from "./api.js";
 import { signIn } from "./dialogs.js";
 import { h, show } from "./dom.js";
 import { pages } from "./pages.js";
+import { isCritical, problemList } from "./problems.js";
 
-const [content, notice] = [document.querySelector("#content"), document.querySelector("#notice")];
+const [content, notice, outage] = ["#content", "#notice", "#outage"].map((id) => document.querySelector(id));
 let current = new AbortController();
 let shown = null;
 let failedSince = null;
@@ -36,6 +37,7 @@ async function open(event) {
   const { page, ...params } = place();
   const isOther = event?.type === "hashchange" && page !== shown;
   shown = page;
+  show(outage);
   if (!page) return show(content, h("h1", null, "There is no such page"), h("a", { href: "#/" }, "To the overview"));
   identified.then(() => page === shown && drawPages(page));
   document.title = [page.title ?? params.parts.join(" "), "Flotilla"].join(" - ");
@@ -44,8 +46,11 @@ async function open(event) {
   let rest = 1000;
   while (!signal.aborted) {
     try {
-      const [data] = await Promise.all([view.load(params, signal), identified]);
+      const loading = Promise.all([view.load(params, signal), identified]);
+      if (!view.showsProblems) explainDelay(loading, signal);
+      const [data] = await loading;
       if (signal.aborted) return;
+      show(outage);
       rest = view.every(data);
       show(content, h("div.page", { "data-key": page.path }, view.draw(data, params)));
       if (isFirst && event?.type === "hashchange") scrollTo(0, 0);
@@ -63,6 +68,17 @@ async function open(event) {
       say(error);
     }
     await pause(failedSince ? 1000 : rest, signal);
+  }
+}
+
+/// Without a majority, requests for runs take many seconds to fail. The status needs none, and says why.
+async function explainDelay(loading, signal) {
+  let isPending = true;
+  loading.catch(() => {}).then(() => (isPending = false));
+  for (await delay(300); isPending && !signal.aborted; await pause(1000, signal)) {
+    const status = await get("/v1/status?fleet=1", signal).catch(() => null);
+    const problems = status?.fleet.problems.filter(isCritical) ?? [];
+    if (isPending && !signal.aborted) show(outage, problems.length > 0 && problemList(problems));
   }
 }
 
@@ -114,7 +130,7 @@ async function identify() {
         return location.reload();
       }
       say(error);
-      await new Promise((resume) => setTimeout(resume, 1000));
+      await delay(1000);
     }
   }
 }

@@ -1,50 +1,41 @@
 // What needs somebody, then what runs, and on which machines.
 
-import { get, path, query } from "./api.js";
+import { delay, get, path, query } from "./api.js";
 import { h } from "./dom.js";
-import { badge, duration, failureText, icon, localized, plural, runLink, runsLink, runTime, section, statuses, table } from "./parts.js";
+import { badge, duration, failureText, localized, plural, runLink, runTime, section, statuses, table } from "./parts.js";
+import { problemList } from "./problems.js";
 import { chart, measure } from "./rates.js";
 
 /// How many runs of a kind are named here.
 const few = 5;
 
-/// The first look shows what one answer tells, and the next one at once the rest.
-let isFirst = true;
+/// What is known of the runs during this visit. Reading them needs a majority, so the page never waits long for them.
+let visit = {};
 
 export default {
-  every: ({ waits }) => (waits ? 2000 : 0),
+  every: () => 1000,
+  showsProblems: true,
 
   async load(_, signal) {
-    const list = async (filter) => (await get(`/v1/workflows${query({ ...filter, limit: few })}`, signal)).workflows;
-    const [status, count, { versions }, { services }, tasks, failed] = await Promise.all([
-      get("/v1/status?fleet=1", signal), get("/v1/workflow-count", signal), get("/v1/workflow-versions", signal),
-      get("/v1/services", signal), get("/v1/workers", signal),
-      list({ status: "failed", order: "newest" }),
-    ]);
-    const rates = measure(status.fleet.machines);
-    if (isFirst) {
-      isFirst = false;
-      return { status, count, versions, services, tasks, rates };
-    }
-    // Objects and schedules are always under way; of the others those are asked for that have the most runs.
-    const busy = versions.filter((version) => version.running && !/^(object\.|\$)/.test(version.type));
-    const types = new Set(busy.sort((one, other) => other.running - one.running).slice(0, few).map((version) => version.type));
-    const running = (await Promise.all([...types].map((type) => list({ type, status: "running" })))).flat().filter(isOld);
-    const oldest = running.sort((one, other) => Date.parse(one.startedAt) - Date.parse(other.startedAt)).slice(0, few);
-    const [failures, waits] = await Promise.all([described(failed, "result", signal), described(oldest, "", signal)]);
-    return { status, count, versions, services, tasks, failures, waits, rates };
+    if (visit.signal !== signal) visit = { signal };
+    const own = visit;
+    own.loading ??= loadRuns(own).catch((error) => (own.runs = { error })).finally(() => delay(1000).then(() => (own.loading = null)));
+    const [status] = await Promise.all([get("/v1/status?fleet=1", signal), Promise.race([own.loading, delay(own.runs ? 0 : 200)])]);
+    const isCutOff = status.fleet.problems.some(({ code, subject }) => code === "no_quorum" && status.fleet.clusters.every(({ id }) => id === subject));
+    return { status, rates: measure(status.fleet.machines), runs: isCutOff ? { error: { message: "there is no majority" } } : own.runs ?? {} };
   },
 
-  draw({ status, count, versions, services, tasks, failures, waits, rates }) {
+  draw({ status, rates, runs: { count, failures, waits, error } }) {
     const { fleet } = status;
     return [
       h("h1", null, "Overview"),
-      attention(status, versions, count, services, tasks),
-      h("ul.tiles", { "aria-label": "Runs by status" }, statuses.filter((name) => count.byStatus[name] || ["running", "failed", "completed"].includes(name)).map((name) =>
+      fleet.problems.length ? problemList(fleet.problems) : h("p.fine", null, badge("completed", "No problems.")),
+      error && h("p.quiet", null, `Runs cannot be shown: ${error.message}.`),
+      count && h("ul.tiles", { "aria-label": "Runs by status" }, statuses.filter((name) => count.byStatus[name] || ["running", "failed", "completed"].includes(name)).map((name) =>
         h("li", { "data-status": name }, h("a", { href: `#/runs?status=${name}` }, h("b", null, count.byStatus[name].toLocaleString()), badge(name))))),
-      h("div.columns", null, chart("Steps a second", rates.steps, (value) => value.toFixed(value && value < 10 ? 1 : 0)),
+      !error && h("div.columns", null, chart("Steps a second", rates.steps, (value) => value.toFixed(value && value < 10 ? 1 : 0)),
         chart("Until a majority has a step", rates.latency, duration)),
-      h("div.columns", null,
+      !error && h("div.columns", null,
         section("Longest under way", table("Longest under way", ["Run", "For", "Waits for"],
           waits?.map((run) => ({ key: run.run, cells: [runLink(run.id), runTime(run), run.waits.length ? localized(run.waits[0].description) : "a step that is under way"] })),
           "No run is older than 10 seconds.")),
@@ -56,42 +47,37 @@ export default {
   },
 };
 
+/// One request at a time: a browser opens six connections to a node, and requests that hang must leave one for the status.
+async function loadRuns(visit) {
+  const { signal } = visit;
+  const list = async (filter) => (await get(`/v1/workflows${query({ ...filter, limit: few })}`, signal)).workflows;
+  const count = await get("/v1/workflow-count", signal);
+  visit.runs = { ...visit.runs, count, error: null };
+  const { versions } = await get("/v1/workflow-versions", signal);
+  // Objects and schedules are always under way; of the others those are asked for that have the most runs.
+  const busy = versions.filter((version) => version.running && !/^(object\.|\$)/.test(version.type));
+  const types = new Set(busy.sort((one, other) => other.running - one.running).slice(0, few).map((version) => version.type));
+  const running = [];
+  for (const type of types) running.push(...(await list({ type, status: "running" })).filter(isOld));
+  const oldest = running.sort((one, other) => Date.parse(one.startedAt) - Date.parse(other.startedAt)).slice(0, few);
+  const failures = await described(await list({ status: "failed", order: "newest" }), "result", signal);
+  visit.runs = { count, failures, waits: await described(oldest, "", signal) };
+}
+
 const isOld = (run) => Date.now() - Date.parse(run.startedAt) > 10_000;
 
 /// What has ended stays as it is, and is asked for once.
 const known = new Map();
-function described(runs, part, signal) {
-  return Promise.all(runs.map(async (run) => {
+async function described(runs, part, signal) {
+  const descriptions = [];
+  for (const run of runs) {
     const key = `${run.run} ${run.execution} ${run.finishedAt}`;
-    if (known.has(key)) return known.get(key);
-    const description = await get(path(...["workflows", run.id, part].filter(Boolean)), signal).catch(() => null);
+    const description = known.get(key) ?? (await get(path(...["workflows", run.id, part].filter(Boolean)), signal).catch(() => null));
     if (known.size > 100) known.clear();
     if (run.finishedAt && description) known.set(key, description);
-    return description;
-  })).then((all) => all.filter(Boolean));
-}
-
-/// Everything that does not go on by itself.
-function attention({ fleet }, versions, count, services, { workers, queues }) {
-  const warnings = new Map();
-  for (const { node, warnings: texts } of fleet.machines) for (const text of texts) warnings.set(text, [...(warnings.get(text) ?? []), node]);
-  const found = [
-    fleet.problem && [fleet.problem],
-    ...fleet.clusters.filter((cluster) => cluster.problem).map((cluster) => [`Cluster ${short(cluster.id)} is stuck: ${cluster.problem}`]),
-    ...fleet.nodes.filter((node) => node.silentFor).map((node) => [`Node ${node.id} is silent for ${duration(node.silentFor * 1000)}`]),
-    ...fleet.machines.filter((machine) => diskLeft(machine) < 0.1).map((machine) => [`Node ${machine.node} has ${share(diskLeft(machine))} of its disk left`]),
-    ...[...warnings].map(([text, nodes]) => [`Node${nodes.length > 1 ? "s" : ""} ${nodes.join(", ")}: ${text}`]),
-    ...versions.filter((version) => version.parked).map((version) => [
-      runsLink({ status: "parked", type: version.type }, `${plural(version.parked, "run")} of ${version.type} v${version.version}`),
-      " without a node that has this version"]),
-    count.byStatus.paused > 0 && [runsLink({ status: "paused" }, plural(count.byStatus.paused, "run")), " paused until resumed"],
-    ...services.filter((service) => service.problem).slice(0, few).map((service) => [
-      "Service ", h("a", { href: `#/services/${encodeURIComponent(service.name)}` }, service.name), `: ${service.problem}`]),
-    ...queues.filter((queue) => queue.waiting && !workers.some((worker) => worker.queue === queue.name)).map((queue) => [
-      h("a", { href: "#/workers" }, plural(queue.waiting, "task")), ` of the queue ${queue.name} without a worker`]),
-  ].filter(Boolean);
-  if (!found.length) return h("p.fine", null, badge("completed", "Nothing is stuck."));
-  return h("div.waits.held", null, h("h2", null, "Needs you"), h("ul", null, found.map((line) => h("li", null, icon("warning"), line))));
+    if (description) descriptions.push(description);
+  }
+  return descriptions;
 }
 
 const short = (id) => id.replace(/^[0-]+(?=.)/, "").slice(0, 13);
@@ -106,12 +92,13 @@ const machineCells = (machine) => !machine ? ["", "", ""] : [
 
 function nodes({ fleet, node }) {
   const most = Math.max(1, ...fleet.nodes.map((node) => node.load));
+  const isUnreachable = ({ id }) => fleet.problems.some(({ code, subject }) => code === "node_unreachable" && subject === `${id}`);
   const leads = (id) => fleet.clusters.filter((cluster) => cluster.leader === id).length;
   return table("Nodes", ["Node", "State", "Runs", "Processors", "Disk left", "Certificate", "Leads", "Votes", "Address", "Labels"], fleet.nodes.map((one) => ({
     key: one.id,
     cells: [
       one.http && one.id !== node ? h("a", { href: `${location.protocol}//${one.http}/` }, `Node ${one.id}`) : `Node ${one.id}${one.id === node ? " (this one)" : ""}`,
-      one.silentFor ? badge("failed", `silent for ${duration(one.silentFor * 1000)}`) : one.isDraining ? badge("paused", one.waitsFor.join(", ") || "drains") : badge("completed", "answers"),
+      isUnreachable(one) ? badge("failed", one.silentFor ? `silent for ${duration(one.silentFor * 1000)}` : "does not answer") : one.isDraining ? badge("paused", one.waitsFor.join(", ") || "drains") : badge("completed", "answers"),
       h("span.load", null, h("span", { style: { width: `${(100 * one.load) / most}%` } }), Math.round(one.load)),
       ...machineCells(fleet.machines.find((machine) => machine.node === one.id)),
       [leads(one.id) > 0 && plural(leads(one.id), "cluster"), fleet.leader === one.id && "management"].filter(Boolean).join(", ") || "nothing",

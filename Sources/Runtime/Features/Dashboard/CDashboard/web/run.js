@@ -66,6 +66,7 @@ function waits(run) {
       localized(wait.description), isChild && [" ", runLink(wait.name, "Look at it")],
       wait.since && h("span.quiet", null, " for ", runTime({ startedAt: wait.since })),
       wait.until && h("span.quiet", null, ", ends ", moment(wait.until)),
+      wait.reason === "worker" && [" ", h("a", { href: "#/workers" }, "Show workers")],
     ]);
   }
   for (const { name, value } of run.progress) reasons.push(value?.workerName ? [`worker ${value.workerName} does '${name}'`] : [`'${name}' is at `, json(value)]);
