@@ -26,6 +26,7 @@ enum FlotillaBench {
         Subcommand(description: SingleGroupBenchmark.command, run: SingleGroupBenchmark.run),
         Subcommand(description: GroupClient.command, run: GroupClient.run),
         Subcommand(description: EngineBenchmark.command, run: EngineBenchmark.run),
+        Subcommand(description: BackupBenchmark.command, run: BackupBenchmark.run),
         Subcommand(description: OpenRunsBenchmark.command, run: OpenRunsBenchmark.run),
         Subcommand(description: TakeoverBenchmark.command, run: TakeoverBenchmark.run),
         Subcommand(description: FloorBenchmark.command, run: FloorBenchmark.run),

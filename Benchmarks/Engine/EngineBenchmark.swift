@@ -266,7 +266,7 @@ struct EngineLoad {
     }
 
     /// Starts `count` workflows by binary clients, one for each node.
-    private func start(
+    func start(
         _ count: Int, prefix: String, attributes: @escaping @Sendable (Int) -> [String: String] = { _ in [:] },
         _ input: @escaping @Sendable (Int) -> [UInt8]
     ) async throws {

@@ -151,6 +151,10 @@ struct NodeAPI: Sendable {
         try await send("PUT", path, body: Array(json.utf8), limit: Self.patience)
     }
 
+    func delete(_ path: String) async throws -> Answer {
+        try await send("DELETE", path, body: [], limit: Self.patience)
+    }
+
     private func send(_ method: String, _ path: String, body: [UInt8], limit: Duration) async throws
         -> Answer
     {

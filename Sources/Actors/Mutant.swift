@@ -97,6 +97,8 @@ package enum Mutant: String {
     case forgetsLostEntries
     /// 59: a node that comes back with older data than it had acknowledged is taken for itself
     case welcomesOlderData
+    /// A backup captures each group whenever its leader is asked, without a common instant.
+    case backsUpWithoutPause
     /// 60: a new file's directory is not synced
     case skipsDirectorySync
     /// 60: records of another segment, or of another place in it, are valid

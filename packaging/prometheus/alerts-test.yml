@@ -213,3 +213,39 @@ tests:
             exp_annotations:
               summary: The fleet reports node_warning for 2.
               runbook: docs/operations/runbooks.md#problem-codes
+
+  - name: a hold alerts only after half an hour, and wrong time within minutes
+    interval: 1m
+    input_series:
+      - series: 'flotilla_problem{job="flotilla", instance="a", code="fleet_held", severity="warning", subject="fleet"}'
+        values: 1x40
+      - series: 'flotilla_problem{job="flotilla", instance="a", code="clock_skew", severity="warning", subject="2"}'
+        values: 1x40
+      - series: 'flotilla_problem{job="flotilla", instance="a", code="time_ahead", severity="critical", subject="fleet"}'
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FlotillaFleetHeld
+      - eval_time: 35m
+        alertname: FlotillaFleetHeld
+        exp_alerts:
+          - exp_labels: {job: flotilla, severity: warning}
+            exp_annotations:
+              summary: The fleet is on hold.
+              runbook: docs/operations/runbooks.md#the-fleet-is-on-hold
+      - eval_time: 6m
+        alertname: FlotillaClockSkew
+        exp_alerts:
+          - exp_labels: {job: flotilla, severity: warning, subject: "2"}
+            exp_annotations:
+              summary: The clock of node 2 differs from the others.
+              runbook: docs/operations/runbooks.md#a-clock-is-wrong
+      - eval_time: 2m
+        alertname: FlotillaTimeAhead
+        exp_alerts:
+          - exp_labels: {job: flotilla, severity: critical}
+            exp_annotations:
+              summary: The fleet's time is ahead of its clocks, so timers fire late.
+              runbook: docs/operations/runbooks.md#the-time-is-ahead
+      - eval_time: 35m
+        alertname: FlotillaOtherProblem

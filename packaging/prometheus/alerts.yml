@@ -109,13 +109,35 @@ groups:
           summary: Runs of {{ $labels.subject }} have failed in the last ten minutes.
           runbook: docs/operations/runbooks.md#runs-are-failing
 
+      - alert: FlotillaFleetHeld
+        expr: max by (job, severity) (flotilla_problem{code="fleet_held"})
+        for: 30m
+        annotations:
+          summary: The fleet is on hold.
+          runbook: docs/operations/runbooks.md#the-fleet-is-on-hold
+
+      - alert: FlotillaClockSkew
+        expr: max by (job, severity, subject) (flotilla_problem{code="clock_skew"})
+        for: 5m
+        annotations:
+          summary: The clock of node {{ $labels.subject }} differs from the others.
+          runbook: docs/operations/runbooks.md#a-clock-is-wrong
+
+      - alert: FlotillaTimeAhead
+        expr: max by (job, severity) (flotilla_problem{code="time_ahead"})
+        for: 1m
+        annotations:
+          summary: The fleet's time is ahead of its clocks, so timers fire late.
+          runbook: docs/operations/runbooks.md#the-time-is-ahead
+
       # Every code without a rule of its own, including those of later versions.
       - alert: FlotillaOtherProblem
         expr: |
           max by (job, code, severity, subject) (
             flotilla_problem{
               code!~"no_quorum|cluster_stuck|node_unreachable|node_not_ready|disk_low|certificate_expiring",
-              code!~"queue_without_workers|service_degraded|runs_parked|runs_paused|runs_failed"
+              code!~"queue_without_workers|service_degraded|runs_parked|runs_paused|runs_failed",
+              code!~"fleet_held|clock_skew|time_ahead"
             }
           )
         for: 5m

@@ -54,6 +54,7 @@ package final class GroupPause: Sendable {
                     }
                 }
             }
+            if mutated(.backsUpWithoutPause), captures != nil { end() }
             if let captures { return captures }
             try await core.loop.sleep(for: .milliseconds(1))
         }
@@ -62,7 +63,8 @@ package final class GroupPause: Sendable {
 
     /// Returns whether the groups have committed nothing since they were captured, by a linearizable read of each.
     package func confirm(_ captures: [Capture]) async -> Bool {
-        await withTaskGroup(of: Bool.self) { tasks in
+        if mutated(.backsUpWithoutPause) { return true }
+        return await withTaskGroup(of: Bool.self) { tasks in
             for capture in captures {
                 tasks.addTask { [group = capture.group, index = capture.index] in
                     let applied = try? await group.readState { _ in group.assumeOnLoop { $0.core.appliedIndex } }

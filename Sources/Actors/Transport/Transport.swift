@@ -26,7 +26,8 @@ public actor Transport: LoopConfined {
     var isRestarting = false
     /// The fleet's wall clock minus this node's monotonic clock.
     var agreedOffset: Int64?
-    var isClockSkewed = false
+    /// This machine's wall clock minus the fleet's.
+    var clockSkew: Int64 = 0
     private nonisolated let lastWrite: @Sendable () -> UInt64
     /// Rises whenever this node may have been silent without knowing it.
     private(set) var livenessEpoch: UInt64 = 1

@@ -1,5 +1,5 @@
 import FlotillaIO
-package import FlotillaRaft
+import FlotillaRaft
 
 // Nodes compare their wall clocks in hellos and heartbeats. Each clock is kept as an offset to this node's monotonic
 // clock, and the fleet's time is their median.
@@ -37,23 +37,16 @@ extension Transport {
         }
         (loop as? any NodeLoop)?.agreedClock.set(offset: others.isEmpty ? nil : agreedOffset)
         let skew = own &- (agreedOffset ?? own)
-        guard isClockSkewed != (skew.magnitude > AgreedClock.tolerance) else { return }
-        isClockSkewed.toggle()
-        guard isClockSkewed else { return logger.info("this node's clock agrees with the other nodes again") }
+        let isSkewed = skew.magnitude > AgreedClock.tolerance
+        guard (exchange(&clockSkew, with: skew).magnitude > AgreedClock.tolerance) != isSkewed else { return }
+        guard isSkewed else { return logger.info("this node's clock agrees with the other nodes again") }
         logger.warning(
             "this node's clock differs from the other nodes; it uses their time until the clock is corrected",
             ["seconds": "\(skew / 1_000_000_000)"])
     }
-
-    fileprivate var clockSkews: [NodeID: Int64] {
-        guard let agreedOffset else { return [:] }
-        var skews = peers.filter(\.value.isAlive).compactMapValues { $0.clockOffset.map { $0 &- agreedOffset } }
-        skews[me.node] = offset(of: loop.machineTime.nanoseconds) &- agreedOffset
-        return skews
-    }
 }
 
 extension NodeCore {
-    /// How far the clock of each reachable node is ahead of the fleet's time, in nanoseconds. Loop only.
-    package var clockSkews: [NodeID: Int64] { transport.assumeOnLoop { $0.clockSkews } }
+    /// How far this node's clock is ahead of the fleet's time, in nanoseconds. Loop only.
+    package var clockSkew: Int64 { transport.assumeOnLoop { $0.clockSkew } }
 }

@@ -33,7 +33,10 @@ extension Metrics {
             UInt64(facts.queues.count - queues.count))
     }
 
-    static func addDiskAndFailures(_ figures: FleetFigures, to page: inout MetricsPage) {
+    static func addMachine(_ figures: FleetFigures, to page: inout MetricsPage) {
+        page.family(
+            "flotilla_clock_skew_seconds", .gauge, "How far this node's clock is ahead of the majority's.",
+            [.init(value: "\(figures.clockSkewSeconds)")])
         if let size = figures.diskSize, let left = figures.diskLeft {
             page.gauge("flotilla_disk_size_bytes", "The size of the disk with this node's data.", size)
             page.gauge("flotilla_disk_free_bytes", "The free space on the disk with this node's data.", left)

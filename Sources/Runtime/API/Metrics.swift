@@ -51,7 +51,7 @@ package enum Metrics {
             "flotilla_groups_omitted", "Groups of this node that the figures above leave out.",
             UInt64(status.groups.count - groups.count))
         add(figures, to: &page)
-        addDiskAndFailures(figures, to: &page)
+        addMachine(figures, to: &page)
         for counter in counters { page.counter("flotilla_\(counter.name)_total", counter.help, counter.value) }
         return page.text
     }

@@ -31,6 +31,7 @@ extension NodeServices {
                     quorumRounds: report.quorumRounds, quorumTime: report.quorumTime))
         }
         figures.certificateSeconds = certificateSeconds
+        figures.clockSkewSeconds = await clockReadings().skew
         let disk = disk
         (figures.diskSize, figures.diskLeft) = (disk?.size, disk?.left)
         figures.failures = failedRuns.totals
@@ -46,6 +47,8 @@ extension NodeServices {
         (machine.diskSize, machine.diskLeft) = (disk?.size, disk?.left)
         machine.recentFailures = failedRuns.recent
         machine.certificateSeconds = certificateSeconds
+        let clocks = await clockReadings()
+        (machine.clockSkewSeconds, machine.timeAheadSeconds) = (clocks.skew, clocks.ahead)
         for group in core.hosted.all where group.identity.kind == .workflow {
             let led = try? await group.withState { ($0 as? WorkflowStateMachine)?.ledCheckpoints }
             guard let led, let report = try? await group.report() else { continue }

@@ -46,6 +46,15 @@ extension NodeServices {
         }
     }
 
+    /// In seconds, to the millisecond; see `MachineStatus`.
+    func clockReadings() async -> (skew: Double, ahead: Double) {
+        await core.onLoop { [core] in
+            let latest = core.hosted.all.map(\.appliedTime).max() ?? 0
+            let ahead = max(0, latest &- core.loop.wallNow.nanoseconds)
+            return (Double(core.clockSkew / 1_000_000) / 1_000, Double(ahead / 1_000_000) / 1_000)
+        }
+    }
+
     var resetTimeAnswer: NodeAnswer {
         NodeAnswer(to: ResetTime.self) { [core] request in try await core.hosted[request.group]?.resetTime() != nil }
     }

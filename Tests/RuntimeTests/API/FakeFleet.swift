@@ -1,6 +1,7 @@
 import FlotillaIO
 import FlotillaRaft
 
+@testable import FlotillaAPI
 @testable import FlotillaFleet
 @testable import FlotillaValues
 

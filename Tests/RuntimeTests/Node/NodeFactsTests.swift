@@ -228,7 +228,7 @@ struct NodeFactsTests {
 }
 
 extension SimulatedCluster {
-    fileprivate func page(_ path: String, on number: Int, query: [(String, String)] = []) async throws -> String {
+    func page(_ path: String, on number: Int, query: [(String, String)] = []) async throws -> String {
         let response = await HTTPAPI(node: try node(number)).respond(
             to: HTTPRequest(
                 method: "GET", path: path, segments: path.split(separator: "/").map(String.init), query: query))
@@ -241,7 +241,7 @@ extension SimulatedCluster {
     }
 
     /// The code and the subject of each problem.
-    fileprivate func problems(on node: Int) async throws -> [String] {
+    func problems(on node: Int) async throws -> [String] {
         let status = try await json("/v1/status", on: node, query: [("fleet", "1")])
         return try #require(status["fleet"]?["problems"]).elements.map {
             "\($0["code"]?.cell ?? "") \($0["subject"]?.cell ?? "")"

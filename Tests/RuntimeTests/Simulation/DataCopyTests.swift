@@ -4,7 +4,9 @@ import FlotillaSimulation
 import Testing
 
 @testable import FlotillaActors
+@testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
 

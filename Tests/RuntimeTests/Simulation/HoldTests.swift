@@ -4,9 +4,11 @@ import FlotillaRaft
 import FlotillaSimulation
 import Testing
 
+@testable import FlotillaAPI
 @testable import FlotillaFeatures
 @testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
 
@@ -65,6 +67,7 @@ import Testing
                 try await simulation.untilFormed()
                 await simulation.advance(by: .seconds(30))
                 #expect(effects.lines == before)
+                #expect(try await simulation.problems(on: 4) == ["fleet_held fleet"])
                 #expect(try await simulation.node(4).describe("run-0").info.status == .running)
 
                 try await simulation.node(4).resumeFleet()

@@ -4,7 +4,9 @@ import FlotillaSimulation
 import Testing
 
 @testable import FlotillaActors
+@testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
 
@@ -56,11 +58,13 @@ import Testing
             _ = try await simulation.submit(Self.nap, id: "long", input: 3_600)
             simulation.jumpWallClock(of: number, by: .seconds(seconds))
             try await checkNaps(simulation, "during")
-            let core = try await simulation.node(number % 3 + 1).running().core
-            let skews = await core.onLoop { core.clockSkews }.mapValues { ($0 + 500_000_000).flooredSeconds }
-            #expect(skews.filter { $0.value != 0 } == [NodeID(UInt64(number)): Int64(seconds)])
+            for asked in 1...3 { #expect(try await simulation.problems(on: asked) == ["clock_skew \(number)"]) }
+            let gauge = try await simulation.page("/metrics", on: number).firstMatch(
+                of: /\nflotilla_clock_skew_seconds (\S+)/)
+            #expect(gauge.flatMap { Double($0.1)?.rounded() } == Double(seconds))
             simulation.jumpWallClock(of: number, by: .seconds(-seconds))
             try await checkNaps(simulation, "after")
+            #expect(try await simulation.problems(on: 1) == [])
             #expect(try await simulation.node(1).describe("before-1").info.status == .completed)
             #expect(try await simulation.node(1).describe("long").info.status == .running)
             #expect(simulation.eventLog.contains("this node's clock differs from the other nodes"))
@@ -95,6 +99,7 @@ import Testing
             _ = try await simulation.submit(Self.timeout, id: "after", input: 30)
             await simulation.advance(by: .seconds(100))
             #expect(try await simulation.node(1).describe("after").info.status == .running)
+            #expect(try await simulation.problems(on: 1) == ["time_ahead fleet"])
 
             try await simulation.node(nodes).resetTime()
             let first = try await duration(of: "after", simulation)
@@ -102,6 +107,7 @@ import Testing
             #expect(first > .seconds(29) && first < .seconds(32))
             #expect(first + second > .seconds(89) && first + second < .seconds(95))
             try await checkNaps(simulation, "reset")
+            #expect(try await simulation.problems(on: 1) == [])
             for number in simulation.nodes { simulation.crash(number) }
             for number in simulation.nodes { simulation.restart(number) }
             try await simulation.untilFormed()
@@ -115,8 +121,4 @@ import Testing
         #expect(medianOffset(of: [900, 5], previous: 890) == 900)
         #expect(medianOffset(of: [900, 5], previous: nil) == 5)
     }
-}
-
-extension Int64 {
-    fileprivate var flooredSeconds: Int64 { Int64((Double(self) / 1e9).rounded(.down)) }
 }

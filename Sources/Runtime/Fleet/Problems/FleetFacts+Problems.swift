@@ -18,10 +18,13 @@ extension FleetFacts {
         case .clusterStuck: stuckClusters
         case .nodeUnreachable: unreachableNodes
         case .nodeNotReady: unreadyNodes
+        case .fleetHeld: hold
+        case .clockSkew: machines.compactMap(Self.skewedClock)
+        case .timeAhead: timeAhead
         case .diskLow: machines.compactMap(Self.lowDisk)
         case .certificateExpiring: machines.compactMap(Self.expiringCertificate)
         case .queueWithoutWorkers: queuesWithoutWorkers
-        case .serviceDegraded: degradedServices
+        case .serviceDegraded: view.state.isHeld ? [] : degradedServices
         case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
         case .runsPaused: heldRuns(code, \.paused, "paused")
         case .runsFailed: failedRuns
@@ -128,7 +131,41 @@ extension FleetFacts {
         }
     }
 
+    // MARK: Time
+
+    /// Clocks that are each within the tolerance can differ by twice as much.
+    private static let aheadSecondsMax = 10.0
+
+    private static func text(seconds: Double) -> String {
+        let (unit, name) =
+            [(86_400.0, "day"), (3_600, "hour"), (60, "minute")].first { abs(seconds) >= 2 * $0.0 } ?? (1, "second")
+        return counted(Int((abs(seconds) / unit).rounded()), name)
+    }
+
+    private static func skewedClock(_ machine: MachineStatus) -> FleetProblem? {
+        guard let skew = machine.clockSkewSeconds, abs(skew) * 1e9 > Double(AgreedClock.tolerance) else { return nil }
+        return FleetProblem(
+            .clockSkew, .warning, subject: "\(machine.node)",
+            "the clock of node \(machine.node) is \(text(seconds: skew)) \(skew > 0 ? "ahead of" : "behind") the others"
+        )
+    }
+
+    private var timeAhead: [FleetProblem] {
+        guard let seconds = machines.compactMap(\.timeAheadSeconds).max(), seconds > Self.aheadSecondsMax else {
+            return []
+        }
+        let message =
+            "the fleet's time is \(Self.text(seconds: seconds)) ahead of the clocks, so new timers fire that late"
+        return [FleetProblem(.timeAhead, .critical, subject: "fleet", message)]
+    }
+
     // MARK: Work
+
+    private var hold: [FleetProblem] {
+        guard view.state.isHeld else { return [] }
+        let message = "the fleet is on hold, and runs no steps, jobs, schedules or services"
+        return [FleetProblem(.fleetHeld, .warning, subject: "fleet", message)]
+    }
 
     private var queuesWithoutWorkers: [FleetProblem] {
         queues.filter { $0.waiting > 0 && $0.workers == 0 }.map {

@@ -15,6 +15,9 @@ package struct FleetProblem: Hashable, Sendable {
         case clusterStuck = "cluster_stuck"
         case nodeUnreachable = "node_unreachable"
         case nodeNotReady = "node_not_ready"
+        case fleetHeld = "fleet_held"
+        case clockSkew = "clock_skew"
+        case timeAhead = "time_ahead"
         case diskLow = "disk_low"
         case certificateExpiring = "certificate_expiring"
         case queueWithoutWorkers = "queue_without_workers"
@@ -56,6 +59,9 @@ extension FleetProblem.Code {
                 "Start the node or repair its network. If it is gone, run 'flotilla node remove'."
             )
         case .nodeNotReady: ("a-node-is-not-ready", "Wait until it has caught up. If it does not, read its log.")
+        case .fleetHeld: ("the-fleet-is-on-hold", "Run 'flotilla fleet resume' when its workflows may run.")
+        case .clockSkew: ("a-clock-is-wrong", "Correct the clock, and check the machine's time synchronization.")
+        case .timeAhead: ("the-time-is-ahead", "Check that the clocks are right, then run 'flotilla fleet reset-time'.")
         case .diskLow: ("a-disk-is-full", "Enlarge the disk, or delete finished runs with 'flotilla workflow prune'.")
         case .certificateExpiring:
             (

@@ -39,6 +39,8 @@ package struct FleetFigures: Sendable {
     package var workflows = 0
     /// For how many seconds the node's certificate is still good; nil without one.
     package var certificateSeconds: Int64?
+    /// See `MachineStatus.clockSkewSeconds`.
+    package var clockSkewSeconds = 0.0
     /// Of the disk with the node's data, in bytes; nil for a node without one.
     package var diskSize: UInt64?
     package var diskLeft: UInt64?

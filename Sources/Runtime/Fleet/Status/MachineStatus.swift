@@ -20,6 +20,10 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     /// Both are nil from earlier versions.
     package var isReady: Bool?
     package var recentFailures: [RecentFailures]?
+    /// How far its clock is ahead of the majority's; negative if it is behind.
+    package var clockSkewSeconds: Double?
+    /// How far the time of any of its groups is ahead of the majority's clocks.
+    package var timeAheadSeconds: Double?
 
     /// How the warning about an expiring certificate begins, in earlier versions too.
     package static let certificateWarningPrefix = "the node's certificate ("
