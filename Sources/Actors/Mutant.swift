@@ -97,8 +97,6 @@ package enum Mutant: String {
     case forgetsLostEntries
     /// 59: a node that comes back with older data than it had acknowledged is taken for itself
     case welcomesOlderData
-    /// A backup captures each group whenever its leader is asked, without a common instant.
-    case backsUpWithoutPause
     /// 60: a new file's directory is not synced
     case skipsDirectorySync
     /// 60: records of another segment, or of another place in it, are valid
@@ -161,6 +159,8 @@ package enum Mutant: String {
     case addsUnconfirmedMembers
     /// own: the rebalancer removes a lost voter before another has caught up
     case replacesVotersAtOnce
+    /// own: a backup captures each group whenever its leader is asked, without a common instant
+    case backsUpWithoutPause
 
     // MARK: Workflow semantics
     /// own: a step that is cancelled while it records an attempt throws an error that is not recorded

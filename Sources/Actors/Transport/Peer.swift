@@ -32,6 +32,8 @@ struct Peer {
     var featureLevel: UInt32 = 0
     /// Its wall clock minus this node's monotonic clock, as last heard.
     var clockOffset: Int64?
+    /// Since when its clock has seemed to be far behind `clockOffset`.
+    var clockBehindSince: MonotonicTime?
 
     /// Can transition to: dialing, then open; back to none when it closes.
     enum BulkState {

@@ -19,8 +19,16 @@ extension Transport {
 
     /// - Parameter time: 0 from a version that does not send it.
     func noteClock(of node: NodeID, _ time: Int64) {
-        guard time != 0, peers[node] != nil else { return }
-        peers[node]?.clockOffset = offset(of: time)
+        guard time != 0, let peer = peers[node] else { return }
+        let offset = offset(of: time)
+        if let known = peer.clockOffset, known &- offset > AgreedClock.tolerance {
+            // Heartbeats that were held up look like a clock that is behind, but they arrive in a burst.
+            let since = peer.clockBehindSince ?? loop.now
+            peers[node]?.clockBehindSince = since
+            guard since.duration(to: loop.now) >= .seconds(1) else { return }
+        }
+        peers[node]?.clockOffset = offset
+        peers[node]?.clockBehindSince = nil
     }
 
     func compareClocks() {

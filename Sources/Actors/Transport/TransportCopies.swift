@@ -40,8 +40,9 @@ extension Transport {
         guard !hello.isRolledBack || hello.boot <= seen.boot else { return nil }
         return Refusal(
             code: .rolledBack,
-            message: "all nodes were put back from copies, and \(hello.node) has an old copy: it restarts and follows "
-                + "\(me.node), which has the newest", boot: seen.boot)
+            message:
+                "\(hello.node) runs on an old copy of its data, like all peers of \(me.node). Unless it already has a "
+                + "leader, it restarts and follows \(me.node), which has the newest copy", boot: seen.boot)
     }
 
     /// Whether all other members have old copies, and this node can lead every group.

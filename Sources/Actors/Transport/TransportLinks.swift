@@ -270,6 +270,7 @@ extension Transport {
         peer.life = hello.life
         peer.featureLevel = hello.featureLevel
         peer.backoff = Backoff()
+        peer.clockOffset = nil
         // The epoch comes with the first heartbeat.
         peers[hello.node] = peer
         if let previous { links[previous]?.connection.close() }

@@ -78,8 +78,10 @@ struct Refusal: Error, Hashable, Sendable, CustomStringConvertible {
         /// Whether an operator should hear of it; the others are part of finding each other.
         var isWorthALine: Bool {
             switch self {
-            case .notReady, .replaced, .rolledBack: false
-            case .other, .wrongCluster, .duplicateNode, .protocolMismatch, .featureLevel, .olderBoot, .notMember: true
+            case .notReady, .replaced: false
+            case .other, .wrongCluster, .duplicateNode, .protocolMismatch, .featureLevel, .olderBoot, .notMember,
+                .rolledBack:
+                true
             }
         }
     }

@@ -79,8 +79,7 @@ struct NodeStart {
         }
         let recovered = try await enterCluster(core, &identity)
         machines.belong(to: identity)
-        await core.setRollbackHandler { [logger = configuration.logger] reason in
-            logger.warning(reason)
+        await core.setRollbackHandler { reason in
             var error = NodeError(.dataUnusable, "\(reason). Start the node again")
             error.needsRestart = true
             machines.fatalError.fulfill(error)

@@ -80,6 +80,7 @@ struct AccessTableTests {
             return Set(CertificateRole.allCases.map(Optional.some) + [nil])
         }
         if rule.path.hasPrefix("/v1/tokens") || rule.method == "PUT" && rule.path == "/v1/services" { return [.admin] }
+        if rule.path.hasPrefix("/v1/backups") { return [.admin] }
         if rule.method == "GET" || rule.path == "/v1/services/plan" { return [.reader, .writer, .operator, .admin] }
         let ofJobs = ["/v1/jobs", "/jobs"].contains { rule.path == $0 || rule.path.hasPrefix($0 + "/{id}") }
         if ofJobs {

@@ -210,7 +210,7 @@ import Testing
             simulation.restart(3)
             await simulation.advance(by: .seconds(15))
             #expect(try await simulation.node(3).status().ready == false)
-            #expect(simulation.eventLog.contains("this is an old copy of its data"))
+            #expect(simulation.eventLog.contains("runs on an old copy of its data"))
             // The others go on without it.
             #expect(try await simulation.submit(Self.counting, id: "meanwhile", input: 2).result() == 2)
             simulation.crash(3)

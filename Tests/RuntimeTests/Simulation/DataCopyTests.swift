@@ -78,6 +78,7 @@ import Testing
                 on: "/data", files: process.fileSystem, isForced: true, time: process.loop.wallNow, random: 7)
             process.end(.killed)
             _ = try await simulation.node(1).start(Self.order, id: "later", input: 0)
+            simulation.configure = { $0.join = [] }
             simulation.restart(3)
             await simulation.advance(by: .seconds(15))
 

@@ -95,7 +95,7 @@ import Testing
             _ = try await simulation.submit(Self.waits, id: "during", input: 30)
             await simulation.advance(by: .seconds(1))
             for number in simulation.nodes { simulation.jumpWallClock(of: number, by: Self.day * -40) }
-            await simulation.advance(by: .seconds(1))
+            await simulation.advance(by: .seconds(2))
             _ = try await simulation.submit(Self.timeout, id: "after", input: 30)
             await simulation.advance(by: .seconds(100))
             #expect(try await simulation.node(1).describe("after").info.status == .running)

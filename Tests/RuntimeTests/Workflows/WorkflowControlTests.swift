@@ -224,7 +224,8 @@ struct WorkflowControlTests {
             #expect(try await saw.wait())
             for node in [first, second] {
                 #expect(try await node.engine.describe("a").checkpoints.map(\.count) == count)
-                #expect(try await node.engine.checkpoints("n", of: "a", limit: 1_000).next == nil)
+                let last = try await node.engine.checkpoints("n", of: "a", from: count[0] - 1, limit: 10)
+                #expect(last.checkpoints.count == 1 && last.next == nil)
             }
         }
     }

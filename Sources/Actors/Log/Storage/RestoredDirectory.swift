@@ -16,7 +16,7 @@ package struct RestoredDirectory {
 
     private static let markName = "restore-unfinished"
 
-    package let path: String
+    private let path: String
     private let files: any FileSystem
 
     /// Takes a directory that is missing or empty.
@@ -68,8 +68,8 @@ package struct RestoredDirectory {
         let store = format.store(in: path, files: files)
         _ = try store.open()
         do {
-            try store.write(batch)
             try store.persistIdentity(identity)
+            try store.write(batch)
         } catch {
             try? store.close()
             throw error

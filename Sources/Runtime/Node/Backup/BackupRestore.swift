@@ -55,10 +55,6 @@ extension BackupContents {
                 replica: NodeStart.executionGroup, formatVersion: WorkflowSnapshot.formatVersion,
                 state: WorkflowSnapshot(runs.state, journal)),
         ]
-        let store = format.store(in: directory.path, files: environment.fileSystem)
-        _ = try store.open()
-        try store.persistIdentity(identity)
-        try store.close()
         try await directory.finish(
             as: identity, groups: groups, format: format,
             executor: WorkerExecutor(environment.bulkWorker, loop: environment.loop))

@@ -18,7 +18,9 @@ extension RunExecution {
         let ask = try begin("\(box.kind)", box.name, counter: .asks, countedAs: box.text)
         defer { finish("\(box.kind)", box.name) }
         let record = RecordKey(.receipt, ask)
-        if let deadline = recorded.messages?.asks[ask]?.deadline { limit?.keep(deadline) }
+        if let known = recorded.messages?.asks[ask], let deadline = known.deadline, !isAhead(known.recordedAt) {
+            limit?.keep(deadline)
+        }
         let reply = try await self.ask(record, .wait) { [self] in
             let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
             if hasEnd { return waitForEnd(of: ask, within: left) }

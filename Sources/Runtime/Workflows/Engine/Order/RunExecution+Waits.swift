@@ -86,7 +86,7 @@ extension RunExecution {
     }
 
     /// Whether a wait began while the group's time was ahead. Proposing it again lets the group correct its deadline.
-    private func isAhead(_ start: Int64) -> Bool {
+    func isAhead(_ start: Int64) -> Bool {
         start &- environment.loop.wallNow.nanoseconds > AgreedClock.tolerance
             && environment.context.featureLevel.agreed >= FeatureLevel.operations
     }
