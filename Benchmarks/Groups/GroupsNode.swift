@@ -56,7 +56,7 @@ enum GroupsNode {
         let states = try await snapshots.open(for: recovered)
         let checkpoints = CheckpointJournal(inMemoryOn: bulkWorker, loop: loop)
         let duties = LeaderDuties(
-            executorTimeout: .seconds(1), retention: WorkflowRetention(), limits: WorkflowLimits())
+            executorTimeout: .seconds(1), retention: RetentionPolicy(), limits: WorkflowLimits())
         var registry = StateMachineRegistry()
         registry.register(.benchmark) { _ in Ballast(Ballast.View(blocks: [])) }
         let types = WorkflowTypeSets()

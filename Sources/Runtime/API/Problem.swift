@@ -45,6 +45,9 @@ package struct Problem: Error, Hashable, Sendable {
     package static func conflict(_ detail: String) -> Problem {
         Problem("conflict", "The id is taken", status: 409, detail)
     }
+    package static func alreadyRun(_ detail: String) -> Problem {
+        Problem("already-run", "The id has already run", status: 409, detail)
+    }
     package static func wrongState(_ detail: String) -> Problem {
         Problem("wrong-state", "The workflow's state does not allow it", status: 409, detail)
     }

@@ -25,6 +25,7 @@ extension Problem {
         case .notFound where error.message.contains("workflow"):
             self = .notFound("\(error.message); GET /v1/workflows lists them")
         case .notFound: self = .notFound(error.message)
+        case .conflict where error.hasAlreadyRun: self = .alreadyRun(error.message)
         case .conflict: self = .conflict(error.message)
         case .wrongState, .messageOutOfOrder, .alreadyCompleted: self = .wrongState(error.message)
         case .unknownQuery, .unknownMethod: self = .notFound(error.message)

@@ -99,7 +99,7 @@ enum HistoryCommands {
     private static let prune = Subcommand(
         description: CommandDescription(
             "flotilla workflow prune",
-            summary: "Removes a workflow that has ended, or many, with all that they recorded.",
+            summary: "Removes a workflow that has ended, or many, with all that they recorded, and frees their IDs.",
             arguments: ["[ID]"],
             options: [
                 .flag("finished", "all that have ended, instead of one; the next two say which to keep"),

@@ -23,9 +23,6 @@ enum NodeRunCommand {
             .value(
                 "storage", "FORMAT", "how --data keeps the log: log, or rocksdb (default: what is there, else log)"),
             .value(
-                "keep-finished", "DURATION|N|forever",
-                "how long workflows are kept after their end, or how many (default: 30d and 100000)"),
-            .value(
                 "executor-timeout", "DURATION",
                 "a node that was silent for this long loses the workflows that it runs, where this one leads "
                     + "(default: 1s)"),
@@ -74,7 +71,7 @@ enum NodeRunCommand {
                 "trace, debug, info, notice, warning, error or critical (default: info)"),
             NodeSettings.option,
         ] + AccessOptions.options + PayloadOptions.options + AdmissionOptions.options
-            + JobOptions.options
+            + RetentionOptions.options + JobOptions.options
             + PolicyCommands.options.map { .value($0.name, $0.placeholder ?? "", "with --bootstrap: \($0.help)") })
 
     static func subcommand(workflows: [any RegisterableWorkflow], services: [FleetService]) -> Subcommand {
@@ -134,7 +131,7 @@ enum NodeRunCommand {
         configuration.admission = try AdmissionOptions.limits(options)
         configuration.jobs = try JobOptions.settings(options)
         configuration.runsPrograms = options.has("programs")
-        if let text = options.string("keep-finished") { configuration.retention = try retention(text, options) }
+        try RetentionOptions.apply(options, to: &configuration)
         if let payloadFileLimit { configuration.payloadFileLimit = Int(payloadFileLimit) }
         configuration.advertise = options.string("advertise")
         configuration.clients = options.string("clients")
@@ -200,15 +197,6 @@ enum NodeRunCommand {
             throw options.fail("\(error.field.option): \(error.message)")
         }
         return policy
-    }
-
-    private static func retention(_ text: String, _ options: ParsedOptions) throws(UsageError) -> WorkflowRetention {
-        if text == "forever" { return .forever }
-        if let count = Int(text), count >= 0 { return WorkflowRetention(age: nil, count: count) }
-        guard let age = DurationText.parse(text, limit: DurationText.ageLimit) else {
-            throw options.fail("--keep-finished \(text): write 12h or 7d (3650d at most), a number, or forever")
-        }
-        return WorkflowRetention(age: age, count: nil)
     }
 
     private static func run(

@@ -30,7 +30,7 @@ package final class LeaderDuties: Sendable {
     /// - Parameters:
     ///   - executorTimeout: a node that was silent for longer loses its runs.
     ///   - limits: say how many runs one command removes, and how much stays in memory of those that have ended.
-    package init(executorTimeout: Duration, retention: WorkflowRetention, limits: WorkflowLimits) {
+    package init(executorTimeout: Duration, retention: RetentionPolicy, limits: WorkflowLimits) {
         self.executorTimeout = executorTimeout
         self.retention = RetentionKeeper(
             retention, portion: limits.prunePortion, bytesInMemory: limits.endedBytesInMemory)
@@ -106,7 +106,8 @@ package final class LeaderDuties: Sendable {
                     || !members.isEmpty && !members.contains(executor.node) || isSilent(executor.node, core)
                     || executor.ownedRuns > 0 && isReplaced(executor)
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
-            let duty = retention.duty(in: machine, of: id, now: core.loop.now, wallNow: core.loop.wallNow)
+            let duty = retention.duty(
+                in: machine, of: id, level: core.featureLevel.agreed, now: core.loop.now, wallNow: core.loop.wallNow)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
             let assigning =
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing

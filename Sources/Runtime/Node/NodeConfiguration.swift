@@ -95,7 +95,29 @@ public struct NodeConfiguration: Sendable {
     /// the same store.
     public var payloadStore: (any PayloadStore)?
     /// The maximum age and number of the finished runs that are retained.
-    public var retention = WorkflowRetention()
+    ///
+    /// Setting it, or one of its limits, makes the default of `idWindow` zero.
+    public var retention = WorkflowRetention() {
+        didSet { isRetentionSet = true }
+    }
+    /// The maximum age and number of the failed runs and dead jobs that are retained. Nil uses the limits of `retention`.
+    ///
+    /// They are always counted separately, so successful runs never evict them.
+    public var failedRetention: WorkflowRetention?
+    /// How long a workflow ID is remembered after retention has removed its run.
+    ///
+    /// Starting a remembered ID fails with an error whose `hasAlreadyRun` is true. The default is 24 hours, or zero if you
+    /// have set `retention`. A change applies to the runs that are removed afterwards.
+    public var idWindow: Duration {
+        get { chosenIDWindow ?? (isRetentionSet ? .zero : RetentionPolicy().idWindow) }
+        set { chosenIDWindow = newValue }
+    }
+    /// The maximum number of remembered IDs per execution cluster. The default is 2,000,000, at up to 64 bytes each.
+    ///
+    /// Above it, the oldest IDs are forgotten before their window ends.
+    public var rememberedIDsMax = RetentionPolicy().rememberedIDsMax
+    private var isRetentionSet = false
+    private var chosenIDWindow: Duration?
     /// The settings of this node's Raft groups, such as the election timeout.
     public var groups = GroupSettings()
     /// Receives the node's log lines. It can be called from any thread.
@@ -143,6 +165,12 @@ public struct NodeConfiguration: Sendable {
         return payloads
     }
 
+    var retentionPolicy: RetentionPolicy {
+        RetentionPolicy(
+            finished: retention, failed: failedRetention ?? retention, idWindow: idWindow,
+            rememberedIDsMax: rememberedIDsMax)
+    }
+
     var nodeLabels: [NodeLabel] { labels.map { NodeLabel($0.key, $0.value) }.sorted() }
 
     func validate() throws {
@@ -171,6 +199,7 @@ public struct NodeConfiguration: Sendable {
                 throw NodeError(.invalidConfiguration, "the collector: \(error.message)")
             }
         }
+        if let problem = retentionPolicy.problem { throw NodeError(.invalidConfiguration, problem) }
         if let problem = jobs.problem { throw NodeError(.invalidConfiguration, problem) }
         if let problem = admission.problem { throw NodeError(.invalidConfiguration, problem) }
         for (key, value) in labels where !(1...128).contains(key.utf8.count) || value.utf8.count > 256 {

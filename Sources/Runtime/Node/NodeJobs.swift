@@ -24,7 +24,7 @@ public struct Jobs: Sendable {
     /// This method returns after the job is durable on a quorum.
     /// - Parameter id: the job's ID, 1 to 190 bytes without "@". Nil generates an ID.
     /// - Throws: `WorkflowError` with `invalidInput` if the job is invalid, `conflict` if the ID belongs to a different
-    ///   job, or `tooManyWorkflows` if there are too many unfinished jobs.
+    ///   job or has already run (`WorkflowError.hasAlreadyRun`), or `tooManyWorkflows` if there are too many unfinished jobs.
     @discardableResult
     public func create(_ job: Job, id: String? = nil, trace: TraceContext? = nil) async throws -> JobDescription {
         try await node.createJob(job, id: id, trace: trace).job

@@ -56,7 +56,7 @@ struct NodeStart {
         let machines = GroupMachines(
             level: level, checkpoints: store.checkpoints,
             duties: LeaderDuties(
-                executorTimeout: configuration.executorFailureTimeout, retention: configuration.retention,
+                executorTimeout: configuration.executorFailureTimeout, retention: configuration.retentionPolicy,
                 limits: configuration.limits))
         var parts = NodeCore.Parts(
             identity: identity, boot: store.boot, address: configuration.advertise ?? configuration.listen,

@@ -19,8 +19,9 @@ extension Node {
     ///   - attributes: keys and values by which you can filter lists. `WorkflowContext.setAttributes` changes them.
     ///   - trace: the caller's trace context. It is stored with the run, whose steps and children join the trace
     ///     (`StepContext.trace`).
-    /// - Throws: `WorkflowError` with `conflict` if the ID belongs to a run with a different input, or with another
-    ///   code and a message that says what to do; `NodeError` if the node has stopped.
+    /// - Throws: `WorkflowError` with `conflict` if the ID belongs to a run with a different input, or if it has already
+    ///   run (`WorkflowError.hasAlreadyRun`); with another code and a message that says what to do; `NodeError` if the
+    ///   node has stopped.
     @discardableResult
     public func start<Input, Output>(
         _ workflow: Workflow<Input, Output>, id: String, input: Input, attributes: [String: String] = [:],
@@ -135,10 +136,12 @@ extension Node {
     }
 
     /// Deletes a finished run and its history. Its workflow ID can then be reused.
+    ///
+    /// If retention has already removed the run, this frees the remembered ID.
     /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the run has not finished.
     public func prune(_ id: String) async throws { _ = try await router.perform(PruneRun(id: id), on: id) }
 
-    /// Deletes the finished runs that `retention` does not keep.
+    /// Deletes the finished runs that `retention` does not keep. Their workflow IDs can then be reused.
     ///
     /// Runs are deleted in batches, so that other work is not blocked. The cluster also prunes automatically, according
     /// to `NodeConfiguration.retention`.

@@ -130,7 +130,7 @@ extension WorkflowRouter {
                 do {
                     _ = try await start(
                         WorkflowStart(shared.type, version: shared.version, input: shared.input), id: shared.id)
-                } catch let error as WorkflowError where error.code == .conflict {}
+                } catch let error as WorkflowError where error.code == .conflict && !error.hasAlreadyRun {}
             }
         }
     }

@@ -71,6 +71,7 @@ extension WorkflowRouter {
                 if let started = try await startAtHome(request, wantsInfo: wantsInfo) { return started }
             } catch let error as WorkflowError where error.code == .conflict || error.code == .unknownWorkflow {
                 // The ID's run may have an older version, or a new home may not know its members' workflows yet.
+                if error.hasAlreadyRun { throw error }
             }
         }
         placed.search.deadline = core.loop.now.advanced(by: Self.patience)

@@ -14,6 +14,7 @@ package struct WorkflowSnapshot: SnapshotView {
     private let knownTypes: Set<WorkflowType>
     private let startCount: UInt64
     private let transfers: Transfers
+    private let rememberedIDs: RememberedIDs
     private let checkpoints: CheckpointJournal
 
     package init(_ state: WorkflowState, _ checkpoints: CheckpointJournal) {
@@ -23,6 +24,7 @@ package struct WorkflowSnapshot: SnapshotView {
         knownTypes = state.knownTypes
         startCount = state.startCount
         transfers = state.transfers
+        rememberedIDs = state.rememberedIDs
     }
 
     package func prepare() throws(LogError) { try checkpoints.sync() }
@@ -51,6 +53,7 @@ package struct WorkflowSnapshot: SnapshotView {
         }
         writer.varint(4, startCount)
         writer.message(5) { transfers.write(to: &$0) }
+        if !rememberedIDs.isBlank { writer.message(6) { rememberedIDs.write(to: &$0) } }
         return writer.bytes
     }
 
@@ -96,6 +99,9 @@ extension WorkflowState {
             case 5:
                 var inner = try reader.message()
                 transfers = try Transfers(from: &inner)
+            case 6:
+                var inner = try reader.message()
+                rememberedIDs = try RememberedIDs(from: &inner)
             default: throw reader.unknownField(in: "the state")
             }
         }

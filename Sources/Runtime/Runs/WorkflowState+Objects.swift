@@ -11,9 +11,11 @@ package enum ObjectNames {
 }
 
 extension Run {
-    package func isObjectWithRecordedState(_ key: RunKey) -> Bool {
+    package func isObjectWithRecordedState(_ key: RunKey) -> Bool { semantics == .v2 && isObject(key) }
+
+    func isObject(_ key: RunKey) -> Bool {
         let name = type.name.utf8
-        return semantics == .v2 && name.starts(with: ObjectNames.typePrefix.utf8)
+        return name.starts(with: ObjectNames.typePrefix.utf8)
             && key.workflowID.text.utf8.starts(with: Array(name) + [UInt8(ascii: "/")])
     }
 }

@@ -14,6 +14,8 @@ package struct WorkflowState: Sendable {
     package var startCount: UInt64 = 0
     /// Runs on their way to other groups and from there, addresses of runs that are elsewhere, and the seal.
     package var transfers = Transfers()
+    /// The IDs of runs that retention has removed.
+    package var rememberedIDs = RememberedIDs()
 
     // MARK: Computed
 
@@ -22,7 +24,7 @@ package struct WorkflowState: Sendable {
     /// Finds runs by status, type, attribute and ID prefix.
     package private(set) var index = RunIndex()
     /// The runs that have ended, the first first.
-    package private(set) var finished = OrderedMap<FinishPosition, RunKey>()
+    package private(set) var finished = FinishedRuns()
     /// Ended runs with something large in the state, in the same order, and how much that is.
     package private(set) var archivable = OrderedMap<FinishPosition, (key: RunKey, bytes: Int)>()
     package private(set) var archivableBytes = 0
@@ -105,6 +107,8 @@ package struct WorkflowChanges: Sendable {
     package var deliveries = false
     /// A run has something in its outbox.
     package var outbox = false
+    /// The next expiry or the number of remembered IDs may have changed.
+    package var rememberedIDs = false
     /// Changes to the history of checkpoints, in their order.
     package var checkpoints: [CheckpointChange] = []
 
@@ -176,7 +180,7 @@ extension WorkflowState {
         case .paused: if run.traps != nil { setAside.insert(run.sequence) }
         case .completed, .failed, .terminated, .cancelled, .continued:
             guard let position = FinishPosition(run) else { break }
-            finished.insert(key, for: position)
+            finished.insert(key, run.status, at: position)
             let bytes = run.archivableBytes
             guard bytes > 0 else { break }
             archivable.insert((key, bytes), for: position)
@@ -191,7 +195,7 @@ extension WorkflowState {
         assignments.remove(run, key)
         setAside.remove(run.sequence)
         guard let position = FinishPosition(run) else { return }
-        finished.remove(position)
+        finished.remove(run.status, at: position)
         forgetArchivable(position)
     }
 
@@ -241,6 +245,7 @@ extension WorkflowState {
         excerpt.knownTypes = knownTypes
         excerpt.startCount = startCount
         excerpt.transfers = transfers
+        excerpt.rememberedIDs = rememberedIDs
         for key in keys {
             if let run = runs[key] { excerpt.restore(run, for: key) }
         }
@@ -250,9 +255,10 @@ extension WorkflowState {
     }
 
     /// Removes a run that has ended, and the history of its checkpoints.
+    /// - Parameter expiry: nil frees its ID.
     /// - Returns: how many things it had recorded.
     @discardableResult
-    package mutating func remove(_ key: RunKey, group: GroupID) -> Int {
+    package mutating func remove(_ key: RunKey, group: GroupID, rememberingUntil expiry: UInt32? = nil) -> Int {
         guard let run = runs.remove(key), run.status.isFinished, !run.hasUndeliveredMessages else {
             preconditionFailure("run \(key) is not there, or has not ended")
         }
@@ -264,6 +270,7 @@ extension WorkflowState {
         }
         changes.runs.append(key)
         leaveRelease(run, key)
+        if let expiry { remember(run, key, until: expiry) }
         // Nothing may be left but to seal the group.
         if runs.count == 0 { changes.deliveries = true }
         return Int(clamping: run.stepCount) + run.attempts.count + run.timers.count + run.checkpoints.count

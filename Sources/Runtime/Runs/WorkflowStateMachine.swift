@@ -51,7 +51,7 @@ public final class WorkflowStateMachine: StateMachine {
 
     deinit {
         // A replica is removed on the loop, where freeing a large state would stall the other groups.
-        guard state.runs.count > 10_000 else { return }
+        guard state.runs.count > 10_000 || state.rememberedIDs.count > 100_000 else { return }
         let last = Lock<WorkflowState?>(state)
         state = WorkflowState()
         checkpoints.append {
@@ -137,7 +137,7 @@ public final class WorkflowStateMachine: StateMachine {
         if isLeader, changes.outbox { outbox(group) }
         // A seal changes no run, and is to be reported all the same.
         let isSealed = changes.deliveries && state.transfers.sealEpoch != nil
-        if isLeader, isSealed || !changes.isEmpty { attention(group) }
+        if isLeader, isSealed || changes.rememberedIDs || !changes.isEmpty { attention(group) }
         if !changes.records.isEmpty { observer?.runsDidRecord(changes, in: self) }
         guard !changes.isEmpty else { return }
         observer?.workflowsDidChange(changes, in: self)
@@ -189,7 +189,9 @@ public final class WorkflowStateMachine: StateMachine {
         state.shareTypes(in: types)
         activity = RunActivity(isWhole: false)
         if isLeader { callAttention() }
-        guard before.runs.count > 0 || !before.transfers.outgoing.isEmpty else { return }
+        guard before.runs.count > 0 || !before.transfers.outgoing.isEmpty || before.rememberedIDs.count > 0 else {
+            return
+        }
         // The log will not tell this node to remove what the others removed meanwhile. The journal's worker compares the
         // states, and frees the old one.
         checkpoints.append { [group, runs = state.runs, transfers = state.transfers] in

@@ -59,7 +59,7 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
         case inputTooLarge
         /// The input is not valid JSON, or an argument is invalid.
         case invalidInput
-        /// The ID belongs to a run with a different type, version or input.
+        /// The ID belongs to a run with a different type, version or input, or it has already run: see `hasAlreadyRun`.
         case conflict
         /// No node ever registered this type and version.
         case unknownWorkflow
@@ -129,6 +129,24 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
         var error = self
         error.isPermanent = true
         return error
+    }
+
+    /// Whether this `conflict` says that the ID has already run, and that retention has removed the run.
+    ///
+    /// Nothing was started. The earlier run's input and outcome are no longer known. See `NodeConfiguration.idWindow`.
+    public var hasAlreadyRun: Bool { code == .conflict && failure?.type == Self.alreadyRunType }
+
+    /// The mark is a `failure`, because that travels between nodes and to clients of all versions.
+    private static let alreadyRunType = "AlreadyRun"
+
+    package static func alreadyRun(message: String) -> WorkflowError {
+        WorkflowError(.conflict, message, failure: WorkflowFailure(type: alreadyRunType, message: message))
+    }
+
+    package static func alreadyRun(_ id: String) -> WorkflowError {
+        alreadyRun(
+            message: "workflow '\(id)' has already run, and retention has removed it; "
+                + "choose another ID, or prune this one to run it again")
     }
 
     /// The suggested delay before you retry the request, or nil if the error is not transient.

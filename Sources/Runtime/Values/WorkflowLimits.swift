@@ -47,7 +47,7 @@ public struct WorkflowLimits: Hashable, Sendable {
     public var progressInterval: Duration = .seconds(1)
 
     /// Runs that one command removes. With ten ticks a second a leader removes ten times as many, which keeps up with
-    /// whatever a group can run, and holds up its loop for about a millisecond each.
+    /// whatever a group can run, and holds up its loop for a few milliseconds each.
     package var prunePortion = 1_000
 
     /// Creates the default limits.

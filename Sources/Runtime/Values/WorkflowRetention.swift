@@ -1,7 +1,7 @@
 /// The retention policy for finished runs.
 ///
-/// Runs outside the policy are deleted with their history. They can no longer be found, and their workflow IDs can be
-/// reused.
+/// Runs outside the policy are deleted with their history. They can no longer be found. Their workflow IDs can be
+/// reused after `NodeConfiguration.idWindow`, or immediately if you pruned the runs yourself.
 ///
 /// The leader of the workflows' group applies its own configuration, so give all nodes the same policy. Ages are
 /// measured by the group's clock, which is the highest wall-clock time that any node has reported to the group.

@@ -119,6 +119,13 @@ struct HTTPAPITests {
         #expect(answer.json["detail"]?.text?.contains("because") == true)
     }
 
+    @Test("an ID that has already run answers 409 with a problem type of its own")
+    func alreadyRun() async throws {
+        let node = FakeNode(.init(start: .failure(WorkflowError.alreadyRun("a"))))
+        let answer = try await ask(node, "POST", "/v1/workflows", body: #"{"type":"t"}"#)
+        #expect(answer.status == 409 && answer.json["type"]?.text == "urn:flotilla:already-run")
+    }
+
     @Test("an error that nobody foresaw answers 500, not silence")
     func unforeseen() async throws {
         struct Odd: Error {}

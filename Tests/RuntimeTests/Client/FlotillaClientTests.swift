@@ -49,6 +49,23 @@ struct FlotillaClientTests {
         }
     }
 
+    @Test("a client learns that an ID has already run after retention has removed its run")
+    func alreadyRun() async throws {
+        var configuration = Self.configuration()
+        configuration.retention.count = 0
+        configuration.idWindow = .hours(1)
+        try await withNode(configuration, workflows: [Self.doubling]) { node async throws in
+            let address = try #require(try await node.clientAddress())
+            try await withFlotillaClient([address]) { client in
+                _ = try await client.start(Self.doubling, id: "a", input: 1)
+                let error = await #expect(throws: WorkflowError.self) {
+                    while try await client.start(Self.doubling, id: "a", input: 1).started.existed {}
+                }
+                #expect(error?.code == .conflict && error?.hasAlreadyRun == true)
+            }
+        }
+    }
+
     @Test("a thousand requests are under way over one connection, and each gets its own answer")
     func pipelined() async throws {
         try await Self.withNodeAndClient { _, client in

@@ -48,6 +48,24 @@ struct NodeRunCommandTests {
         #expect(try configuration(words + "50").retention == WorkflowRetention(age: nil, count: 50))
         #expect(try configuration(words + "forever").retention == .forever)
         #expect(try configuration("--id 1 --listen a:1 --memory").retention == WorkflowRetention())
+        for both in ["7d,50", "50,7d"] {
+            #expect(try configuration(words + both).retention == WorkflowRetention(age: .days(7), count: 50))
+        }
+    }
+
+    @Test("IDs are remembered for a day unless --keep-finished is given alone, and failures follow its limits")
+    func retentionDefaults() throws {
+        func policy(_ words: String) throws -> RetentionPolicy {
+            try configuration("--id 1 --listen a:1 --memory" + words).retentionPolicy
+        }
+        let fifty = WorkflowRetention(age: nil, count: 50)
+        #expect(try policy("") == RetentionPolicy(idWindow: .hours(24), rememberedIDsMax: 2_000_000))
+        #expect(try policy(" --keep-finished 50") == RetentionPolicy(finished: fifty, failed: fifty, idWindow: .zero))
+        #expect(try policy(" --keep-failed 50") == RetentionPolicy(failed: fifty))
+        #expect(try policy(" --id-window 0") == RetentionPolicy(idWindow: .zero))
+        #expect(
+            try policy(" --id-window 2h --keep-finished 50 --keep-failed forever --max-remembered-ids 9")
+                == RetentionPolicy(finished: fifty, failed: .forever, idWindow: .hours(2), rememberedIDsMax: 9))
     }
 
     @Test("what the node takes on is taken as it is named")
@@ -122,6 +140,9 @@ struct NodeRunCommandTests {
             ("--id 1 --listen a:1 --memory --bootstrap --log-level loud", "--log-level loud"),
             ("--id 1 --listen a:1 --data d --storage paper", "paper is no format"),
             ("--id 1 --listen a:1 --memory --keep-finished soon", "--keep-finished soon"),
+            ("--id 1 --listen a:1 --memory --keep-finished 1d,2d", "--keep-finished 1d,2d"),
+            ("--id 1 --listen a:1 --memory --keep-failed 5,", "--keep-failed 5,"),
+            ("--id 1 --listen a:1 --memory --id-window 24", "--id-window 24"),
             ("--id 1 --listen a:1 --memory --storage log", "exclude each other"),
             ("--id 1 --listen a:1 --memory --executor-timeout 5ms", "--executor-timeout 5ms: write 300ms"),
             ("--id 1 --listen a:1 --data d --payload-file-limit none", "--payload-file-limit none: not a number"),

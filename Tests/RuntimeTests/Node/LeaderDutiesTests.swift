@@ -12,7 +12,7 @@ import Testing
     )
     func turns() {
         let duties = LeaderDuties(
-            executorTimeout: .seconds(1), retention: WorkflowRetention(), limits: WorkflowLimits())
+            executorTimeout: .seconds(1), retention: RetentionPolicy(), limits: WorkflowLimits())
         let groups = (1...1_000).map { GroupID($0) }
         for group in groups { duties.note(group) }
         var looked: [GroupID] = []

@@ -38,6 +38,19 @@ import Testing
         #expect(PosixFileSystem().exists(directory + "/log"))
     }
 
+    @Test("setting a retention limit turns the ID window off unless that is set too, and negative values are refused")
+    func retention() throws {
+        var configuration = NodeConfiguration(listen: "127.0.0.1:0", data: .memory)
+        #expect(configuration.idWindow == .hours(24))
+        var chosen = configuration
+        chosen.idWindow = .hours(1)
+        (configuration.retention.count, chosen.retention.count) = (5, 5)
+        #expect(configuration.idWindow == .zero && chosen.idWindow == .hours(1))
+        chosen.rememberedIDsMax = -1
+        let error = #expect(throws: NodeError.self) { try chosen.validate() }
+        #expect(error?.message == "rememberedIDsMax must not be negative")
+    }
+
     @Test("a limit for results or inputs that no command can hold is refused by name, with the number that one can")
     func tooLargeLimits() throws {
         for path in [\NodeConfiguration.limits.resultBytesMax, \.limits.inputBytesMax] {

@@ -24,6 +24,24 @@ struct RunMigratorSlotTests {
         #expect(world.proposals == proposals && proposals == 1)
     }
 
+    @Test("remembered IDs follow their slots in portions, whatever is lost on the way")
+    func rememberedIDs() async throws {
+        for seed in Simulation.seeds(2) {
+            let world = try MemoryWorld(clusters: 3, seed: seed, lossShare: 12)
+            let keys = (0..<5_000).map { RunKey("default", id($0)) }
+            let ids = keys.map { RememberedID(fingerprint: .init($0), expiry: 100) }
+            try world[world.group(1)].apply(.handOverIDs(epoch: 1, ids))
+            try await world.settle()
+            try world.moveSlots(of: 1, to: [2, 3])
+            try await world.settle()
+            #expect(world[world.group(1)].state.holdings == nil, "seed \(seed)")
+            #expect(world.groups.map(\.state.rememberedIDs.count).reduce(0, +) == keys.count, "seed \(seed)")
+            let view = world.view
+            let lost = keys.filter { !world[view.slots[$0.slot].home].state.rememberedIDs.contains($0, at: 0) }
+            #expect(lost.isEmpty, "seed \(seed)")
+        }
+    }
+
     @Test("slots whose next home is no more go to the one behind it")
     func destroyedHome() async throws {
         let world = try await MemoryWorld.withRuns(clusters: 3)

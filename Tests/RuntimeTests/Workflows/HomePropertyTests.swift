@@ -24,6 +24,7 @@ private struct World {
 
     static let ids = (0..<5).map { "w\($0)" }
 
+    let seed: UInt64
     var random: SeededGenerator
     var groups: [TransferBench]
     var map = SlotMap()
@@ -37,8 +38,14 @@ private struct World {
     var begun: Set<RunID> = []
     let numbers: [Int]
     var isDisturbed = true
+    /// Whether retention removes runs too.
+    var hasRetention = false
+    /// IDs whose runs retention has removed, and that were not pruned since.
+    var spent: Set<String> = []
+    var spentCount = 0
 
     init(seed: UInt64) throws {
+        self.seed = seed
         random = SeededGenerator(seed: seed)
         numbers = Array(Set(Self.ids.map { RunKey("default", $0).slot })).sorted()
         groups = []
@@ -61,11 +68,20 @@ private struct World {
             sent[Int.random(in: 0..<400, using: &random)] = (group, operation)
         }
         groups[group].bench.time = max(groups[group].bench.time, time)
-        let before = Set(groups[group].state.runs.inStartOrder().map(\.run.runID))
+        let earlier = Array(groups[group].state.runs.inStartOrder())
+        let before = Set(earlier.map(\.run.runID))
         let answer = try groups[group].bench.apply([operation], epoch: epoch)
         if case .startRun = operation {
-            for (_, run) in groups[group].state.runs.inStartOrder() where !before.contains(run.runID) {
+            for (key, run) in groups[group].state.runs.inStartOrder() where !before.contains(run.runID) {
+                try #require(!spent.contains(key.workflowID.text), "seed \(seed): \(key) runs again")
                 begun.insert(run.runID)
+            }
+        }
+        if case .applyRetention = operation {
+            for (key, run) in earlier where groups[group].state.runs[key] == nil {
+                begun.remove(run.runID)
+                spent.insert(key.workflowID.text)
+                spentCount += 1
             }
         }
         return answer
@@ -121,6 +137,8 @@ private struct World {
         start.admitBelow = chance(3) ? 1 : 0
         let answer = try apply(place.group, .startRun(start))
         if let result = answer.result, result.turnedDown == nil { return true }
+        // The ID has already run.
+        if answer.result?.turnedDown == .conflict { return true }
         caller.place = nil
         caller.target = Int.random(in: groups.indices, using: &random)
         if answer.result?.turnedDown != nil || [.notReserved, .sealed].contains(answer.refusal) {
@@ -145,7 +163,9 @@ private struct World {
         case 2:
             guard let (run, key) = state.transfers.releases.elements.randomElement(using: &random) else { return }
             let home = index(map[key.slot].home)
-            let cleared = try apply(home, .transfer(.clearAddress(workflowID: key.workflowID.text, run)))
+            let expiry = state.rememberedIDs.undeliveredExpiry(of: run, key)
+            let cleared = try apply(
+                home, .transfer(.clearAddress(workflowID: key.workflowID.text, run, expiry: expiry)))
             guard cleared.result != nil, !chance(4) else { return }
             try apply(here, .transfer(.confirmRelease(workflowID: key.workflowID.text, run)))
         case 3:
@@ -200,10 +220,11 @@ private struct World {
         guard let (next, numbers) = slots.closed.sorted(by: { $0.key < $1.key }).randomElement(using: &random) else {
             return
         }
-        let entries = HandoverSource(groups[here].state, of: group).entries(in: numbers)
-        let steps: [TransferOperation] = [
-            .handOver(epoch: next.epoch, entries), .openSlots(numbers, epoch: next.epoch),
-        ]
+        let source = HandoverSource(groups[here].state, of: group)
+        let ids = source.rememberedIDs(in: numbers)
+        let steps: [TransferOperation] =
+            [.handOver(epoch: next.epoch, source.entries(in: numbers))]
+            + (ids.isEmpty ? [] : [.handOverIDs(epoch: next.epoch, ids)]) + [.openSlots(numbers, epoch: next.epoch)]
         for step in steps {
             let answer = try apply(index(next.home), .transfer(step))
             if answer.refusal == .sealed {
@@ -215,7 +236,7 @@ private struct World {
                 }
                 return
             }
-            if chance(4) { return }
+            if answer.refusal != nil || chance(4) { return }
         }
         try apply(here, .transfer(.releaseSlots(numbers, epoch: next.epoch)))
     }
@@ -229,9 +250,15 @@ private struct World {
         case 0...3: try stepCaller()
         case 4...13: try drive(here)
         case 14, 15:
+            if hasRetention, chance(4), let id = spent.sorted().randomElement(using: &random) {
+                if try apply(home(of: id), .pruneRun(workflowID: id)).result != nil { spent.remove(id) }
+            }
             guard let (key, run) = groups[here].state.runs.inStartOrder().randomElement(using: &random) else { return }
             let address = RunAddress(workflowID: key.workflowID.text, runID: run.runID)
-            if run.status.isFinished {
+            if run.status.isFinished, hasRetention, !chance(5) {
+                let policy = RetentionPolicy(finished: WorkflowRetention(count: 0), idWindow: .days(1_000))
+                try apply(here, .applyRetention(policy, limit: 1))
+            } else if run.status.isFinished {
                 try apply(here, .pruneRun(workflowID: key.workflowID.text))
                 begun.remove(run.runID)
             } else if run.status == .running {
@@ -279,6 +306,16 @@ private struct World {
         }
     }
 
+    /// At rest, each spent ID is remembered at its home, and no ID is remembered anywhere else.
+    func checkRememberedIDs(_ place: String) throws {
+        for id in Self.ids {
+            let holders = groups.filter { $0.state.rememberedIDs.contains(key(id), at: time) }.map(\.group)
+            try #require(
+                holders == [map[key(id).slot].home] || holders.isEmpty && !spent.contains(id),
+                "\(place): \(id) is remembered in \(holders)")
+        }
+    }
+
     /// An id has one run, which is in one group, or frozen in one while its target has not taken it.
     func check(_ place: String) throws {
         var places: [RunID: Int] = [:]
@@ -308,10 +345,14 @@ private struct World {
 
 @Suite("Homes and transfers under repetition, reordering and crashes", .timeLimit(.minutes(5)))
 struct HomePropertyTests {
-    @Test("an id never has two runs, none is lost, and any group can be drained and sealed")
-    func histories() throws {
-        for seed in Simulation.seeds(40) {
+    @Test(
+        "an id never has two runs, none is lost, none runs again after retention, and any group can be drained and sealed",
+        arguments: [false, true])
+    func histories(hasRetention: Bool) throws {
+        var spentCount = 0
+        for seed in Simulation.seeds(hasRetention ? 120 : 40) {
             var world = try World(seed: seed)
+            world.hasRetention = hasRetention
             let leaving = Int.random(in: world.groups.indices, using: &world.random)
             let orderedAt = Int.random(in: 200..<700, using: &world.random)
             for step in 0..<700 {
@@ -339,6 +380,9 @@ struct HomePropertyTests {
             }
             try world.checkAddresses("seed \(seed)")
             for group in world.groups { #expect(group.state.check() == nil, "seed \(seed)") }
+            try world.checkRememberedIDs("seed \(seed)")
+            spentCount += world.spentCount
         }
+        #expect((spentCount > 0) == hasRetention)
     }
 }

@@ -98,8 +98,15 @@ extension WorkflowState {
                 if run.finishedAt == nil { return "\(key) ended at no time" }
             }
         }
-        let order = self.finished.elements.map(\.key)
-        if Set(order) != finished || order != order.sorted() { return "the order of the ends differs" }
+        let (failed, others) = (self.finished.failed.elements.map(\.key), self.finished.others.elements.map(\.key))
+        if Set(failed + others) != finished || failed != failed.sorted() || others != others.sorted() {
+            return "the order of the ends differs"
+        }
+        if self.finished.failed.elements.contains(where: { runs[$0.value]?.status != .failed })
+            || self.finished.others.elements.contains(where: { runs[$0.value]?.status == .failed })
+        {
+            return "a run is under the wrong retention"
+        }
         if archivableBytes != self.archivableBytes { return "the bytes that may leave differ" }
         if assignments.lines != self.assignments.lines { return "the assignments differ" }
         if index.count != self.index.count { return "the index differs" }

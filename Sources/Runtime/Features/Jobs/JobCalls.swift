@@ -36,6 +36,10 @@ extension WorkflowRouter {
             let started = try await self.start(start, id: JobID.workflow(id))
             guard !started.existed else { return (try await self.job(id), false) }
             return (description(of: job, id), true)
+        } catch let error as WorkflowError where error.hasAlreadyRun {
+            throw WorkflowError.alreadyRun(
+                message: "job '\(id)' has already run, and retention has removed it; "
+                    + "choose another ID, or delete the job to run it again")
         } catch let error as WorkflowError where error.code == .conflict {
             let known = try await perform(DescribeRun(id: JobID.workflow(id)), on: JobID.workflow(id))
             let knownOrder = try JSONCoding.decode(JobOrder.self, from: known.input)
@@ -271,7 +275,12 @@ extension WorkflowRouter {
         try await either(id) {
             try await remove(runID)
         } recurring: {
-            try await remove(ScheduleWorkflow.id(of: runID))
+            do {
+                try await remove(ScheduleWorkflow.id(of: runID))
+            } catch let error as WorkflowError where error.code == .notFound {
+                // Retention may have left only the ID.
+                _ = try await perform(PruneRun(id: runID), on: runID)
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ package import FlotillaWorkflows
 /// A schedule is a workflow that every node has: its state is its record, a firing starts a child under an id that
 /// follows from the firing's time, and a new execution begins before the record gets long.
 package enum ScheduleWorkflow {
-    package static let typeName = "$schedule"
+    package static let typeName = scheduleTypeName
     package static let control = WorkflowUpdate<ScheduleCommand, ScheduleDescription>("control")
     package static let description = WorkflowQuery<Bool, ScheduleDescription>("description")
     /// What happens in an execution until the next one begins.

@@ -64,12 +64,21 @@ extension RunMigrator {
                 let part = entries[start..<min(start + Self.handoverPortion, entries.count)]
                 _ = try await world.apply(.handOver(epoch: next.epoch, Array(part)), to: next.home)
             }
+            let ids = source.rememberedIDs(in: slots)
+            for start in stride(from: 0, to: ids.count, by: Self.handoverPortion) {
+                let part = ids[start..<min(start + Self.handoverPortion, ids.count)]
+                _ = try await world.apply(.handOverIDs(epoch: next.epoch, Array(part)), to: next.home)
+            }
             _ = try await world.apply(.openSlots(slots, epoch: next.epoch), to: next.home)
         } catch let refused as Refused where refused.code == .sealed {
             return try await redirect(slots, next, of: group, view)
         }
-        _ = try await world.apply(.releaseSlots(slots, epoch: next.epoch), to: group)
+        try await releaseSlots(slots, epoch: next.epoch, of: group)
         return true
+    }
+
+    private func releaseSlots(_ slots: [Int], epoch: UInt64, of group: GroupID) async throws {
+        while try await world.apply(.releaseSlots(slots, epoch: epoch), to: group).hasMore {}
     }
 
     /// The next home takes nothing any more. Where it had opened the slots after all, and handed them on, somebody knows a
@@ -103,7 +112,7 @@ extension RunMigrator {
     ) async throws -> Bool {
         let known = try await knowledge(of: slots, besides: group, view)
         let over = slots.filter { (known[$0]?.epoch ?? 0) >= next.epoch }
-        if !over.isEmpty { _ = try await world.apply(.releaseSlots(over, epoch: next.epoch), to: group) }
+        if !over.isEmpty { try await releaseSlots(over, epoch: next.epoch, of: group) }
         let left = slots.filter { (known[$0]?.epoch ?? 0) < next.epoch && view.slots[$0].epoch > next.epoch }
         let staying = left.filter { view.slots[$0].home == group }
         try await open(staying, of: group, view)

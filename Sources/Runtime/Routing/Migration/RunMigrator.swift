@@ -146,25 +146,30 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
         return progress
     }
 
+    /// A removed run, and the expiry of its ID if its home is to remember that.
+    package typealias Release = (run: RunID, key: RunKey, expiry: UInt32?)
+
     /// A group's state, as far as it decides what to do.
     package struct Look: Sendable {
         package let slots: HomeSlots
         /// By target, and in their order.
         package let outgoing: [Transfers.ID]
         /// Some of them.
-        package let releases: [(run: RunID, key: RunKey)]
+        package let releases: [Release]
         package let isSealed: Bool
         package let isEmpty: Bool
-        /// The number of runs and addresses.
+        /// The number of runs, addresses and remembered IDs.
         package let idCount: Int
 
         package init(_ state: WorkflowState) {
             slots = state.transfers.slots
             outgoing = state.transfers.outgoing.keys.sorted()
-            releases = state.transfers.someReleases(RunMigrator.releasePortion)
+            releases = state.transfers.someReleases(RunMigrator.releasePortion).map { run, key in
+                (run, key, state.rememberedIDs.undeliveredExpiry(of: run, key))
+            }
             isSealed = state.transfers.sealEpoch != nil
             isEmpty = state.holdings == nil
-            idCount = state.runs.count + state.transfers.addresses.count
+            idCount = state.runs.count + state.transfers.addresses.count + state.rememberedIDs.count
         }
     }
 
@@ -177,7 +182,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
     // MARK: Releases
 
     private func release(
-        _ releases: [(run: RunID, key: RunKey)], of group: GroupID, _ view: ManagementState
+        _ releases: [Release], of group: GroupID, _ view: ManagementState
     ) async throws -> Bool {
         let homes = Dictionary(grouping: releases) { view.slots.home(of: $0.key)?.home }
         for (home, releases) in homes.sorted(by: { ($0.key?.rawValue ?? 0) < ($1.key?.rawValue ?? 0) }) {
@@ -203,7 +208,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
         return !releases.isEmpty
     }
 
-    private static func clear(_ release: (run: RunID, key: RunKey)) -> WorkflowOperation {
-        .transfer(.clearAddress(workflowID: release.key.workflowID.text, release.run))
+    private static func clear(_ release: Release) -> WorkflowOperation {
+        .transfer(.clearAddress(workflowID: release.key.workflowID.text, release.run, expiry: release.expiry))
     }
 }

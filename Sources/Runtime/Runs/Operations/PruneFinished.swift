@@ -2,15 +2,11 @@ import FlotillaIO
 package import FlotillaValues
 
 extension WorkflowOperation {
-    /// Removes runs that have ended and are not to be kept, the first ended first.
+    /// Removes runs that have ended and are not to be kept, the first ended first. Their IDs are free afterwards.
     package struct PruneFinished: Hashable, Sendable {
         package var retention: WorkflowRetention
         /// How many runs it removes at most.
         package var limit: UInt32
-
-        /// A command removes no more runs once those before them had recorded so many things together: whoever applies
-        /// it does so on a loop.
-        fileprivate static let recordsMax = 20_000
     }
 
     package static func pruneFinished(keeping retention: WorkflowRetention, limit: UInt32) -> WorkflowOperation {
@@ -23,8 +19,7 @@ extension WorkflowOperation.PruneFinished: ReplicatedOperation {
     var subject: String? { nil }
 
     func write(to writer: inout ProtobufWriter) {
-        if let age = retention.age { writer.varintAlways(1, UInt64(bitPattern: age.clampedNanoseconds)) }
-        if let count = retention.count { writer.varintAlways(2, UInt64(count)) }
+        writer.write(retention, age: 1, count: 2)
         writer.varint(3, UInt64(limit))
     }
 
@@ -41,27 +36,13 @@ extension WorkflowOperation.PruneFinished: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        state.transfers.departed.forget(at: context.time)
-        var (pruned, records) = (0, 0)
-        while pruned < limit, records < Self.recordsMax,
-            let key = state.firstExpired(by: retention, at: context.time)
-        {
-            records += state.remove(key, group: context.group)
-            pruned += 1
-        }
-        return OperationResult(
-            prunedCount: UInt64(pruned), hasMore: state.firstExpired(by: retention, at: context.time) != nil)
+        state.removeDue(limit: limit, rememberingUntil: nil, context) { $0.next(by: retention) }
     }
 }
 
-extension WorkflowState {
-    /// The run that ended first, if it is not to be kept.
-    /// - Parameter time: in nanoseconds since 1970.
-    package func firstExpired(by retention: WorkflowRetention, at time: Int64) -> RunKey? {
-        guard let (position, key) = finished.first else { return nil }
-        if let count = retention.count, finished.count > count { return key }
-        guard let age = retention.age else { return nil }
-        let (elapsed, isTooLong) = time.subtractingReportingOverflow(position.finishedAt)
-        return isTooLong || elapsed >= age.clampedNanoseconds ? key : nil
+extension ProtobufWriter {
+    mutating func write(_ retention: WorkflowRetention, age ageField: Int, count countField: Int) {
+        if let age = retention.age { varintAlways(ageField, UInt64(bitPattern: age.clampedNanoseconds)) }
+        if let count = retention.count { varintAlways(countField, UInt64(count)) }
     }
 }

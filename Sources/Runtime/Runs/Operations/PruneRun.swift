@@ -2,7 +2,7 @@ import FlotillaIO
 import FlotillaValues
 
 extension WorkflowOperation {
-    /// Removes a run that has ended, with everything that it recorded.
+    /// Removes a run that has ended, with everything that it recorded, or frees an ID that is only remembered.
     package struct PruneRun: Hashable, Sendable {
         package var workflowID: String
     }
@@ -28,7 +28,10 @@ extension WorkflowOperation.PruneRun: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
-        guard let run = state.runs[key] else { throw state.absence(of: key) }
+        guard let run = state.runs[key] else {
+            try state.freeRememberedID(key, context)
+            return OperationResult(prunedCount: 1)
+        }
         guard run.status.isFinished else {
             throw Refused(.wrongState, "workflow '\(workflowID)' is \(run.status); only what has ended is removed")
         }

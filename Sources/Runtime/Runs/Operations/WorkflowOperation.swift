@@ -18,6 +18,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case loseExecutor(LoseExecutor)
     case pruneRun(PruneRun)
     case pruneFinished(PruneFinished)
+    case applyRetention(ApplyRetention)
     case archiveEnded(ArchiveEnded)
     case lendRun(LendRun)
     case releaseRun(ReleaseRun)
@@ -61,6 +62,8 @@ enum OperationNumber: UInt32 {
     case archiveEnded = 92
     case lendRun = 94
     case releaseRun, commitCalls, retryChild, suspendRuns, assignRuns
+    case applyRetention = 100
+    case handOverIDs
     case replayRunsAhead = 105
 
     /// The only version of each that there is yet.
@@ -114,6 +117,7 @@ extension WorkflowOperation {
         case .loseExecutor: .loseExecutor(try LoseExecutor(from: &reader))
         case .pruneRun: .pruneRun(try PruneRun(from: &reader))
         case .pruneFinished: .pruneFinished(try PruneFinished(from: &reader))
+        case .applyRetention: .applyRetention(try ApplyRetention(from: &reader))
         case .archiveEnded: .archiveEnded(try ArchiveEnded(from: &reader))
         case .lendRun: .lendRun(try LendRun(from: &reader))
         case .releaseRun: .releaseRun(try ReleaseRun(from: &reader))
@@ -135,6 +139,7 @@ extension WorkflowOperation {
         case .openSlots: .transfer(.openSlots(try .init(from: &reader)))
         case .closeSlots: .transfer(.closeSlots(try .init(from: &reader)))
         case .handOver: .transfer(.handOver(try .init(from: &reader)))
+        case .handOverIDs: .transfer(.handOverIDs(try .init(from: &reader)))
         case .releaseSlots: .transfer(.releaseSlots(try .init(from: &reader)))
 
         case .send: .message(.send(try .init(from: &reader)))
@@ -173,6 +178,7 @@ extension WorkflowOperation {
         case .loseExecutor(let operation): operation.encoded
         case .pruneRun(let operation): operation.encoded
         case .pruneFinished(let operation): operation.encoded
+        case .applyRetention(let operation): operation.encoded
         case .archiveEnded(let operation): operation.encoded
         case .lendRun(let operation): operation.encoded
         case .releaseRun(let operation): operation.encoded
@@ -194,7 +200,7 @@ extension WorkflowOperation {
     package static func givesRoom(_ operation: Operation) -> Bool {
         switch OperationNumber(rawValue: operation.type) {
         case .pruneRun, .pruneFinished, .controlRun, .archiveEnded, .registerExecutor, .loseExecutor, .releaseRun,
-            .assignRuns:
+            .assignRuns, .applyRetention:
             true
         case .finishRun: operation.body.count <= 1_024
         default: operation.type == TrapReport.number || operation.type == DeathReport.number
@@ -217,6 +223,7 @@ extension WorkflowOperation {
         case .loseExecutor(let operation): operation.subject
         case .pruneRun(let operation): operation.subject
         case .pruneFinished(let operation): operation.subject
+        case .applyRetention(let operation): operation.subject
         case .archiveEnded(let operation): operation.subject
         case .lendRun(let operation): operation.subject
         case .releaseRun(let operation): operation.subject
@@ -253,6 +260,7 @@ extension WorkflowState {
         case .loseExecutor(let operation): try operation.apply(to: &self, context)
         case .pruneRun(let operation): try operation.apply(to: &self, context)
         case .pruneFinished(let operation): try operation.apply(to: &self, context)
+        case .applyRetention(let operation): try operation.apply(to: &self, context)
         case .archiveEnded(let operation): try operation.apply(to: &self, context)
         case .lendRun(let operation): try operation.apply(to: &self, context)
         case .releaseRun(let operation): try operation.apply(to: &self, context)

@@ -7,10 +7,13 @@ package struct HandoverSource: Sendable {
     private let group: GroupID
     private let runs: RunMap
     private let transfers: Transfers
+    private let remembered: RememberedIDs
 
     package init(_ state: WorkflowState, of group: GroupID) {
-        (self.group, runs, transfers) = (group, state.runs, state.transfers)
+        (self.group, runs, transfers, remembered) = (group, state.runs, state.transfers, state.rememberedIDs)
     }
+
+    package func rememberedIDs(in slots: [Int]) -> [RememberedID] { slots.flatMap(remembered.all(in:)) }
 
     /// What the next home of slots must know of them: where their runs are, and which ids are reserved. Takes time in
     /// proportion to all runs. By key.

@@ -9,12 +9,13 @@ extension WorkflowState {
     // MARK: Starts
 
     /// Whether a start may take its id here. A run that the id has here already was found before.
-    /// - Returns: false where the id's run will never begin here, which is then so for good.
+    /// - Returns: why the run will never begin here, or `conflict` if the ID has already run and is remembered.
     package mutating func admit(
         _ start: WorkflowOperation.StartRun, _ key: RunKey, _ context: ApplyContext
     ) throws(Refused) -> WorkflowRefusal? {
         try checkSeal()
         guard transfers.frozen[key] == nil else { throw absence(of: key) }
+        if start.placement != .generated, rememberedIDs.contains(key, at: context.time) { return .conflict }
         let slot = transfers.slots[key.slot]
         let isHome = slot?.phase == .open
         let address = isHome || start.placement == .alone ? transfers.addresses[key] : nil
@@ -78,7 +79,7 @@ extension WorkflowState {
         return epoch
     }
 
-    private func notHome(_ key: RunKey) -> Refused {
+    func notHome(_ key: RunKey) -> Refused {
         Refused(.notHome, "this group is not the home of '\(key.workflowID)', or not yet; ask the one that is")
     }
 
@@ -101,9 +102,12 @@ extension WorkflowState {
         if let id = transfers.frozen[key] { return .moving(id.target) }
         // An id that is reserved for a run that is to begin here has none yet.
         if let address = transfers.addresses[key], address.group != group { return .elsewhere(address.group) }
+        return .unknown(isHome: isHome(of: key, group))
+    }
+
+    func isHome(of key: RunKey, _ group: GroupID) -> Bool {
         // The first cluster of a fleet is the home of everything before it says so.
-        let isFirst = group == GroupID.common && transfers.slots.isEmpty
-        return .unknown(isHome: isFirst || transfers.slots.openEpoch(of: key.slot) != nil)
+        group == GroupID.common && transfers.slots.isEmpty || transfers.slots.openEpoch(of: key.slot) != nil
     }
 
     // MARK: Runs that leave

@@ -74,6 +74,19 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
         return found
     }
 
+    /// Up to `limit` members whose keys are in `range`, in their order.
+    @inlinable
+    package func elements(in range: ClosedRange<Key>, limit: Int) -> [Element] {
+        var found: [Element] = []
+        for piece in pieces[piece(of: range.lowerBound)...] {
+            for element in piece[place(of: range.lowerBound, in: piece)...] {
+                guard found.count < limit, element.key <= range.upperBound else { return found }
+                found.append(element)
+            }
+        }
+        return found
+    }
+
     /// Up to `limit` members against their order, from the last before `key` on.
     @inlinable
     package func elements(before key: Key, limit: Int) -> [Element] {

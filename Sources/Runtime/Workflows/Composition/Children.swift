@@ -38,9 +38,9 @@ extension WorkflowContext {
     ///   - id: the child's workflow ID. Nil uses this run's workflow ID followed by the name. If a child of an earlier
     ///     run still has that ID, this run's `runID` is appended.
     ///   - policy: what happens to the child if this execution ends first.
-    /// - Throws: `WorkflowError` with `conflict` if the ID is taken, `unknownWorkflow` if no node ever registered the
-    ///   workflow, `duplicateStep`, `invalidName`, `resultTooLarge`, `outboxFull`, and once with `cancelled`;
-    ///   `CancellationError`.
+    /// - Throws: `WorkflowError` with `conflict` if the ID is taken or has already run, `unknownWorkflow` if no node ever
+    ///   registered the workflow, `duplicateStep`, `invalidName`, `resultTooLarge`, `outboxFull`, and once with
+    ///   `cancelled`; `CancellationError`.
     public func child<Input, Output>(
         _ workflow: Workflow<Input, Output>, name: String? = nil, id: String? = nil, input: Input,
         attributes: [String: String] = [:], whenParentEnds policy: ParentClosePolicy = .terminate

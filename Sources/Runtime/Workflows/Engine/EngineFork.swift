@@ -39,9 +39,7 @@ extension WorkflowEngine {
                 try await bring(source, into: &fork, request.id)
                 result = try await propose(fork)
             }
-            if let refusal = result.turnedDown {
-                throw Refused(refusal, "the group did not take workflow '\(id)': \(refusal)")
-            }
+            try result.checkTaken(id)
             return result
         }
         return StartedRun(

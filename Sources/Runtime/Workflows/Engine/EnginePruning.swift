@@ -5,7 +5,7 @@ public import FlotillaValues
 // Removing what has ended, by hand. By itself the leader does it; see `RetentionKeeper`.
 
 extension WorkflowEngine {
-    /// Deletes a finished run and its history. Its workflow ID can then be reused.
+    /// Deletes a finished run and its history. Its workflow ID can then be reused, also if it was only remembered.
     /// - Throws: `WorkflowError` with `notFound`, `wrongState`, `overloaded`, `diskFull`, `unavailable` or `stopped`;
     ///   `CancellationError`.
     public func prune(_ id: String) async throws {

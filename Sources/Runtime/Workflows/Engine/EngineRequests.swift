@@ -146,9 +146,7 @@ extension WorkflowEngine {
                 let result = try environment.result(
                     of: try await environment.client.propose(
                         [WorkflowOperation.startRun(start).encoded], ownerEpoch: 0))
-                if let refusal = result.turnedDown {
-                    throw Refused(refusal, "the group did not take workflow '\(id)': \(refusal)")
-                }
+                try result.checkTaken(id)
                 return result
             } catch let refused as Refused where refused.code == .conflict {
                 guard let same = try await self.repetition(of: start) else { throw refused }
@@ -185,6 +183,7 @@ extension WorkflowEngine {
                 of: try await environment.client.propose(
                     [WorkflowOperation.transfer(.reserveRun(reservation)).encoded], ownerEpoch: 0))
         }
+        try result.checkTaken(request.id)
         return ReserveRun.Reply(
             runID: result.runID ?? request.runID, group: result.group ?? request.group, slotEpoch: result.slotEpoch)
     }
@@ -346,5 +345,14 @@ extension WorkflowEngine {
             case .stopped, .unknownGroup: throw WorkflowError(.stopped, error.message)
             }
         }
+    }
+}
+
+extension OperationResult {
+    /// - Throws: if the group has turned down the start or the reservation of a workflow ID.
+    func checkTaken(_ id: String) throws {
+        guard let refusal = turnedDown else { return }
+        if refusal == .conflict { throw WorkflowError.alreadyRun(id) }
+        throw Refused(refusal, "the group did not take workflow '\(id)': \(refusal)")
     }
 }

@@ -143,10 +143,14 @@ package struct DeliveryOutcome: Codable, Hashable, Sendable {
     /// Why it cannot be done, and never will.
     package var code: String?
     package var message: String?
+    /// Nil instead of false, which keeps the bytes of all other outcomes as they were.
+    package var hasAlreadyRun: Bool?
 
     package init(runID: RunID? = nil) { self.runID = runID }
 
-    package init(_ error: WorkflowError) { (code, message) = (error.code.rawValue, error.message) }
+    package init(_ error: WorkflowError) {
+        (code, message, hasAlreadyRun) = (error.code.rawValue, error.message, error.hasAlreadyRun ? true : nil)
+    }
 
     /// - Throws: `WorkflowError` with what it is about, where it could not be done.
     package init(recorded value: [UInt8]) throws {
@@ -156,6 +160,7 @@ package struct DeliveryOutcome: Codable, Hashable, Sendable {
             throw WorkflowError(.undecodableResult, "what is recorded of a message to another run is damaged: \(error)")
         }
         guard let code else { return }
+        if hasAlreadyRun == true { throw WorkflowError.alreadyRun(message: message ?? "") }
         throw WorkflowError(WorkflowError.Code(rawValue: code) ?? .unexpectedAnswer, message ?? "")
     }
 }

@@ -15,6 +15,10 @@ struct OperationBytesTests {
     private static let parent = RunRelations.Parent(
         workflowID: "p", runID: RunID(high: 7, low: 2), execution: 2, child: StepKey("$child/c", 1))
 
+    private static let policy = RetentionPolicy(
+        finished: WorkflowRetention(age: .nanoseconds(1), count: 2),
+        failed: WorkflowRetention(age: .nanoseconds(3), count: 4), idWindow: .nanoseconds(5), rememberedIDsMax: 6)
+
     private static let full = WorkflowOperation.StartRun(
         workflowID: "a", runID: run.runID, type: Bench.type, input: [49], contentType: "application/json",
         placement: .reserved(epoch: 4), admitBelow: 5, runLimit: 6, typeLimit: 7,
@@ -227,6 +231,15 @@ struct OperationBytesTests {
             "6 0a016112100000000000000007000000000000000122060a017412016d32070a050a01731003"
         ),
         (.loseExecutor(node: NodeID(1), registration: 2, draining: [3]), "8 080110021a0103"),
+        (.applyRetention(policy, limit: 7), "100 0801100218072003280430053806"),
+        (
+            .transfer(.handOverIDs(epoch: 2, [RememberedID(fingerprint: .init(RunKey("default", "a")), expiry: 9)])),
+            "101 20023a107254e39035a4797da8b5e96300000009"
+        ),
+        (
+            .transfer(.clearAddress(workflowID: "a", run.runID, expiry: 9)),
+            "37 0a01611210000000000000000700000000000000013009"
+        ),
     ]
 
     @Test("every operation is written and read as released versions do it")
@@ -250,7 +263,7 @@ struct OperationBytesTests {
         72: "continueRun", 73: "post", 74: "settle", 75: "takeEnd", 76: "reportEnd", 77: "closeChild",
         80: "recordProgress", 85: "forkRun", 90: "heartbeat", 91: "reportTrap", 92: "archiveEnded",
         93: "reportDeath", 94: "lendRun", 95: "releaseRun", 96: "commitCalls", 97: "retryChild",
-        98: "suspendRuns", 99: "assignRuns",
+        98: "suspendRuns", 99: "assignRuns", 100: "applyRetention", 101: "handOverIDs",
     ]
 
     @Test("a number, version or field that this version does not know stops the group, and is named")
@@ -260,7 +273,7 @@ struct OperationBytesTests {
                 try WorkflowOperation(Operation(type: number, version: version, body: body))
             }
         }
-        for number: UInt32 in 0...100 {
+        for number: UInt32 in 0...120 {
             guard let name = Self.names[number] else {
                 let unknown = error(number)
                 #expect(unknown?.code == .unknownCommand && unknown?.message.contains("\(number) is unknown") == true)

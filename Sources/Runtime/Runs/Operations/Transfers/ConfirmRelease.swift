@@ -25,10 +25,10 @@ extension TransferOperation.ConfirmRelease: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        guard state.transfers.releases[address.runID] == RunKey(context.namespace, address.workflowID) else {
-            return OperationResult(wasDone: true)
-        }
+        let key = RunKey(context.namespace, address.workflowID)
+        guard state.transfers.releases[address.runID] == key else { return OperationResult(wasDone: true) }
         state.transfers.releases.remove(address.runID)
+        state.rememberedIDs.confirmDelivery(of: address.runID, key)
         return OperationResult()
     }
 }

@@ -2,9 +2,14 @@ import FlotillaIO
 
 extension TransferOperation {
     /// Has the old home of slots forget their ids, once the new one has opened them.
+    ///
+    /// Remembered IDs go in portions. While the answer says `hasMore`, the slots stay closed and the command is repeated.
     package struct ReleaseSlots: Hashable, Sendable {
         package var slots: [Int]
         package var epoch: UInt64
+
+        /// The most remembered IDs that one command removes. Replicas must agree on it.
+        static let idPortion = 2_000
     }
 
     package static func releaseSlots(_ slots: [Int], epoch: UInt64) -> TransferOperation {
@@ -38,6 +43,9 @@ extension TransferOperation.ReleaseSlots: ReplicatedOperation {
                 return false
             }
             return true
+        }
+        guard state.rememberedIDs.removeAll(in: released, limit: Self.idPortion) else {
+            return OperationResult(hasMore: true)
         }
         state.transfers.slots.set(released, HomeSlots.Slot(epoch: epoch, phase: .released))
         for slot in released { state.transfers.addresses.removeAll(in: slot) }

@@ -5,7 +5,8 @@ package import FlotillaValues
 
 extension TransferOperation {
     /// Takes an id at its home for a run that is to begin elsewhere. The answer's `group` says where the run is or
-    /// begins, and `wasDone` that the id was taken before, by `runID`.
+    /// begins, and `wasDone` that the id was taken before, by `runID`. An ID that is remembered is turned down with
+    /// `conflict`.
     package struct Reservation: Hashable, Sendable {
         package var workflowID: String
         package var runID: RunID
@@ -80,6 +81,9 @@ extension TransferOperation.Reservation: ReplicatedOperation {
         guard state.transfers.frozen[key] == nil else { throw state.absence(of: key) }
         if let known = state.transfers.addresses[key], !mayReplace(known) {
             return OperationResult(wasDone: true, runID: known.runID, group: known.group, slotEpoch: epoch)
+        }
+        guard !state.rememberedIDs.contains(key, at: context.time) else {
+            return OperationResult(turnedDown: .conflict)
         }
         state.transfers.addresses.insert(Transfers.Address(runID: runID, group: group, epoch: 0), for: key)
         return OperationResult(runID: runID, group: group, slotEpoch: epoch)

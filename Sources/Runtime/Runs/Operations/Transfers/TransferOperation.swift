@@ -14,13 +14,14 @@ package enum TransferOperation: Hashable, Sendable {
     case openSlots(OpenSlots)
     case closeSlots(CloseSlots)
     case handOver(HandOver)
+    case handOverIDs(HandOverIDs)
     case releaseSlots(ReleaseSlots)
 
     /// Whether it needs all runs, or a whole transfer: it is not tried on an excerpt of the state then, but stands
     /// alone in its command.
     var standsAlone: Bool {
         switch self {
-        case .seal, .importRun, .handOver: true
+        case .seal, .importRun, .handOver, .handOverIDs: true
         case .exportRun, .completeExport, .listExport, .setAddress, .clearAddress, .reserveRun, .openSlots, .closeSlots,
             .releaseSlots, .confirmRelease:
             false
@@ -41,6 +42,7 @@ package enum TransferOperation: Hashable, Sendable {
         case .openSlots(let operation): operation.encoded
         case .closeSlots(let operation): operation.encoded
         case .handOver(let operation): operation.encoded
+        case .handOverIDs(let operation): operation.encoded
         case .releaseSlots(let operation): operation.encoded
         }
     }
@@ -59,6 +61,7 @@ package enum TransferOperation: Hashable, Sendable {
         case .openSlots(let operation): operation.subject
         case .closeSlots(let operation): operation.subject
         case .handOver(let operation): operation.subject
+        case .handOverIDs(let operation): operation.subject
         case .releaseSlots(let operation): operation.subject
         }
     }
@@ -77,6 +80,7 @@ package enum TransferOperation: Hashable, Sendable {
         case .openSlots(let operation): try operation.apply(to: &state, context)
         case .closeSlots(let operation): try operation.apply(to: &state, context)
         case .handOver(let operation): try operation.apply(to: &state, context)
+        case .handOverIDs(let operation): try operation.apply(to: &state, context)
         case .releaseSlots(let operation): try operation.apply(to: &state, context)
         }
     }

@@ -1,0 +1,60 @@
+import FlotillaRaft
+import FlotillaValues
+
+extension WorkflowState {
+    /// A command stops removing runs once they had this many records together, because it is applied on a loop.
+    private static let recordsMax = 20_000
+
+    /// Removes up to `limit` runs that are due.
+    /// - Parameter expiry: nil frees their IDs.
+    mutating func removeDue(
+        limit: UInt32, rememberingUntil expiry: UInt32?, _ context: ApplyContext,
+        next: (FinishedRuns) -> (key: RunKey, due: Int64)?
+    ) -> OperationResult {
+        transfers.departed.forget(at: context.time)
+        var (pruned, records) = (UInt64(0), 0)
+        while let (key, due) = next(finished), due <= context.time {
+            guard pruned < limit, records < Self.recordsMax else {
+                return OperationResult(prunedCount: pruned, hasMore: true)
+            }
+            records += remove(key, group: context.group, rememberingUntil: expiry)
+            pruned += 1
+        }
+        return OperationResult(prunedCount: pruned)
+    }
+
+    /// Remembers the ID of a run that was just removed, here or by its release.
+    mutating func remember(_ run: Run, _ key: RunKey, until expiry: UInt32) {
+        guard run.isIDWorthRemembering(key) else { return }
+        let id = RememberedID(fingerprint: RememberedID.Fingerprint(key), expiry: expiry)
+        if transfers.releases[run.runID] == nil {
+            rememberedIDs.insert(id)
+        } else {
+            rememberedIDs.holdUndelivered(id, of: run.runID)
+        }
+    }
+
+    /// Frees an ID that has no run in this group.
+    /// - Throws: unless this group is its home and remembers it.
+    mutating func freeRememberedID(_ key: RunKey, _ context: ApplyContext) throws(Refused) {
+        guard rememberedIDs.contains(key, at: context.time) else { throw absence(of: key) }
+        if let address = transfers.addresses[key], address.group != context.group { throw absence(of: key) }
+        let fingerprint = RememberedID.Fingerprint(key)
+        // A release or a handover that is on its way would bring the ID back. The router asks the home again.
+        guard isHome(of: key, context.group), !rememberedIDs.isUndelivered(fingerprint) else { throw notHome(key) }
+        rememberedIDs.remove(fingerprint)
+    }
+}
+
+extension Run {
+    fileprivate func isIDWorthRemembering(_ key: RunKey) -> Bool {
+        // Schedules and objects are names, which may be created again.
+        guard type.name != scheduleTypeName, !isObject(key) else { return false }
+        // No caller knew a generated ID in advance, and the ID of a former execution cannot be started.
+        let id = key.workflowID.text
+        return !ExecutionID.isFormer(id) && (RunID(id) ?? GeneratedID(id)?.runID) != runID
+    }
+}
+
+/// The workflow type of a schedule's own run.
+package let scheduleTypeName = "$schedule"
