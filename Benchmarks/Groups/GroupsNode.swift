@@ -78,7 +78,7 @@ enum GroupsNode {
                     ($0, (instance: $0.rawValue, address: addresses[Int($0.rawValue) - 1]))
                 }))
         core.setMembersHandler { duties.note($0) }
-        await core.setTickHandler { duties.tick(core, members: Set(members)) }
+        await core.setTickHandler { duties.tick(core, members: Set(members), retentionTime: core.loop.wallNow) }
         let engines = try EngineTable(
             core, workflows: workflows, checkpoints: checkpoints, boot: recovered.bootCounter,
             limits: WorkflowLimits(), logger: .silent, random: { .random(in: .min ... .max) }, didChange: { _ in })

@@ -41,12 +41,13 @@ package final class LeaderDuties: Sendable {
 
     /// With every tick of the node, on its loop.
     /// - Parameter members: the nodes that belong to the fleet; none where that is not known yet.
-    package func tick(_ core: NodeCore, members: Set<NodeID>) {
+    /// - Parameter retentionTime: what retention takes for the current time; nil if it must delete nothing.
+    package func tick(_ core: NodeCore, members: Set<NodeID>, retentionTime: WallTime?) {
         for node in losses(core, members) + restarts(core, members) {
             let groups = core.groups(on: node)
             state.withLock { $0.noted.add(groups) }
         }
-        for group in takeTurn(core.loop.now, core.loop.wallNow) { look(at: group, core, members) }
+        for group in takeTurn(core.loop.now, core.loop.wallNow) { look(at: group, core, members, retentionTime) }
     }
 
     /// - Returns: the groups to look at with this tick.
@@ -93,7 +94,21 @@ package final class LeaderDuties: Sendable {
         node != core.node && core.silence(of: node).map { $0 > executorTimeout } ?? false
     }
 
-    private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>) {
+    /// - Returns: a duty whose time is that of the wall clock.
+    private func retentionDuty(
+        in machine: WorkflowStateMachine, of group: GroupID, _ core: NodeCore, at time: WallTime?
+    ) -> LeaderDuty {
+        let wallNow = core.loop.wallNow.nanoseconds
+        // A hold, and a lag behind the wall clock, end without any change in the group.
+        let soon = wallNow &+ 5_000_000_000
+        guard let time else { return .later(soon) }
+        let duty = retention.duty(
+            in: machine, of: group, level: core.featureLevel.agreed, now: core.loop.now, wallNow: time)
+        guard case .later(let due) = duty, due <= wallNow else { return duty }
+        return .later(min(soon, wallNow &+ (due &- time.nanoseconds)))
+    }
+
+    private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>, _ retentionTime: WallTime?) {
         // Members of the first version know nothing of archives.
         let mayArchive = core.featureLevel.agreed >= FeatureLevel.places
         let mayAssign = core.featureLevel.agreed >= FeatureLevel.growth
@@ -106,8 +121,7 @@ package final class LeaderDuties: Sendable {
                     || !members.isEmpty && !members.contains(executor.node) || isSilent(executor.node, core)
                     || executor.ownedRuns > 0 && isReplaced(executor)
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
-            let duty = retention.duty(
-                in: machine, of: id, level: core.featureLevel.agreed, now: core.loop.now, wallNow: core.loop.wallNow)
+            let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
             let assigning =
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing

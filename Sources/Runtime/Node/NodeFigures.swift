@@ -50,8 +50,14 @@ extension NodeServices {
         let clocks = await clockReadings()
         (machine.clockSkewSeconds, machine.timeAheadSeconds) = (clocks.skew, clocks.ahead)
         for group in core.hosted.all where group.identity.kind == .workflow {
-            let led = try? await group.withState { ($0 as? WorkflowStateMachine)?.ledCheckpoints }
-            guard let led, let report = try? await group.report() else { continue }
+            let found = try? await group.withState { [now = core.loop.wallNow.nanoseconds] machine in
+                (machine as? WorkflowStateMachine).map { machine in
+                    let ids = machine.state.rememberedIDs
+                    return (machine.ledCheckpoints, ids.isWindowCutShort(at: now) ? ids.count : nil)
+                }
+            }
+            guard let (led, capped) = found, let report = try? await group.report() else { continue }
+            machine.cappedIDs = capped ?? machine.cappedIDs
             machine.checkpoints += led
             machine.quorumRounds += report.quorumRounds
             machine.quorumSeconds += report.quorumTime / .seconds(1)

@@ -36,6 +36,7 @@ final class NodeServices: Sendable {
     let keeper: ServiceKeeper
     let backupSource: BackupSource
     let backups: BackupDesk
+    private let retentionClock: RetentionClock
     private let server: RequestServer
     /// Where the HTTP interface listens, with the port that was chosen.
     let httpAddress: String?
@@ -91,6 +92,7 @@ final class NodeServices: Sendable {
             tokenOffset: identity.tokenOffset, didChange: machines.hostingDidChange)
         engines.setHeld(machines.isHeld)
         backupSource = BackupSource(core, machines.checkpoints, configuration, environment)
+        retentionClock = RetentionClock(store.lineage, loop: environment.loop)
         backups = BackupDesk(loop: environment.loop)
         router = WorkflowRouter(
             core: core, engines: engines, directory: machines.directory,
@@ -130,7 +132,9 @@ final class NodeServices: Sendable {
         core.setSuccessorHandler { [attention = machines.pendingHosting] in attention.mark($0) }
         await core.setTickHandler { [weak self] in
             guard let self else { return }
-            machines.duties.tick(core, members: Set(directory.read { $0.nodes }.keys))
+            let (members, isHeld) = directory.read { (Set($0.nodes.keys), $0.isHeld) }
+            let retentionTime = retentionClock.now()
+            machines.duties.tick(core, members: members, retentionTime: isHeld ? nil : retentionTime)
             machines.checkpoints.retry(now: core.loop.now)
             noteMistake()
             access.hearing.tick(core)
@@ -223,6 +227,7 @@ final class NodeServices: Sendable {
         await servicesEnd
         await core.handOver(until: deadline)
         await core.stop()
+        retentionClock.close()
         engines.tools.removeAll()
     }
 

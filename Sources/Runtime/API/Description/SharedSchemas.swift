@@ -69,7 +69,7 @@ extension Schema {
     private static let machine: Schema = [
         "node": .whole, "load": .number, "diskSize?": .whole, "diskLeft?": .whole, "certificateSeconds?": .number,
         "checkpoints": .whole, "quorumRounds": .whole, "quorumSeconds": .number, "warnings": .list(.text),
-        "isReady?": .flag, "clockSkewSeconds?": .number, "timeAheadSeconds?": .number,
+        "isReady?": .flag, "clockSkewSeconds?": .number, "timeAheadSeconds?": .number, "cappedIDs?": .whole,
         "recentFailures?": .list(["type": .text, "count": .whole, "latest": .text, "secondsAgo": .whole]),
     ]
 

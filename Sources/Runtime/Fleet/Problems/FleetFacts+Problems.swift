@@ -28,6 +28,7 @@ extension FleetFacts {
         case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
         case .runsPaused: heldRuns(code, \.paused, "paused")
         case .runsFailed: failedRuns
+        case .idWindowShortened: shortenedIDWindow
         case .nodeWarning: nodeWarnings
         }
     }
@@ -195,6 +196,13 @@ extension FleetFacts {
                 code, .warning, subject: type.name,
                 "\(counted(count, "run")) of '\(type.name)' v\(type.version) \(count == 1 ? "is" : "are") \(state)")
         }
+    }
+
+    private var shortenedIDWindow: [FleetProblem] {
+        guard let count = machines.compactMap(\.cappedIDs).max() else { return [] }
+        let message =
+            "a cluster has reached its cap of \(counted(count, "remembered ID")), so older IDs can run again before their window ends"
+        return [FleetProblem(.idWindowShortened, .warning, subject: "fleet", message)]
     }
 
     private var failedRuns: [FleetProblem] {

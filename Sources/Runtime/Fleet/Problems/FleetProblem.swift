@@ -25,6 +25,7 @@ package struct FleetProblem: Hashable, Sendable {
         case runsParked = "runs_parked"
         case runsPaused = "runs_paused"
         case runsFailed = "runs_failed"
+        case idWindowShortened = "id_window_shortened"
         case nodeWarning = "node_warning"
     }
 
@@ -73,6 +74,7 @@ extension FleetProblem.Code {
         case .runsParked: ("a-workflow-is-stuck", "Start a node that registers this version.")
         case .runsPaused: ("a-workflow-is-stuck", "Fix the cause, then run 'flotilla workflow resume'.")
         case .runsFailed: ("runs-are-failing", "Fix the cause, then run 'flotilla workflow retry'.")
+        case .idWindowShortened: ("the-id-window-is-shortened", "Raise --max-remembered-ids on all nodes.")
         case .nodeWarning: ("a-node-reports-a-warning", "The node's log may have details.")
         }
     }

@@ -24,6 +24,8 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     package var clockSkewSeconds: Double?
     /// How far the time of any of its groups is ahead of the majority's clocks.
     package var timeAheadSeconds: Double?
+    /// How many IDs one of its groups remembers, if the cap has freed others early.
+    package var cappedIDs: Int?
 
     /// How the warning about an expiring certificate begins, in earlier versions too.
     package static let certificateWarningPrefix = "the node's certificate ("

@@ -9,10 +9,14 @@ extension WorkflowOperation {
         package var policy: RetentionPolicy
         /// The most runs that it removes, and the most IDs that it forgets.
         package var limit: UInt32
+        /// The leader's time for retention, which ignores jumps of the clock. It counts if the group's time is later.
+        package var asOf = Int64.max
     }
 
-    package static func applyRetention(_ policy: RetentionPolicy, limit: UInt32) -> WorkflowOperation {
-        .applyRetention(ApplyRetention(policy: policy, limit: limit))
+    package static func applyRetention(_ policy: RetentionPolicy, limit: UInt32, asOf: Int64 = .max)
+        -> WorkflowOperation
+    {
+        .applyRetention(ApplyRetention(policy: policy, limit: limit, asOf: asOf))
     }
 }
 
@@ -26,6 +30,7 @@ extension WorkflowOperation.ApplyRetention: ReplicatedOperation {
         writer.write(policy.failed, age: 4, count: 5)
         writer.varint(6, UInt64(bitPattern: policy.idWindow.clampedNanoseconds))
         writer.varint(7, UInt64(policy.rememberedIDsMax))
+        if asOf != .max { writer.varintAlways(8, UInt64(bitPattern: asOf)) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -41,6 +46,7 @@ extension WorkflowOperation.ApplyRetention: ReplicatedOperation {
             case 5: policy.failed.count = Int(clamping: try reader.varint())
             case 6: policy.idWindow = .nanoseconds(Int64(bitPattern: try reader.varint()))
             case 7: policy.rememberedIDsMax = Int(clamping: try reader.varint())
+            case 8: asOf = Int64(bitPattern: try reader.varint())
             default: throw reader.unknownField(in: "applyRetention")
             }
         }
@@ -49,6 +55,8 @@ extension WorkflowOperation.ApplyRetention: ReplicatedOperation {
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let window = policy.idWindow.clampedNanoseconds
         let expiry = window > 0 ? RememberedID.expiry(at: context.time(after: window)) : nil
+        var context = context
+        context.time = min(context.time, asOf)
         let result = state.removeDue(limit: limit, rememberingUntil: expiry, context) { $0.next(by: policy) }
         state.rememberedIDs.forget(at: context.time, cap: policy.rememberedIDsMax, limit: Int(limit))
         state.changes.rememberedIDs = true

@@ -54,7 +54,7 @@ package final class RetentionKeeper: Sendable {
         guard ask(for: oldest, of: group, asked, now) else { return .asked }
         let operation: WorkflowOperation =
             remembers
-            ? .applyRetention(policy, limit: UInt32(portion))
+            ? .applyRetention(policy, limit: UInt32(portion), asOf: wallNow.nanoseconds)
             : .pruneFinished(keeping: policy.finished, limit: UInt32(portion))
         return .ask(operation.encoded)
     }

@@ -226,6 +226,7 @@ struct OperationBytesTests {
         ),
         (.suspendRuns([.init(sequence: 1, epoch: 2, eventVersion: 3, wakeAt: 4)]), "98 0a080801100218062008"),
         (.assignRuns(limit: 5, wakes: true), "99 08051001"),
+        (.replayRunsAhead(after: 3), "105 0803"),
         (
             .finishRun(run, .failure(WorkflowFailure(type: "t", message: "m")), retryPlan: RetryPlan(steps: [key])),
             "6 0a016112100000000000000007000000000000000122060a017412016d32070a050a01731003"
@@ -263,7 +264,7 @@ struct OperationBytesTests {
         72: "continueRun", 73: "post", 74: "settle", 75: "takeEnd", 76: "reportEnd", 77: "closeChild",
         80: "recordProgress", 85: "forkRun", 90: "heartbeat", 91: "reportTrap", 92: "archiveEnded",
         93: "reportDeath", 94: "lendRun", 95: "releaseRun", 96: "commitCalls", 97: "retryChild",
-        98: "suspendRuns", 99: "assignRuns", 100: "applyRetention", 101: "handOverIDs",
+        98: "suspendRuns", 99: "assignRuns", 100: "applyRetention", 101: "handOverIDs", 105: "replayRunsAhead",
     ]
 
     @Test("a number, version or field that this version does not know stops the group, and is named")
