@@ -70,7 +70,8 @@ private struct World {
         groups[group].bench.time = max(groups[group].bench.time, time)
         let earlier = Array(groups[group].state.runs.inStartOrder())
         let before = Set(earlier.map(\.run.runID))
-        let answer = try groups[group].bench.apply([operation], epoch: epoch)
+        let answer = try groups[group].bench.apply(
+            [operation], epoch: epoch, level: hasRetention ? FeatureLevel.operations : 1)
         if case .startRun = operation {
             for (key, run) in groups[group].state.runs.inStartOrder() where !before.contains(run.runID) {
                 try #require(!spent.contains(key.workflowID.text), "seed \(seed): \(key) runs again")

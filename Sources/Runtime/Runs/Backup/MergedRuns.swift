@@ -37,6 +37,7 @@ package struct MergedRuns {
         }
         for (group, source) in groups.sorted(by: { $0.key < $1.key }) {
             state.knownTypes.formUnion(source.knownTypes)
+            state.rememberedIDs.merge(source.rememberedIDs)
             for (key, run) in source.runs.newestFirst() { add(Copy(key: key, run: run, group: group, isFrozen: false)) }
             for (id, transfer) in source.transfers.outgoing
             where groups[id.target]?.transfers.inboxes[group]?.hasImported(id.number) != true {

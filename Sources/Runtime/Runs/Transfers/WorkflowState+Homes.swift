@@ -79,6 +79,13 @@ extension WorkflowState {
         return epoch
     }
 
+    /// A slot may come back before this group has released it. Its outdated addresses would then hide the new ones, and the
+    /// late release would drop what the slot has brought.
+    func checkReleased(_ slot: Int, before epoch: UInt64) throws(Refused) {
+        guard let known = transfers.slots[slot], known.epoch < epoch, case .closed = known.phase else { return }
+        throw Refused(.notHome, "slot \(slot) has not been released here yet; try again")
+    }
+
     func notHome(_ key: RunKey) -> Refused {
         Refused(.notHome, "this group is not the home of '\(key.workflowID)', or not yet; ask the one that is")
     }

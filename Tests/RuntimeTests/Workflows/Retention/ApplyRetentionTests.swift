@@ -86,6 +86,15 @@ struct ApplyRetentionTests {
         #expect(try bench.apply([Bench.start("b", run: 3)]).result?.turnedDown == .conflict)
     }
 
+    @Test("a restore remembers the IDs of all groups")
+    func restore() throws {
+        var (one, other) = (try bench(["a"]), try bench(["b"]))
+        try one.apply([Self.removeAll])
+        try other.apply([Self.removeAll])
+        let ids = MergedRuns([GroupID(20): one.machine.state, GroupID(21): other.machine.state]).state.rememberedIDs
+        #expect(ids.contains(key("a"), at: one.time) && ids.contains(key("b"), at: one.time))
+    }
+
     @Test("generated IDs and former executions are not remembered, but a UUID that the caller chose is")
     func generated() throws {
         let own = RunID(high: 7, low: 1)
@@ -119,13 +128,16 @@ struct ApplyRetentionTests {
         #expect(try home.start("a", run: 2).result?.runID == RunID(high: 7, low: 2))
     }
 
-    @Test("a slot that comes back brings its IDs only after its earlier release, which would drop them")
+    @Test("a slot that comes back brings its IDs and addresses only after its earlier release, which would drop them")
     func slotComesBack() throws {
         let slot = key("a").slot
         let ids = [RememberedID(fingerprint: .init(key("a")), expiry: 100)]
         var home = try TransferBench(20, slots: [slot])
         try home.apply(.closeSlots([slot], epoch: 2, home: GroupID(21), instead: nil))
         #expect(try home.apply(.handOverIDs(epoch: 3, ids)).refusal == .notHome)
+        let address = Transfers.Address(runID: RunID(high: 7, low: 1), group: GroupID(21), epoch: 1)
+        let addresses = WorkflowOperation.transfer(.handOver(epoch: 3, [.init(key: key("a"), address: address)]))
+        #expect(try home.bench.apply([addresses], level: FeatureLevel.operations).refusal == .notHome)
         for operation in [.releaseSlots([slot], epoch: 2), TransferOperation.handOverIDs(epoch: 3, ids)] {
             #expect(try home.apply(operation).refusal == nil)
         }

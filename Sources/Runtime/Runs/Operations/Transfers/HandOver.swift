@@ -44,6 +44,9 @@ extension TransferOperation.HandOver: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        if context.featureLevel >= FeatureLevel.operations {
+            for entry in entries { try state.checkReleased(entry.key.slot, before: epoch) }
+        }
         let new = entries.filter { entry in
             let (key, address) = (entry.key, entry.address)
             guard (state.transfers.slots[key.slot]?.epoch ?? 0) < epoch || mutated(.believesFormerHomes),

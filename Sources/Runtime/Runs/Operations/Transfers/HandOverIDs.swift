@@ -37,11 +37,7 @@ extension TransferOperation.HandOverIDs: ReplicatedOperation {
         let new = ids.filter { (state.transfers.slots[$0.fingerprint.slot]?.epoch ?? 0) < epoch }
         guard !new.isEmpty else { return OperationResult(wasDone: true) }
         try state.checkSeal()
-        // A slot may come back before it was released here, and that release would drop these IDs too.
-        for id in new {
-            guard case .closed? = state.transfers.slots[id.fingerprint.slot]?.phase else { continue }
-            throw Refused(.notHome, "slot \(id.fingerprint.slot) has not been released here yet; try again")
-        }
+        for id in new { try state.checkReleased(id.fingerprint.slot, before: epoch) }
         for id in new { state.rememberedIDs.insert(id) }
         state.changes.rememberedIDs = true
         return OperationResult()
