@@ -1,5 +1,5 @@
 package import FlotillaActors
-import FlotillaIO
+package import FlotillaIO
 package import FlotillaRaft
 import FlotillaRuns
 package import FlotillaValues
