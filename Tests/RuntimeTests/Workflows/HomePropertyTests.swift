@@ -229,6 +229,12 @@ private struct World {
         for step in steps {
             let answer = try apply(index(next.home), .transfer(step))
             if answer.refusal == .sealed {
+                // As `RunMigrator.settle`: a slot that nobody has opened may be ordered to stay.
+                for slot in numbers where map[slot].home == group {
+                    let others = groups.filter { $0.group != group }.compactMap { $0.state.transfers.slots[slot] }
+                    guard others.allSatisfy({ $0.epoch < next.epoch }) else { continue }
+                    try apply(here, .transfer(.openSlots([slot], epoch: map[slot].epoch)))
+                }
                 for slot in numbers where map[slot].home != group {
                     try apply(
                         here,
