@@ -142,8 +142,9 @@ let package = Package(
             path: "Sources/Runtime/Executable", swiftSettings: settings, linkerSettings: programs),
 
         .executableTarget(
-            name: "FlotillaExamples", dependencies: ["Flotilla", "FlotillaIO"], path: "Examples",
-            exclude: ["README.md"],
+            name: "FlotillaExamples", dependencies: ["Flotilla"], path: "Examples", exclude: ["README.md"],
+            // Users copy these files, so they get only the public API.
+            packageAccess: false,
             swiftSettings: settings),
 
         // MARK: Benchmarks: node processes seen from outside, and the core alone

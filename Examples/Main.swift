@@ -1,5 +1,4 @@
 import Flotilla
-import FlotillaIO
 import Glibc
 
 /// `flotilla-examples`: runs one of the examples of this folder on a node of its own.
@@ -9,53 +8,72 @@ enum Examples {
         OrderSaga.self, HumanApproval.self, FanOut.self, NightlyReport.self, KeyedCounter.self, OrderService.self,
     ]
 
-    static let command = CommandDescription(
-        "flotilla-examples", summary: "Runs an example on a node in this process, and says what happens.",
-        arguments: ["NAME"],
-        options: [
-            .value("data", "DIR", "where the node keeps its log (default: in memory, and gone afterwards)"),
-            .value("http", "HOST:PORT", "answer the HTTP API as well, to look at the runs with flotilla workflow"),
-        ])
-
     static var help: String {
         let width = all.map { $0.name.count }.max() ?? 0
-        return command.help + "\nExamples:\n"
-            + all.map { "  \($0.name.padded(to: width))  \($0.summary)\n" }.joined()
+        return """
+            Runs an example on a node in this process, and prints what happens.
+
+            Usage: flotilla-examples NAME [options]
+
+            Options:
+              --data DIR        the node's data directory (default: in memory)
+              --http HOST:PORT  also serve the HTTP API and the dashboard
+              --help            show this text
+
+            Examples:
+
+            """ + all.map { "  \($0.name.padded(to: width))  \($0.summary)\n" }.joined()
     }
 
     static func main() async {
-        // As an installed service: a node with the workflows of all examples.
-        if CommandLine.arguments.dropFirst().first == "node" {
+        let words = Array(CommandLine.arguments.dropFirst())
+        // As a server: a node with the workflows of all examples.
+        if words.first == "node" || words.first == "dev" {
             await FlotillaCommand.main(workflows: all.flatMap { $0.init().workflows })
         }
+        if words.contains("--help") || words.contains("-h") { return print(help, terminator: "") }
+        let (name, options) = parse(words)
+        guard let example = all.first(where: { $0.name == name })?.init() else {
+            failUsage("unknown example '\(name)'; the examples are " + all.map { $0.name }.joined(separator: ", "))
+        }
+        let data = options["--data"].map { NodeConfiguration.DataLocation.directory($0) } ?? .memory
+        let configuration = NodeConfiguration(listen: "127.0.0.1:0", http: options["--http"], data: data)
         do {
-            guard let options = try command.parse(Array(CommandLine.arguments.dropFirst())) else {
-                return Terminal.write(help)
+            try await withNode(configuration, workflows: example.workflows) { node in
+                try await example.run(on: node) { print($0) }
             }
-            let name = options.arguments[0]
-            guard let example = all.first(where: { $0.name == name }) else {
-                throw UsageError(
-                    command.name,
-                    "there is no example '\(name)'; there are " + all.map { $0.name }.joined(separator: ", "))
-            }
-            try await TerminationSignals.cancelling { try await run(example.init(), options) }
-        } catch let error as UsageError {
-            Terminal.writeLine("\(error)", to: .error)
-            exit(UsageError.exitCode)
-        } catch is CancellationError {
-            exit(130)
         } catch {
-            Terminal.writeLine(Style.red("Failed:") + " \(error)", to: .error)
-            exit(1)
+            fail("\(error)", status: 1)
         }
     }
 
-    private static func run(_ example: some Example, _ options: ParsedOptions) async throws {
-        let data = options.string("data").map { NodeConfiguration.DataLocation.directory($0) } ?? .memory
-        let configuration = NodeConfiguration(listen: "127.0.0.1:0", http: options.string("http"), data: data)
-        try await withNode(configuration, workflows: example.workflows) { node in
-            try await example.run(on: node) { Terminal.writeLine($0) }
+    private static func parse(_ words: [String]) -> (name: String, options: [String: String]) {
+        var (rest, name, options) = (words[...], String?.none, [String: String]())
+        while let word = rest.popFirst() {
+            let parts = word.split(separator: "=", maxSplits: 1).map(String.init)
+            if let option = parts.first, option == "--data" || option == "--http" {
+                guard let value = parts.dropFirst().first ?? rest.popFirst() else {
+                    failUsage("\(option) needs a value")
+                }
+                options[option] = value
+            } else if name == nil, !word.hasPrefix("-") {
+                name = word
+            } else {
+                failUsage("unexpected argument \(word)")
+            }
         }
+        guard let name else { failUsage("NAME is missing") }
+        return (name, options)
+    }
+
+    private static func failUsage(_ message: String) -> Never {
+        fail("\(message)\nSee 'flotilla-examples --help'.", status: 64)
+    }
+
+    private static func fail(_ message: String, status: Int32) -> Never {
+        let text = "flotilla-examples: \(message)\n"
+        _ = write(STDERR_FILENO, text, text.utf8.count)
+        exit(status)
     }
 }
 

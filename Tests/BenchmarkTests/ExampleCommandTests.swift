@@ -39,7 +39,7 @@ struct ExampleCommandTests {
     func unknown() async throws {
         let unknown = try await run("nonsense")
         #expect(unknown.code == .exited(64) && unknown.output.isEmpty)
-        #expect(unknown.errors.contains("there is no example 'nonsense'; there are order-saga, "), "\(unknown)")
+        #expect(unknown.errors.contains("unknown example 'nonsense'; the examples are order-saga, "), "\(unknown)")
         let none = try await run()
         #expect(none.code == .exited(64) && none.errors.contains("NAME is missing"), "\(none)")
     }

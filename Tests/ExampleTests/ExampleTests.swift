@@ -65,16 +65,19 @@ import Testing
             ])
     }
 
-    @Test("each example is a file that imports no more than a user of the package can")
+    /// The target has no package access, so the compiler checks the declarations that they use.
+    @Test("the examples, their runner and their HTTP host import no more than a user of the package can")
     func imports() throws {
         let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
             "../../Examples")
-        for example in Examples.all {
-            let file = folder.appendingPathComponent("\(example).swift")
+        for name in Examples.all.map({ "\($0)" }) + ["Main", "ServiceHost"] {
+            let file = folder.appendingPathComponent("\(name).swift")
             let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
             let modules = Set(lines.filter { $0.contains("import ") && !$0.contains("//") }.map { $0.dropFirst(7) })
-            #expect(modules.contains("Flotilla"), "\(example)")
-            #expect(modules.isSubset(of: ["Flotilla", "FoundationEssentials"]), "\(example) imports \(modules)")
+            #expect(!modules.isEmpty, "\(name)")
+            #expect(
+                modules.isSubset(of: ["Flotilla", "FoundationEssentials", "Dispatch", "Glibc"]),
+                "\(name) imports \(modules)")
         }
     }
 
