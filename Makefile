@@ -34,7 +34,7 @@ TRACE ?=
 
 RUN = .build/$(CONFIGURATION)
 
-.PHONY: help setup demo test docs verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
+.PHONY: help setup demo test docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
 
 help: ## what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -55,6 +55,9 @@ test: setup ## build and run all tests
 
 docs: setup ## the documentation of the public API with its tutorial, into .build/docs
 	@scripts/docs
+
+reference: setup ## regenerate the pages of docs/reference that are derived from the code
+	FLOTILLA_DOCS=write swift test --filter 'ReferenceTests|AccessTableTests'
 
 verify: ## read-only: format, warnings as errors, tests, sizes of files and functions
 	scripts/format-check

@@ -106,7 +106,7 @@ struct JobCommandTests {
         #expect(list.contains("dead-1") && list.contains("dead-3") && !list.contains("paid"), "\(list)")
         try await desk.flotilla("job", "retry", "dead-1")
         _ = try await desk.wait(job: "dead-1", is: "delivered")
-        #expect(try await desk.flotilla("job", "retry", "--all", "--destination", url) == "2 jobs are tried again.\n")
+        #expect(try await desk.flotilla("job", "retry", "--all", "--destination", url) == "Retrying 2 jobs.\n")
         for number in 2...3 { _ = try await desk.wait(job: "dead-\(number)", is: "delivered") }
     }
 
@@ -116,7 +116,7 @@ struct JobCommandTests {
         #expect(try await desk.flotilla("job", "pause", "later").contains("paused"))
         #expect(try await desk.flotilla("job", "resume", "later").contains("open"))
         #expect(try await desk.flotilla("job", "cancel", "later", "--reason", "no need").contains("cancelled"))
-        #expect(try await desk.flotilla("job", "delete", "later") == "later is deleted.\n")
+        #expect(try await desk.flotilla("job", "delete", "later") == "Deleted later.\n")
         #expect(receiver.requests(at: "/200").isEmpty)
     }
 

@@ -28,19 +28,19 @@ struct MessageCommandTests {
             #expect(try JSONDocument.read(rest)["value"] == "good bye")
             #expect(try await desk.flotilla("workflow", "follow", "talk", "--stream", "other").isEmpty)
             let place = try await desk.refused("workflow", "follow", "talk", "--after", "nowhere")
-            #expect(place.contains("'nowhere' is no place in a stream"), "\(place)")
+            #expect(place.contains("'nowhere' is not a stream position"), "\(place)")
             try await queries(desk)
         }
     }
 
     private func signals(_ desk: CommandDesk) async throws {
         let sent = try await desk.flotilla("workflow", "signal", "talk", "word", "--value", "-", input: "\"first\"")
-        #expect(sent == "talk will receive it.\n")
+        #expect(sent == "Sent the signal to talk.\n")
         try await desk.wait("talk", says: "waits for update 'word'")
         let unknown = try await desk.refused("workflow", "signal", "nobody", "word")
         #expect(unknown.contains("nobody"), "\(unknown)")
         let half = try await desk.refused("workflow", "signal", "talk", "word", "--sender", "desk")
-        #expect(half.contains("sender and number belong together"), "\(half)")
+        #expect(half.contains("sender and number must be given together"), "\(half)")
         let name = try await desk.refused("workflow", "signal", "talk", code: 64)
         #expect(name.contains("NAME is missing") && name.contains("flotilla workflow signal --help"), "\(name)")
         let number = try await desk.refused(
@@ -50,7 +50,7 @@ struct MessageCommandTests {
 
     private func updates(_ desk: CommandDesk) async throws {
         let rejected = try await desk.refused("workflow", "update", "talk", "word", "--input", "\"\"", "--id", "u-1")
-        #expect(rejected.contains("u-1 was rejected") && rejected.contains("a word has letters"), "\(rejected)")
+        #expect(rejected.contains("u-1 was rejected") && rejected.contains("the word must not be empty"), "\(rejected)")
         let kind = try await desk.refused("workflow", "update", "talk", "word", "--input", "17")
         #expect(kind.contains("was rejected") && kind.contains("update 'word' takes a String"), "\(kind)")
         let answer = try await desk.flotilla(
@@ -62,9 +62,9 @@ struct MessageCommandTests {
         #expect(again["status"] == "completed" && again["output"] == "second, indeed")
         let early = try await desk.refused(
             "workflow", "update", "talk", "word", "--input", "\"x\"", "--id", "u-3", "--wait", "100ms")
-        #expect(early.contains("u-3 is not answered yet; ask again with --id u-3"), "\(early)")
+        #expect(early.contains("u-3 has no reply yet; retry with --id u-3"), "\(early)")
         let wait = try await desk.refused("workflow", "update", "talk", "word", "--wait", "soon", code: 64)
-        #expect(wait.contains("--wait soon: write 500ms"), "\(wait)")
+        #expect(wait.contains("--wait soon: expected a duration such as 500ms"), "\(wait)")
     }
 
     /// Of a run that has ended: its code answers.
@@ -95,7 +95,7 @@ struct MessageCommandTests {
 
             let api = await desk.cluster.api(2)
             let empty = try await api.post("/v1/awakeables/\(second)", "{}")
-            #expect(empty.status == 400 && empty.problem.contains("say either value"), "\(empty.problem)")
+            #expect(empty.status == 400 && empty.problem.contains("specify either value"), "\(empty.problem)")
             let answer = try await api.post("/v1/awakeables/\(second)", #"{"value":"paid twice"}"#)
             #expect(answer.status == 204, "\(answer.problem)")
             #expect(try await desk.json("workflow", "result", "asked-again") == ["paid twice", "done"])
@@ -109,7 +109,7 @@ struct MessageCommandTests {
             #expect(!contradiction.isEmpty)
 
             let nonsense = try await desk.refused("awakeable", "resolve", "nonsense")
-            #expect(nonsense.contains("'nonsense' is no token of an awakeable"), "\(nonsense)")
+            #expect(nonsense.contains("'nonsense' is not an awakeable token"), "\(nonsense)")
             let forged = String(first.dropLast(4)) + (first.hasSuffix("AAAA") ? "BBBB" : "AAAA")
             #expect(try await api.post("/v1/awakeables/\(forged)", #"{"value":1}"#).status == 404)
             let missing = try await desk.refused("awakeable", "resolve", code: 64)
@@ -137,7 +137,9 @@ struct MessageCommandTests {
             }
             #expect(try await desk.flotilla("object", "show", "counter", "page-7") == "42\n")
             let thrown = try await desk.refused("object", "call", "counter", "page-7", "add", "--input=-1")
-            #expect(thrown.contains("method 'add' threw") && thrown.contains("a counter only rises"), "\(thrown)")
+            #expect(
+                thrown.contains("method 'add' threw") && thrown.contains("the amount must not be negative"), "\(thrown)"
+            )
             #expect(try await desk.flotilla("object", "show", "counter", "page-7") == "42\n")
             let method = try await desk.refused("object", "call", "counter", "page-7", "subtract")
             #expect(method.contains("object 'counter' has no method 'subtract'"), "\(method)")

@@ -41,7 +41,7 @@ struct OperatingTests {
                 for node in desk.cluster.nodes where await !desk.cluster.api(node).isReady() { return false }
                 return true
             }
-            let reason = word == "trap:kill" ? "3 processes, of node" : "its code has ended 2"
+            let reason = word == "trap:kill" ? "3 processes, of node" : "its code has crashed 2"
             // A node that has just come back may not know of the pause yet.
             try await supervise(desk) {
                 try await desk.run(["status"]).output.contains("workflow 'bad' is paused: \(reason)")
@@ -60,7 +60,7 @@ struct OperatingTests {
             let query = ["workflow", "query", "asked"]
             try await supervise(desk) {
                 try await desk.run(query + ["trap", "--input", "\"kill\""]).errors
-                    .contains("ended without a word while it was asked something")
+                    .contains("died while it was serving a query")
             }
             try await supervise(desk) {
                 try await desk.run(["workflow", "resume", "asked"]).code == .exited(0)
@@ -78,7 +78,7 @@ struct OperatingTests {
             await desk.cluster.killAll()
             let data = "\(desk.directory)/node-3"
             let plan = try await desk.run(["storage", "rescue", data])
-            #expect(plan.code == .exited(1) && plan.output.contains("group 1: goes on without node 1, 2"), "\(plan)")
+            #expect(plan.code == .exited(1) && plan.output.contains("group 1: continues without node 1, 2"), "\(plan)")
             try await desk.flotilla("storage", "rescue", data, "--accept-loss")
             try await desk.cluster.spawn(3)
             try await desk.cluster.waitUntilReady(3)
@@ -99,7 +99,7 @@ struct OperatingTests {
             let first = await desk.cluster.api(1).address
             let start = ["workflow", "start", "sample_words", "--input", "[]", "--http"]
             try await supervise(desk) {
-                try await desk.run(start + [first]).errors.contains("takes this node for a member of its cluster")
+                try await desk.run(start + [first]).errors.contains("considers this node a member of its fleet")
             }
             #expect(await desk.cluster.api(1).isReady() == false)
             let second = await desk.cluster.api(2).address

@@ -68,7 +68,7 @@ struct PayloadCommandTests {
             let keys = "\(directory)/keys"
             try Data("2026 \(key)\n".utf8).write(to: URL(filePath: keys))
             for (path, reason) in [
-                (keys, "line 1 is not an id and a key of 64 hexadecimal digits"),
+                (keys, "line 1 is not an ID and a key of 64 hexadecimal digits"),
                 ("\(directory)/nothing", "cannot be read: No such file"),
             ] {
                 let log = "\(directory)/log"

@@ -33,7 +33,7 @@ struct ProxyCommandTests {
             #expect(listed["workflows"]?.items.count == 6)
             #expect(try await desk.flotilla("node", "list", "--http", "http://\(address)/shards/a").contains("voter"))
             let moves = try await desk.flotilla("proxy", "moves", "--http", address)
-            #expect(moves.contains("Everything is where it belongs"), "\(moves)")
+            #expect(moves.contains("Every run is in its current shard"), "\(moves)")
 
             process.send(signal: SIGTERM)
             let end = await process.wait(limit: CommandDesk.patience)
@@ -47,7 +47,7 @@ struct ProxyCommandTests {
         let deadline = ContinuousClock.now + CommandDesk.patience
         while true {
             let text = try readText(log)
-            if let found = text.firstMatch(of: #/the proxy answers address=(\S+)/#) { return String(found.1) }
+            if let found = text.firstMatch(of: #/the proxy has started address=(\S+)/#) { return String(found.1) }
             try #require(process.poll() == nil && ContinuousClock.now < deadline, "\(text)")
             try await Task.sleep(for: .milliseconds(20))
         }

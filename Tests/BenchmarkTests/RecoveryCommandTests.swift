@@ -52,7 +52,7 @@ struct RecoveryCommandTests {
             try await run(["cluster", "recover", "0000", "--http", api.address] + words)
         }
         let tooEarly = try await recover("--force")
-        #expect(tooEarly.code == .exited(1) && tooEarly.text.contains("it goes on by itself"), "\(tooEarly.text)")
+        #expect(tooEarly.code == .exited(1) && tooEarly.text.contains("it needs no recovery"), "\(tooEarly.text)")
         for node in lost { await cluster.kill(node) }
         try await wait("the cluster to say why it is stuck") {
             try await run(["cluster", "describe", "0000", "--http", api.address]).text.contains("2 of 5 voters answer")
@@ -61,15 +61,15 @@ struct RecoveryCommandTests {
         var plan = Outcome(text: "")
         try await wait("a plan") {
             plan = try await recover()
-            return plan.text.contains("would be founded anew")
+            return plan.text.contains("would be recovered")
         }
         #expect(
-            plan.code == .exited(1) && plan.text.contains("would be founded anew, as incarnation 2"), "\(plan.text)")
-        #expect(plan.text.contains("the cluster goes on with this one") && plan.text.contains("is lost"))
-        #expect(plan.text.contains("nothing was changed; repeat it with --force"))
+            plan.code == .exited(1) && plan.text.contains("would be recovered as incarnation 2"), "\(plan.text)")
+        #expect(plan.text.contains("the cluster continues from this one") && plan.text.contains("is lost"))
+        #expect(plan.text.contains("nothing was changed; add --force"))
         try await wait("the cluster to be founded anew") {
             let done = try await recover("--force")
-            return done.code == .exited(0) && done.text.contains("is founded anew, as incarnation 2")
+            return done.code == .exited(0) && done.text.contains("is recovered as incarnation 2")
         }
         try await wait("the interrupted run") {
             try await api.result(of: Self.work.id, wait: .seconds(10), as: Value.self)?.value == Self.work.expected
@@ -81,7 +81,7 @@ struct RecoveryCommandTests {
             #expect(known?.status == "completed", "node \(node)")
         }
         let again = try await recover("--force")
-        #expect(again.code == .exited(1) && again.text.contains("it goes on by itself"), "\(again.text)")
+        #expect(again.code == .exited(1) && again.text.contains("it needs no recovery"), "\(again.text)")
     }
 
     private struct Value: Decodable, Sendable {

@@ -25,7 +25,7 @@ struct ScheduleCommandTests {
                 "schedule", "replace", "report", "sample_words", "--every", "7200", "--input", "[]", "--json")
             #expect(replaced["everySeconds"] == 7_200 && replaced["cron"] == nil && replaced["input"] == [])
             #expect(try await desk.flotilla("schedule", "list").contains("every 7200 s"))
-            #expect(try await desk.flotilla("schedule", "delete", "report") == "report is deleted.\n")
+            #expect(try await desk.flotilla("schedule", "delete", "report") == "Deleted report.\n")
             #expect(try await desk.json("schedule", "list", "--json")["schedules"] == [])
             // What it has started goes on.
             #expect(try await desk.json("workflow", "count", "--attributes", "kind=report", "--json")["count"] == 3)
@@ -39,14 +39,14 @@ struct ScheduleCommandTests {
         #expect(cron.contains("61"), "\(cron)")
         let zone = try await desk.refused(
             "schedule", "create", "bad", "sample_words", "--cron", "@daily", "--time-zone", "Mars/Olympus")
-        #expect(zone.contains("there is no time zone 'Mars/Olympus'; write it like Europe/Berlin"), "\(zone)")
+        #expect(zone.contains("there is no time zone 'Mars/Olympus'; use a name such as Europe/Berlin"), "\(zone)")
         let neither = try await desk.refused("schedule", "create", "bad", "sample_words")
         #expect(neither.contains("either a cron expression or an interval"), "\(neither)")
         let overlap = try await desk.refused(
             "schedule", "create", "bad", "sample_words", "--every", "60", "--overlap", "never")
-        #expect(overlap.contains("overlap never: there are skip, queue, cancel, allow"), "\(overlap)")
+        #expect(overlap.contains("overlap never: expected one of skip, queue, cancel, allow"), "\(overlap)")
         let number = try await desk.refused("schedule", "create", "bad", "sample_words", "--every", "soon", code: 64)
-        #expect(number.contains("--every soon: write whole seconds, such as 90"), "\(number)")
+        #expect(number.contains("--every soon: expected whole seconds, such as 90"), "\(number)")
         let type = try await desk.refused("schedule", "create", "bad", code: 64)
         #expect(type.contains("TYPE is missing") && type.contains("schedule create --help"), "\(type)")
         for words in [["describe"], ["pause"], ["resume"], ["trigger"], ["delete"], ["replace", "sample_words"]] {
@@ -69,7 +69,7 @@ struct ScheduleCommandTests {
         let asleep = try await desk.flotilla(
             "schedule", "create", "asleep", "sample_words", "--every", "1", "--paused", "--input", "[]")
         #expect(asleep.contains("every 1 s") && asleep.contains(Self.isPaused), "\(asleep)")
-        #expect(try await desk.flotilla("schedule", "delete", "asleep") == "asleep is deleted.\n")
+        #expect(try await desk.flotilla("schedule", "delete", "asleep") == "Deleted asleep.\n")
     }
 
     private func firings(_ desk: CommandDesk) async throws {
@@ -92,9 +92,9 @@ struct ScheduleCommandTests {
         let listed = try await desk.json("workflow", "list", "--attributes", "kind=report", "--json")
         #expect(listed["workflows"]?.items.count == 3)
         let moment = try await desk.refused("schedule", "backfill", "report", "--from", "yesterday", "--to", "today")
-        #expect(moment.contains("from is no moment; write 2026-11-22T08:00:00Z"), "\(moment)")
+        #expect(moment.contains("from is not a timestamp; use 2026-11-22T08:00:00Z"), "\(moment)")
         let large = try await desk.refused(
             "schedule", "backfill", "report", "--from", "1990-01-01T00:00:00Z", "--to", "2026-01-01T00:00:00Z")
-        #expect(large.contains("backfill a part of it"), "\(large)")
+        #expect(large.contains("backfill a shorter range"), "\(large)")
     }
 }

@@ -30,7 +30,7 @@ struct ServiceCommandTests {
         let file = #"{"services": {"clock": {"instances": 2}}}"#
         try await CommandDesk.with("services", files: ["fleet.json": file]) { desk in
             let said = try await desk.flotilla("service", "apply", "\(desk.directory)/fleet.json")
-            #expect(said.contains("1 services are wanted"), "\(said)")
+            #expect(said.contains("with 1 services"), "\(said)")
             let before = try await until(desk, "clock", isReady: 2)
             guard case .integer(let node)? = before.first?["node"] else { throw JSONError(.syntax, "\(before)") }
             await desk.cluster.kill(Int(node))
@@ -166,7 +166,7 @@ struct ServiceCommandTests {
                 #expect(said.contains("services.a.instances") && said.contains("'versoin'"), "\(said)")
             }
             #expect(try await desk.refused("service", "status", "none").contains("there is no service none"))
-            #expect(try await desk.flotilla("service", "status").contains("No services are wanted"))
+            #expect(try await desk.flotilla("service", "status").contains("No services."))
         }
     }
 }

@@ -91,7 +91,7 @@ struct TaskCommandTests {
             second.send(signal: SIGTERM)
             #expect(await second.wait(limit: CommandDesk.patience) == .exited(0))
             let limited = try await desk.refused("worker", "run", "--workflows", "--sandbox", code: 64)
-            #expect(limited.contains("--sandbox is for programs"), "\(limited)")
+            #expect(limited.contains("--sandbox applies only to commands"), "\(limited)")
         }
     }
 
@@ -155,13 +155,13 @@ struct TaskCommandTests {
         let graph = #"{"tasks": {"a": {"after": ["b"]}, "b": {"after": ["a"]}}}"#
         try await CommandDesk.with("tasks", files: ["circle.json": graph]) { desk in
             let circle = try await desk.refused("graph", "run", "\(desk.directory)/circle.json")
-            #expect(circle.contains("a -> b -> a depend on each other in a circle"), "\(circle)")
+            #expect(circle.contains("a -> b -> a form a dependency cycle"), "\(circle)")
             let file = try await desk.refused("graph", "run", "\(desk.directory)/none.json")
             #expect(file.contains("none.json cannot be read"), "\(file)")
             let none = try await desk.refused("worker", "run", code: 64)
-            #expect(none.contains("say what to do: --task resize=./resize.sh"), "\(none)")
+            #expect(none.contains("specify either tasks, such as --task resize=./resize.sh"), "\(none)")
             let task = try await desk.refused("worker", "run", "resize", code: 64)
-            #expect(task.contains("'resize' is no TASK=COMMAND"), "\(task)")
+            #expect(task.contains("'resize' is not TASK=COMMAND"), "\(task)")
         }
     }
 }

@@ -28,7 +28,7 @@ struct WorkflowCommandTests {
         let again = try await desk.flotilla(
             "workflow", "start", "sample_words", "--id", "first", "--input", "-",
             "--attributes", "customer=acme,city=Bonn", input: #"["step:one","emit:half","step:two"]"#)
-        #expect(again.hasPrefix("Was started before: first (run "))
+        #expect(again.hasPrefix("Already started: first (run "))
         let same = try await desk.json(
             "workflow", "start", "sample_words", "--id", "first", "--input", #"["step:one","emit:half","step:two"]"#,
             "--wait", "--json")
@@ -41,13 +41,13 @@ struct WorkflowCommandTests {
         #expect(version.contains("sample_words"), "\(version)")
         let wrong = try await desk.refused(
             "workflow", "start", "sample_words", "--id", "wrong", "--input", "[\"fly\"]", "--wait")
-        #expect(wrong.contains("wrong failed") && wrong.contains("'fly' is no word"), "\(wrong)")
+        #expect(wrong.contains("wrong failed") && wrong.contains("unknown word 'fly'"), "\(wrong)")
         let text = try await desk.refused("workflow", "start", "sample_words", "--input", "[", code: 64)
         #expect(text.contains("--input is not JSON") && text.contains("workflow start --help"), "\(text)")
         let file = try await desk.refused("workflow", "start", "sample_words", "--input", "@/nowhere/input.json")
         #expect(file.contains("/nowhere/input.json cannot be read: No such file"), "\(file)")
         let trace = try await desk.refused("workflow", "start", "sample_words", "--traceparent", "x", code: 64)
-        #expect(trace.contains("--traceparent x: write 00-"), "\(trace)")
+        #expect(trace.contains("--traceparent x: expected 00-"), "\(trace)")
         let node = try await desk.refused("workflow", "list", "--http", "127.0.0.1:1")
         #expect(node.contains("127.0.0.1:1") && node.contains("FLOTILLA_HTTP"), "\(node)")
     }
@@ -64,7 +64,7 @@ struct WorkflowCommandTests {
         #expect(result["status"] == "completed" && result["output"] == ["one", "two"])
         for command in ["describe", "result", "history", "follow"] {
             let unknown = try await desk.refused("workflow", command, "nobody")
-            #expect(unknown.contains("there is no workflow with the id nobody"), "\(unknown)")
+            #expect(unknown.contains("there is no workflow with the ID nobody"), "\(unknown)")
         }
         let versions = try await desk.flotilla("workflow", "versions")
         #expect(versions.contains("sample_words") && versions.contains("1,2,3"), "\(versions)")
@@ -115,11 +115,11 @@ struct WorkflowCommandTests {
         #expect(few.contains("running             2\n") && few.contains("all                 3\n"), "\(few)")
 
         let status = try await desk.refused("workflow", "list", "--status", "asleep")
-        #expect(status.contains("status=asleep: there are running"), "\(status)")
+        #expect(status.contains("status=asleep: expected one of running"), "\(status)")
         let attribute = try await desk.refused("workflow", "count", "--attributes", "customer", code: 64)
-        #expect(attribute.contains("--attributes customer: write NAME=VALUE"), "\(attribute)")
+        #expect(attribute.contains("--attributes customer: expected comma-separated NAME=VALUE"), "\(attribute)")
         let moment = try await desk.refused("workflow", "list", "--started-from", "yesterday")
-        #expect(moment.contains("yesterday is no moment; write 2026"), "\(moment)")
+        #expect(moment.contains("yesterday is not a timestamp; use 2026"), "\(moment)")
     }
 
     private func histories(_ desk: CommandDesk) async throws {
@@ -148,16 +148,16 @@ struct WorkflowCommandTests {
         let running = try await desk.refused("workflow", "prune", "waits-1")
         #expect(running.contains("waits-1") && running.contains("running"), "\(running)")
         let nothing = try await desk.refused("workflow", "prune", code: 64)
-        #expect(nothing.contains("say which: an ID, or --finished"), "\(nothing)")
+        #expect(nothing.contains("specify an ID or --finished"), "\(nothing)")
         let elsewhere = try await desk.refused("workflow", "prune", "--finished", "--namespace", "elsewhere")
         #expect(elsewhere.contains("elsewhere"), "\(elsewhere)")
-        #expect(try await desk.flotilla("workflow", "prune", "wrong") == "wrong is removed.\n")
+        #expect(try await desk.flotilla("workflow", "prune", "wrong") == "Removed wrong.\n")
         #expect(try await desk.refused("workflow", "describe", "wrong").contains("there is no workflow"))
         let young = try await desk.flotilla("workflow", "prune", "--finished", "--older-than", "1h")
-        #expect(young == "0 workflows are removed.\n")
+        #expect(young == "Removed 0 workflows.\n")
         #expect(
-            try await desk.flotilla("workflow", "prune", "--finished", "--keep", "1") == "0 workflows are removed.\n")
-        #expect(try await desk.flotilla("workflow", "prune", "--finished") == "1 workflows are removed.\n")
+            try await desk.flotilla("workflow", "prune", "--finished", "--keep", "1") == "Removed 0 workflows.\n")
+        #expect(try await desk.flotilla("workflow", "prune", "--finished") == "Removed 1 workflows.\n")
         #expect(try await desk.json("workflow", "count", "--json")["count"] == 4)
     }
 
@@ -171,7 +171,7 @@ struct WorkflowCommandTests {
             #expect(try await desk.flotilla("workflow", "resume", "paused").hasPrefix("paused is "))
             #expect(
                 try await desk.flotilla("workflow", "signal", "paused", "word", "--value", "\"hello\"")
-                    == "paused will receive it.\n")
+                    == "Sent the signal to paused.\n")
             #expect(try await desk.flotilla("workflow", "result", "paused") == "[\"hello\"]\n")
             let over = try await desk.refused("workflow", "pause", "paused")
             #expect(over.contains("paused") && over.contains("is completed"), "\(over)")
@@ -179,13 +179,13 @@ struct WorkflowCommandTests {
             try await desk.start("typed", ["signal"])
             try await desk.wait("typed", says: "signal")
             try await desk.flotilla("workflow", "signal", "typed", "word", "--value", "7")
-            try await desk.wait("typed", says: "no String, so it is left out")
+            try await desk.wait("typed", says: "not a String, so it is dropped")
             try await desk.flotilla("workflow", "terminate", "typed")
 
             try await desk.start("cancelled", ["signal"])
             let cancelled = try await desk.flotilla("workflow", "cancel", "cancelled", "--reason", "sold out")
             // The body may have heard of it by then.
-            let answers = ["cancelled is running, and is to end.\n", "cancelled is cancelled.\n"]
+            let answers = ["cancelled is running; cancellation was requested.\n", "cancelled is cancelled.\n"]
             #expect(answers.contains(cancelled), "\(cancelled)")
             let end = try await desk.refused("workflow", "result", "cancelled")
             #expect(end.contains("cancelled is cancelled: sold out"), "\(end)")

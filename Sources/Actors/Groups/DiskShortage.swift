@@ -10,10 +10,10 @@ extension GroupScheduler {
         guard shortage != nil || context.shortage != nil else { return }
         if let shortage, context.shortage == nil {
             logger.error(
-                "the log's disk is nearly full; what is left is for commands that give room back",
+                "the log's disk is nearly full; only commands that free space are accepted",
                 ["reason": shortage.message])
         } else if shortage == nil {
-            logger.info("the log's disk has room again for all commands")
+            logger.info("the log's disk has free space again; all commands are accepted")
         }
         context.setShortage(shortage.map { GroupError(.diskFull, $0.message) })
     }
@@ -43,8 +43,9 @@ extension RaftGroup {
         guard voters.count - full.count <= voters.count / 2 else { return nil }
         return GroupError(
             .diskFull,
-            "the disks of \(full.map { "\($0)" }.joined(separator: " and ")) are nearly full, and what is left is kept for what "
-                + "gives room back: prune workflows that have ended, terminate others, or make room there")
+            "the disks of \(full.map { "\($0)" }.joined(separator: " and ")) are nearly full, and the remaining space "
+                + "is reserved for commands that free space: prune finished workflows, terminate others, or free "
+                + "disk space")
     }
 
     /// A snapshot lets the log go, however few entries it has. The next one waits for ten times as long as the last one took.

@@ -163,7 +163,7 @@ extension NodeCore {
             scheduler.assumeOnLoop { $0.found(write, host: host, then: completion) }
         }
         logger.info(
-            "\(identity.group) is founded", ["kind": identity.kind.description, "replica": "\(identity.replica)"])
+            "\(identity.group) was created", ["kind": identity.kind.description, "replica": "\(identity.replica)"])
     }
 
     /// Permanently removes this node's replica of a group and its data, and returns after the removal is durable.
@@ -180,7 +180,7 @@ extension NodeCore {
             scheduler.assumeOnLoop { $0.remove(group, because: reason, then: completion) }
         }
         try await snapshotStore.removeAll(of: id)
-        logger.info("\(id) has no replica here any more", ["reason": reason.message])
+        logger.info("removed this node's replica of \(id)", ["reason": reason.message])
     }
 
     /// Runs `body` on the loop and waits until what it writes is durable, or the node stops. Not cancelled with the
@@ -206,7 +206,7 @@ extension NodeCore {
         let identity = ReplicaIdentity(
             group: routed.group, incarnation: routed.incarnation, kind: routed.kind, replica: routed.message.to)
         guard !hasRemoved(identity), let machine = registry.make(routed.kind, for: routed.group) else { return nil }
-        logger.info("\(routed.group) has a replica here", ["kind": routed.kind.description])
+        logger.info("created a replica of \(routed.group) on this node", ["kind": routed.kind.description])
         let group = RaftGroup(identity, in: context, recovered: nil, machine)
         hosted.add(group)
         return group

@@ -56,7 +56,8 @@ struct GroupInbox: Sendable {
             }
             guard state.requests.count < Self.limit else {
                 return .failure(
-                    GroupError(.overloaded, "\(Self.limit) requests wait for the group already; try again later"))
+                    GroupError(.overloaded, "\(Self.limit) requests are already waiting for the group; try again later")
+                )
             }
             state.requests.append(request)
             return .success(state.requests.count == 1)

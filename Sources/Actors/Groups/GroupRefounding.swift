@@ -51,7 +51,7 @@ extension NodeCore {
         }
     }
 
-    private static func foundedAnew(_ id: GroupID) -> GroupError { GroupError(.stopped, "\(id) is founded anew") }
+    private static func foundedAnew(_ id: GroupID) -> GroupError { GroupError(.stopped, "\(id) is being recovered") }
 
     /// Bootstraps a new incarnation of a group from this node's replica.
     ///
@@ -64,7 +64,7 @@ extension NodeCore {
     ///   You can retry after the last two.
     public func refound(_ id: GroupID, incarnation: UInt64) async throws {
         guard let group = hosted[id] else {
-            throw GroupError(.unknownGroup, "no replica of \(id) lives here, so it cannot be founded anew from it")
+            throw GroupError(.unknownGroup, "this node has no replica of \(id), so it cannot recover the group")
         }
         guard group.identity.incarnation < incarnation else { return }
         let reason = Self.foundedAnew(id)
@@ -97,7 +97,7 @@ extension NodeCore {
         }
         try await snapshotStore.removeAll(of: id, before: incarnation)
         logger.warning(
-            "\(id) is founded anew with what this node has",
+            "recovering \(id) from this node's data",
             ["incarnation": "\(incarnation)", "index": metadata.index.description])
     }
 

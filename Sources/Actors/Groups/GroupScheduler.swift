@@ -344,12 +344,12 @@ public actor GroupScheduler: LoopConfined {
     /// What waits for the disk goes on waiting, and is tried again with every tick; reads and heartbeats need no disk.
     private func diskDidFill(_ failure: LogError) {
         guard diskFull == nil else { return }
-        logger.error("the log's disk is full; no proposals are taken until there is room", ["reason": failure.message])
+        logger.error("the log's disk is full; writes are rejected until space is freed", ["reason": failure.message])
         diskFull = GroupError(.diskFull, failure.message)
     }
 
     private func diskHasRoom() {
-        logger.info("the log's disk has room again; proposals are taken")
+        logger.info("the log's disk has free space again; writes are accepted")
         diskFull = nil
     }
 

@@ -164,7 +164,8 @@ extension RaftGroup {
             // What has arrived stays for the next attempt.
             transfers.completion = nil
             return logger.warning(
-                "\(identity.group): nobody hands out what belongs to the snapshot", ["index": "\(completion.id.index)"])
+                "\(identity.group): no peer serves the snapshot's checkpoint history",
+                ["index": "\(completion.id.index)"])
         }
         guard completion.askedAt.advanced(by: SnapshotCompletion.sourceTimeout) <= now else { return }
         transfers.completion?.passOverFirst()
@@ -175,9 +176,9 @@ extension RaftGroup {
         transfers.completion = nil
         // The leader offers the snapshot again, and what has arrived stays for that.
         guard error.code != .diskFull else {
-            return logger.warning("\(identity.group) cannot take what belongs to a snapshot yet: \(error)", [:])
+            return logger.warning("\(identity.group) cannot store a snapshot's checkpoint history yet: \(error)", [:])
         }
-        stop(GroupError(.stopped, "what belongs to a snapshot of \(identity.group) could not be kept: \(error)"))
+        stop(GroupError(.stopped, "cannot store the checkpoint history of a snapshot of \(identity.group): \(error)"))
     }
 
     // MARK: Answering, on any member
@@ -195,7 +196,7 @@ extension RaftGroup {
             case .success(let body):
                 reply(CompanionAnswer(id: request.id, number: request.number, body: body, isGone: false))
             case .failure(let error):
-                logger.error("what belongs to a snapshot cannot be read", ["reason": error.description])
+                logger.error("cannot read a snapshot's checkpoint history", ["reason": error.description])
                 reply(gone)
             }
         }

@@ -26,7 +26,7 @@ extension RaftGroup {
         }
         guard transfers.installing == nil else { return }
         logger.info(
-            "\(identity.group) gets a snapshot",
+            "\(identity.group) is fetching a snapshot",
             ["index": metadata.index.description, "bytes": "\(offer.size)", "from": node.description])
         transfers.fetch = SnapshotFetch(
             id: id, offer: offer, pieceBytes: settings.snapshotFiles.pieceBytes, message: message,
@@ -107,7 +107,7 @@ extension RaftGroup {
         switch outcome {
         case .failure(let error): stopFetching(error)
         case .success(let isValid):
-            if !isValid { logger.warning("\(identity.group): a part of a snapshot came damaged", ["at": "\(offset)"]) }
+            if !isValid { logger.warning("\(identity.group): received a corrupt snapshot chunk", ["at": "\(offset)"]) }
             transfers.fetch?.written(offset: offset, isValid: isValid)
             requestChunks()
         }
@@ -152,7 +152,7 @@ extension RaftGroup {
         transfers.fetch = nil
         if error.code == .diskFull {
             // The leader offers it again.
-            return logger.warning("a snapshot of \(identity.group) was fetched and not kept: \(error)", [:])
+            return logger.warning("cannot store a fetched snapshot of \(identity.group): \(error)", [:])
         }
         stop(GroupError(.stopped, "a snapshot of \(identity.group) could not be written: \(error)"))
     }
@@ -162,7 +162,7 @@ extension RaftGroup {
         if fetch.lastProgress.advanced(by: SnapshotState.transferTimeout) <= now {
             // What has arrived stays on disk for the next attempt.
             transfers.fetch = nil
-            return logger.warning("\(identity.group): nobody hands out the snapshot", ["index": "\(fetch.id.index)"])
+            return logger.warning("\(identity.group): no peer serves the snapshot", ["index": "\(fetch.id.index)"])
         }
         transfers.fetch?.expire(now: now)
         requestChunks()

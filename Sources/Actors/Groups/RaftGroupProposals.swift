@@ -97,7 +97,7 @@ extension RaftGroup {
         }
         guard pending.count < settings.pendingProposalLimit else {
             throw GroupError(
-                .overloaded, "\(pending.count) commands of \(identity.group) wait for their outcome; try again later")
+                .overloaded, "\(pending.count) commands of \(identity.group) are already pending; try again later")
         }
         let (sequence, acknowledgedBelow) = pending.next
         let isForOthers = proposal.operations.contains { stateMachine.isForOthers($0) }
@@ -109,7 +109,7 @@ extension RaftGroup {
         command.resetsTime = proposal.resetsTime
         let payload = command.encoded()
         guard payload.count <= Command.sizeLimit else {
-            throw GroupError(.tooLarge, "a command of \(payload.count) bytes; the limit is \(Command.sizeLimit)")
+            throw GroupError(.tooLarge, "the command has \(payload.count) bytes; the limit is \(Command.sizeLimit)")
         }
         return pending.append(
             .init(
@@ -143,8 +143,8 @@ extension RaftGroup {
             ? "its voters" : nodes.joined(separator: " and ")
         return GroupError(
             .diskFull,
-            "\(identity.group) has a leader and no majority that writes: \(who) answer, and have written nothing for "
-                + "\(Self.stallPatience); make room on their disks (flotilla status names them)")
+            "\(identity.group) has a leader, but no majority can write: \(who) respond, but have written nothing for "
+                + "\(Self.stallPatience); free space on their disks (flotilla status names them)")
     }
 
     /// In portions: the core takes a list as a whole or not at all, and passes it on in one message.

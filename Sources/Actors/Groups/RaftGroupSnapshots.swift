@@ -116,7 +116,7 @@ extension RaftGroup {
         case .failure(let error) where error.code == .diskFull:
             // Taken again behind the first entry after a while, which may have removed what there was.
             snapshots.isDueAt = loop.now.advanced(by: Self.snapshotPause)
-            return logger.warning("no snapshot of \(identity.group) was taken: \(error)", [:])
+            return logger.warning("cannot take a snapshot of \(identity.group): \(error)", [:])
         case .failure(let error):
             stop(GroupError(.stopped, "a snapshot of \(identity.group) could not be written: \(error)"))
         case .success(let report):
@@ -184,7 +184,7 @@ extension RaftGroup {
         case .failure(let error):
             // The next snapshot replaces it, and followers that are up to date have theirs.
             logger.error(
-                "a snapshot cannot be read, so it cannot be handed on",
+                "cannot read a snapshot, so it cannot be sent to a peer",
                 ["group": identity.group.description, "reason": error.description])
         }
     }

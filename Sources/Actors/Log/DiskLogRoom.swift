@@ -24,8 +24,8 @@ extension DiskLog {
         guard room.left < (shortage == nil ? room.kept : 2 * room.kept) else { return nil }
         return LogError(
             .diskFull,
-            "\(directory) is on a disk with \(room.left >> 20) MiB left, which are kept for what gives room back: prune "
-                + "workflows that have ended, terminate others, or make room on that disk")
+            "the disk of \(directory) has only \(room.left >> 20) MiB left, which are reserved for commands that free "
+                + "space: prune finished workflows, terminate others, or free disk space")
     }
 
     /// Without a shortage dead entries go with their segment, once all of it is dead.

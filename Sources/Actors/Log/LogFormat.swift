@@ -267,13 +267,13 @@ extension [UInt8] {
 extension LogError {
     /// What can be done about acknowledged data that is gone.
     static let remedy =
-        "Restore the whole data directory from this node's disk as it was, or remove this node from the cluster "
+        "Restore the whole data directory from this node's disk as it was, or remove this node from the fleet "
         + "(flotilla node remove ID), empty the directory and start it with --join"
 
     /// What can be done about what a group without other voters has lost.
     static let remedyOfLastVoter =
-        "No other voter is known that could give it back. Restore the whole data directory from this node's disk as it "
-        + "was, or go on without it and everything behind it by 'flotilla storage repair DIR --accept-loss'"
+        "No other known voter has a copy. Restore the whole data directory from this node's disk as it was, or "
+        + "discard the damaged entry and all later ones with 'flotilla storage repair DIR --accept-loss'"
 
     static func unrepairable(_ what: String) -> LogError { LogError(.damaged, "\(what). \(remedyOfLastVoter)") }
 
@@ -287,7 +287,7 @@ extension LogError {
 
     static func io(_ error: FileError) -> LogError {
         guard error.isDenied else { return LogError(.ioFailed, error.description) }
-        return LogError(.ioFailed, "\(error): the user that runs the node must be able to read and write there")
+        return LogError(.ioFailed, "\(error): the user that runs the node needs read and write permission")
     }
 
     /// A file could not be made or made longer.
@@ -295,11 +295,11 @@ extension LogError {
         guard !error.isOutOfDescriptors else {
             return LogError(
                 .diskFull,
-                "\(error): raise the limit on open files (ulimit -n, LimitNOFILE); the node goes on by itself as soon as it "
-                    + "can open one")
+                "\(error): raise the limit on open files (ulimit -n, LimitNOFILE); the node resumes automatically "
+                    + "when it can open files")
         }
         guard error.isOutOfSpace else { return .io(error) }
         return LogError(
-            .diskFull, "\(error): make room on that disk; the node goes on by itself as soon as there is some")
+            .diskFull, "\(error): free space on that disk; the node then resumes automatically")
     }
 }

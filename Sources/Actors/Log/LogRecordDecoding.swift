@@ -187,7 +187,7 @@ extension LogHeads.Replica {
         base = baseIndex.map { LogPosition(index: $0, term: baseTerm) } ?? snapshot?.position ?? .zero
         if let snapshot, snapshot.index < base.index {
             throw WireError(
-                .invalidValue, "a log that begins at \(base.index), behind its snapshot at \(snapshot.index)")
+                .invalidValue, "a log that begins at \(base.index), after its snapshot at \(snapshot.index)")
         }
         if let snapshot, last < snapshot.index {
             throw WireError(

@@ -96,7 +96,7 @@ struct LogRecovery {
         guard header.instance == instance else {
             throw .damaged(
                 path, at: 32,
-                "it was copied from another node's directory, or from an earlier life of this one")
+                "it was copied from another node's directory, or from an earlier data directory of this node")
         }
         guard header.number == number else {
             throw .damaged(path, at: 16, "it is segment \(header.number) under another name")
@@ -162,7 +162,7 @@ struct LogRecovery {
         guard reader.offset == end else {
             throw .damaged(
                 reader.path, at: reader.offset,
-                "a batch reaches over byte \(end), where it should end")
+                "a batch extends past byte \(end), where it should end")
         }
         lacksSeal = !hasSeal(reader)
         append(reader.header, end: end, fileBytes: reader.fileBytes)
@@ -197,7 +197,7 @@ struct LogRecovery {
                 }
                 try apply(batch, of: reader)
             case .end:
-                try refuseBatchBehind(reader, "zeros stand where a batch belongs")
+                try refuseBatchBehind(reader, "found zeros instead of a batch")
                 break reading
             case .seal:
                 throw .missing(
@@ -227,7 +227,7 @@ struct LogRecovery {
 
     private func refuseBatchBehind(_ reader: SegmentReader, _ what: String) throws(LogError) {
         guard reader.hasBatch(behind: reader.offset), !mutated(.cutsDamageInTheMiddle) else { return }
-        throw damaged(reader, what + ", and later ones stand behind it")
+        throw damaged(reader, what + ", and later batches follow it")
     }
 
     /// Damage in the header or the heads of what may be the last batch.
@@ -339,8 +339,8 @@ extension LogRecovery {
         guard let damage = damages.first(where: { $0.key == key && $0.isNeeded }) else {
             let last = segments.last ?? LogSegment(number: 1, id: 0, end: 0, fileBytes: 0)
             return .unrepairable(
-                "\(path(last.number)) is damaged at byte \(last.end): what stands there may have been acknowledged, by "
-                    + "\(key) as well")
+                "\(path(last.number)) is damaged at byte \(last.end): the data there may have been acknowledged, "
+                    + "including by \(key)")
         }
         return .unrepairable(damage.description)
     }
@@ -354,7 +354,7 @@ extension LogTable {
         if batch.kind == .checkpoint {
             if let problem = apply(checkpoint: heads) { return problem }
         } else if !heads.replicas.isEmpty || !heads.removed.isEmpty {
-            return "a checkpoint stands in a batch of another kind"
+            return "a checkpoint is in a batch of another kind"
         }
         var rest = batch.entries[...]
         for head in heads.writes {

@@ -61,7 +61,7 @@ struct SegmentReader {
         }
         guard head.sequence == sequence else {
             throw .damaged(
-                path, at: offset, "batch \(head.sequence) stands where batch \(sequence) belongs")
+                path, at: offset, "found batch \(head.sequence) instead of batch \(sequence)")
         }
         guard head.batchBytes <= remainingBytes else { return .torn(bytes: remainingBytes) }
         return try verify(head, kind)

@@ -195,7 +195,7 @@ public actor SnapshotStore {
         let number = Int(clamping: request.offset / UInt64(header.chunkBytes))
         guard header.checksum == request.checksum, request.offset.isMultiple(of: UInt64(header.chunkBytes)),
             number < header.chunkCount
-        else { throw LogError(.missing, "\(path(request.id)) is not cut so, or is another state") }
+        else { throw LogError(.missing, "\(path(request.id)) has different chunks or a different state") }
         let chunk = try reader.chunk(number)
         let size = min(max(request.pieceBytes, SnapshotRequest.pieceBytesMin), header.chunkBytes)
         var offset = request.offset

@@ -33,10 +33,10 @@ public struct NodeRequestError: Error, Hashable, Sendable, CustomStringConvertib
     public var description: String {
         switch code {
         case .notConnected: "there is no connection to \(node)"
-        case .refused: "\(node) does not take requests now"
+        case .refused: "\(node) is not accepting requests"
         case .tooLarge: "a request to \(node) is larger than \(Transport.requestBytesMax) bytes"
-        case .overloaded: "\(Transport.requestsMax) requests wait for other nodes already; try again later"
-        case .unknownOutcome: "\(node) has not answered; it may have done what it was asked"
+        case .overloaded: "\(Transport.requestsMax) requests are already waiting for other nodes; try again later"
+        case .unknownOutcome: "\(node) did not respond; it may have executed the request"
         }
     }
 }

@@ -147,7 +147,7 @@ public actor Transport: LoopConfined {
         joinHandler = nil
         requestHandler = nil
         failRequests { _ in true }
-        answerJoin(.failure(NetworkError(.shutDown, "the node shuts down")))
+        answerJoin(.failure(NetworkError(.shutDown, "the node is shutting down")))
         for id in links.keys.sorted() { links[id]?.connection.close() }
     }
 
@@ -191,10 +191,10 @@ public actor Transport: LoopConfined {
     func strangerCalled(_ hello: Hello) {
         let isNews = strangersCall == nil
         strangersCall =
-            "\(hello.node) of cluster \(String(hello.cluster, radix: 16)) takes this node for a member of its cluster: if "
-            + "this one lost its data and has founded another cluster by mistake, stop it, empty its data directory and "
-            + "start it with --join \(hello.address), without --bootstrap"
-        if isNews { logger.error("a node of another cluster calls", ["what": strangersCall ?? ""]) }
+            "\(hello.node) of cluster \(String(hello.cluster, radix: 16)) considers this node a member of its fleet: "
+            + "if this node lost its data and bootstrapped a new fleet by mistake, stop it, empty its data "
+            + "directory and start it with --join \(hello.address), without --bootstrap"
+        if isNews { logger.error("a node of another fleet tried to connect", ["what": strangersCall ?? ""]) }
     }
 
     /// How long nothing was heard of a node, by this loop's own running time; nil for a node never seen.
@@ -283,9 +283,9 @@ public actor Transport: LoopConfined {
         if silence > failureTimeout || hasSlept {
             if !mutated(.keepsLivenessEpochAfterStall) { livenessEpoch += 1 }
             if hasSlept {
-                logger.info("the machine slept, or its calendar was set forward: peers are asked what they know")
+                logger.info("the machine was suspended, or its clock jumped forward; checking the state with peers")
             } else {
-                logger.warning("this node's loop stood still", ["for": "\(silence)"])
+                logger.warning("this node's event loop stalled", ["for": "\(silence)"])
             }
             scheduler?.assumeOnLoop { $0.livenessEpochDidChange() }
         }
@@ -364,7 +364,7 @@ public actor Transport: LoopConfined {
         let limit = peers[node]!.isDistant ? Self.silenceLimit : failureTimeout
         guard peers[node]!.isAlive, peers[node]!.lastHeard.advanced(by: limit) < now else { return }
         peers[node]!.isAlive = false
-        logger.warning("\(node) is silent", ["for": "\(limit)"])
+        logger.warning("\(node) is unreachable", ["for": "\(limit)"])
         scheduler?.assumeOnLoop { $0.peerDidChange(node, .died) }
     }
 

@@ -49,7 +49,7 @@ extension Transport {
         } catch {
             metrics.framesUnreadable += 1
             logger.warning(
-                "a frame makes no sense; its connection is closed",
+                "received an invalid frame; closing the connection",
                 ["from": link.connection.remoteAddress, "error": error.description])
             link.connection.close()
         }
@@ -188,8 +188,10 @@ extension Transport {
         }
         let isJoining = link.isInitiator ? link.purpose == .join : hello.purpose == .join
         if isJoining { return nil }
-        if me.cluster == 0 {
-            return Refusal(code: .notReady, message: "\(me.node) has not joined a cluster yet")
+        // Members dial a new node as soon as it is registered, which can be before it has read the reply to its join.
+        if me.cluster == 0 || hello.cluster == 0 {
+            let newcomer = me.cluster == 0 ? me.node : hello.node
+            return Refusal(code: .notReady, message: "\(newcomer) has not joined a fleet yet")
         }
         if hello.cluster != me.cluster, hello.certifiedCluster == me.certifiedCluster {
             return Refusal(
@@ -207,18 +209,18 @@ extension Transport {
         }
         if hello.node == me.node {
             return Refusal(
-                code: .duplicateNode, message: "\(hello.node) is the id of this node; give each node an id of its own")
+                code: .duplicateNode, message: "\(hello.node) is the ID of this node; give each node a unique ID")
         }
         guard isWelcome(hello.node) else {
             return Refusal(
                 code: .notMember,
-                message: "\(hello.node) is no member of this cluster: it was removed, or has not joined yet")
+                message: "\(hello.node) is not a member of this fleet: it was removed, or has not joined yet")
         }
         if let registered = registeredInstance(of: hello.node), registered != hello.instance {
             return Refusal(
                 code: .duplicateNode,
-                message: "\(hello.node) is a member with another data directory; "
-                    + "remove it first (flotilla node remove \(hello.node.rawValue)) or choose another id")
+                message: "\(hello.node) is a member with another data directory; remove it first (flotilla node remove "
+                    + "\(hello.node.rawValue)) or choose another ID")
         }
         return objection(toDataOf: hello)
     }
@@ -229,19 +231,20 @@ extension Transport {
         guard let identity = CertificateIdentity(uris: certificate.uris), case .node(let id) = identity.subject else {
             return Refusal(
                 code: .notMember,
-                message: "the certificate of \(hello.node) is for \(shown), which is no node: give it one from "
-                    + "'flotilla certs create-node \(hello.node.rawValue)'")
+                message:
+                    "the certificate of \(hello.node) is for \(shown), which is not a node: create one with 'flotilla "
+                    + "certs create-node \(hello.node.rawValue)'")
         }
         guard id == hello.node.rawValue else {
             return Refusal(
-                code: .notMember, message: "\(hello.node) came with the certificate of node \(id): give it its own")
+                code: .notMember, message: "\(hello.node) presented the certificate of node \(id): give it its own")
         }
         let clusters = [hello.certifiedCluster, me.certifiedCluster].filter { $0 != 0 && $0 != identity.cluster }
         guard let other = clusters.first else { return nil }
         return Refusal(
             code: .wrongCluster,
             message: "the certificate of \(hello.node) is for cluster \(ClusterName.text(identity.cluster)), not for "
-                + "\(ClusterName.text(other)): make the certificates of one cluster with one authority")
+                + "\(ClusterName.text(other)): sign all certificates of a fleet with one CA")
     }
 
     /// Makes this connection the one with its peer, or refuses it where another one is to stay: the one that the lower

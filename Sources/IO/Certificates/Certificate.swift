@@ -14,7 +14,7 @@ package struct Certificate: Sendable {
     package init(pem: [UInt8]) throws(CertificateError) {
         let pointer = OpenSSLObject.read(pem) { PEM_read_bio_X509($0, nil, nil, nil) }
         guard let object = OpenSSLObject(pointer, free: X509_free) else {
-            throw CertificateError("there is no certificate in PEM: \(OpenSSLObject.lastFailure())")
+            throw CertificateError("no PEM certificate found: \(OpenSSLObject.lastFailure())")
         }
         self.object = object
     }

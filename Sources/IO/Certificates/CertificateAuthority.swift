@@ -29,10 +29,10 @@ package struct CertificateAuthority: Sendable {
         guard summary.isAuthority else { throw CertificateError("\(summary.subject) may not sign certificates") }
         guard let cluster = summary.cluster else {
             throw CertificateError(
-                "\(summary.subject) names no cluster: 'flotilla certs create-ca' makes an authority that does")
+                "\(summary.subject) contains no cluster ID: create the CA with 'flotilla certs create-ca'")
         }
         guard key.belongs(to: certificate) else {
-            throw CertificateError("the key is another one than that of \(summary.subject)")
+            throw CertificateError("the key does not match the certificate of \(summary.subject)")
         }
         (self.certificate, self.key, self.cluster, notAfter) = (certificate, key, cluster, summary.notAfter)
     }
@@ -69,7 +69,7 @@ package struct CertificateAuthority: Sendable {
     ) throws(CertificateError) -> (certificate: Certificate, key: PrivateKey) {
         guard now < notAfter else {
             throw CertificateError(
-                "the authority has ended on \(notAfter.rfc3339.prefix(10)): 'flotilla certs create-ca' makes another"
+                "the CA expired on \(notAfter.rfc3339.prefix(10)): create a new one with 'flotilla certs create-ca'"
             )
         }
         let draft = CertificateDraft(
@@ -115,7 +115,7 @@ private struct CertificateDraft {
         guard let object = OpenSSLObject(X509_new(), free: X509_free),
             fill(object.pointer, key, issuer: authority?.certificate.object.pointer ?? object.pointer),
             X509_sign(object.pointer, (authority?.key ?? key).object.pointer, EVP_sha256()) > 0
-        else { throw CertificateError("the certificate cannot be made: \(OpenSSLObject.lastFailure())") }
+        else { throw CertificateError("cannot create the certificate: \(OpenSSLObject.lastFailure())") }
         return Certificate(object: object)
     }
 

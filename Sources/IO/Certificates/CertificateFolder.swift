@@ -15,7 +15,8 @@ package struct CertificateFolder: Sendable {
     package func certificateNames() throws(CertificateError) -> [String] {
         guard !Self.isMissing(path) else {
             throw CertificateError(
-                "there is no folder \(path): 'flotilla certs create-ca' makes one, and --certs names it")
+                "the directory \(path) does not exist: create it with 'flotilla certs create-ca', or specify another "
+                    + "with --certs")
         }
         do throws(FileError) {
             return try PosixFileSystem().list(path).filter { $0.hasSuffix(".crt") || $0.hasSuffix(".pem") }
@@ -128,7 +129,7 @@ package struct CertificateFolder: Sendable {
     private static func isMissing(_ path: String) -> Bool { access(path, F_OK) != 0 && errno == ENOENT }
 
     private static func exists(_ path: String) -> CertificateError {
-        CertificateError("\(path) is there already; --overwrite replaces it")
+        CertificateError("\(path) already exists; pass --overwrite to replace it")
     }
 
     private static func failure(_ error: FileError) -> CertificateError { CertificateError("\(error)") }
@@ -147,11 +148,14 @@ extension CertificateFolder {
         let file = path(of: Self.authorityCertificate)
         guard !Self.isMissing(file) else {
             throw CertificateError(
-                "there is no \(file): 'flotilla certs create-ca' makes one, and --certs names its folder")
+                "\(file) does not exist: create it with 'flotilla certs create-ca', or specify its directory with "
+                    + "--certs")
         }
         let keyFile = path(of: Self.authorityKey)
         guard !Self.isMissing(keyFile) else {
-            throw CertificateError("there is no \(keyFile): certificates are made where 'flotilla certs create-ca' ran")
+            throw CertificateError(
+                "\(keyFile) does not exist: create certificates on the machine where you ran 'flotilla certs "
+                    + "create-ca'")
         }
         let certificate = try named(file) { () throws(CertificateError) in
             try Certificate(pem: try read(Self.authorityCertificate))

@@ -55,12 +55,12 @@ package enum HostName: Hashable, Sendable, CustomStringConvertible {
     private static func isDigit(_ byte: UInt8) -> Bool { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
 
     private static func reason(_ text: String) -> String {
-        if let inner = withoutSurroundings(text) { return "is more than a name or an address: write \(inner)" }
+        if let inner = withoutSurroundings(text) { return "is not a plain host name or address: use \(inner)" }
         if text.utf8.contains(where: { $0 >= 0x80 }) {
-            return "has letters that DNS does not have: write the name's ASCII form, which begins with xn--"
+            return "contains characters that DNS does not allow: use the name's ASCII form, which begins with xn--"
         }
-        if text.contains("*") { return "stands for many machines: write the names of this one" }
-        return "is neither a DNS name nor an IP address: write one such as db1.example.com, 10.0.0.1 or fd00::1"
+        if text.contains("*") { return "matches many machines: use the names of this one" }
+        return "is neither a DNS name nor an IP address, such as db1.example.com, 10.0.0.1 or fd00::1"
     }
 
     /// The host within a URL, `host:port` or `[address]`, or one with a prefix, a zone or a last dot.

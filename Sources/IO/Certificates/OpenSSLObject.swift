@@ -21,7 +21,7 @@ final class OpenSSLObject: @unchecked Sendable {
     /// What failed last in this thread, such as "bad decrypt"; the thread's other failures are forgotten.
     static func lastFailure() -> String {
         defer { ERR_clear_error() }
-        guard let reason = ERR_reason_error_string(ERR_peek_last_error()) else { return "no reason is known" }
+        guard let reason = ERR_reason_error_string(ERR_peek_last_error()) else { return "unknown reason" }
         return String(cString: reason)
     }
 

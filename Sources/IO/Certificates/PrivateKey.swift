@@ -7,7 +7,7 @@ package struct PrivateKey: Sendable {
     /// A new one on the curve P-256, which all TLS libraries have.
     package static func generate() throws(CertificateError) -> PrivateKey {
         guard let object = OpenSSLObject(flotilla_new_p256_key(), free: EVP_PKEY_free) else {
-            throw CertificateError("no key could be made: \(OpenSSLObject.lastFailure())")
+            throw CertificateError("cannot generate a key: \(OpenSSLObject.lastFailure())")
         }
         return PrivateKey(object: object)
     }
@@ -28,8 +28,8 @@ package struct PrivateKey: Sendable {
             let reason = OpenSSLObject.lastFailure()
             throw CertificateError(
                 isEncrypted
-                    ? "the key has a password: take it off with 'openssl pkey -in KEY -out NEW'"
-                    : "there is no private key in PEM: \(reason)")
+                    ? "the key has a password: remove it with 'openssl pkey -in KEY -out NEW'"
+                    : "no PEM private key found: \(reason)")
         }
         self.object = object
     }

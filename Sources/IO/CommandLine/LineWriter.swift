@@ -21,7 +21,9 @@ package final class LineWriter: Sendable {
     ///   - omission: says in a line how many were left out.
     package init(
         output: @escaping @Sendable (String) -> Void = { Terminal.write($0, to: .error) },
-        omission: @escaping @Sendable (Int) -> String = { "\($0) lines were left out: nobody took them" }
+        omission: @escaping @Sendable (Int) -> String = {
+            "\($0) log lines were dropped because the reader was too slow"
+        }
     ) {
         self.omission = omission
         self.output = output

@@ -28,15 +28,13 @@ package struct OptionFile: Sendable {
             guard !line.isEmpty else { continue }
             let parts = line.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             let name = String(Self.trimmed(parts[0]))
-            guard parts.count == 2 else { throw UsageError(command.name, "\(place): write NAME = VALUE") }
-            guard let option = command.options.first(where: { $0.name == name }) else {
-                let nearest = command.options.map(\.name).min { Self.distance($0, name) < Self.distance($1, name) }
-                throw UsageError(
-                    command.name,
-                    "\(place): there is no option '\(name)'" + (nearest.map { "; the nearest is '\($0)'" } ?? ""))
+            guard parts.count == 2 else { throw UsageError(command.name, "\(place): expected NAME = VALUE") }
+            guard let option = command.option(named: name) else {
+                let advice = command.nearestOption(to: name).map { "; did you mean '\($0)'?" } ?? ""
+                throw UsageError(command.name, "\(place): unknown option '\(name)'" + advice)
             }
-            if let former = settings[name] {
-                throw UsageError(command.name, "\(place): \(name) stands already in \(former.place)")
+            if let former = settings[option.name] {
+                throw UsageError(command.name, "\(place): \(name) is already set in \(former.place)")
             }
             try set(option, String(Self.trimmed(parts[1])), place)
         }
@@ -48,9 +46,11 @@ package struct OptionFile: Sendable {
         named name: (String) -> String, _ environment: (String) -> String? = Terminal.environment
     ) throws(UsageError) {
         for option in command.options {
-            let variable = name(option.name)
-            guard let value = environment(variable), !value.isEmpty else { continue }
-            try set(option, value, variable)
+            // The current name comes last, so that it overrides an alias.
+            for variable in option.names.reversed().map(name) {
+                guard let value = environment(variable), !value.isEmpty else { continue }
+                try set(option, value, variable)
+            }
         }
     }
 
@@ -59,7 +59,7 @@ package struct OptionFile: Sendable {
     ) throws(UsageError) {
         guard let placeholder = option.placeholder else {
             guard value == "true" || value == "false" else {
-                throw UsageError(command.name, "\(place): \(option.name) is true or false, not '\(value)'")
+                throw UsageError(command.name, "\(place): \(option.name) must be true or false, not '\(value)'")
             }
             settings[option.name] = Setting(value: value, place: place)
             return
@@ -95,20 +95,5 @@ package struct OptionFile: Sendable {
     private static func trimmed(_ text: Substring) -> Substring {
         guard let last = text.lastIndex(where: { !$0.isWhitespace }) else { return "" }
         return text[...last].drop(while: \.isWhitespace)
-    }
-
-    /// How many letters have to be added, removed or replaced to make one of the other.
-    private static func distance(_ one: String, _ other: String) -> Int {
-        var row = Array(0...other.count)
-        for (index, letter) in one.enumerated() {
-            var diagonal = row[0]
-            row[0] = index + 1
-            for (column, otherLetter) in other.enumerated() {
-                let replaced = diagonal + (letter == otherLetter ? 0 : 1)
-                diagonal = row[column + 1]
-                row[column + 1] = min(replaced, diagonal + 1, row[column] + 1)
-            }
-        }
-        return row[other.count]
     }
 }

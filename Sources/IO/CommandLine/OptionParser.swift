@@ -8,6 +8,32 @@ package struct CommandDescription: Sendable {
         package var help: String
         /// It may stand there more than once.
         package var isRepeated = false
+        /// Other names that are accepted. The value is found under `name`, whichever was used.
+        package var aliases: [String] = []
+        /// The section of the help; nil for the first.
+        package var heading: String?
+        /// Accepted, but neither listed nor suggested.
+        package var isHidden = false
+
+        package var names: [String] { [name] + aliases }
+
+        package func alias(_ name: String) -> Option {
+            var option = self
+            option.aliases.append(name)
+            return option
+        }
+
+        package func under(_ heading: String) -> Option {
+            var option = self
+            option.heading = heading
+            return option
+        }
+
+        package var hidden: Option {
+            var option = self
+            option.isHidden = true
+            return option
+        }
 
         package static func value(_ name: String, _ placeholder: String, _ help: String) -> Option {
             Option(name: name, placeholder: placeholder, help: help)
@@ -22,6 +48,8 @@ package struct CommandDescription: Sendable {
 
     /// The words that call it, such as "flotilla node run".
     package var name: String
+    /// Other words that call it, written like `name`.
+    package var aliases: [String] = []
     package var summary: String
     /// The names of the arguments that are not options; those in brackets, such as "[ID]", come last and may be left out.
     /// The last one may be like "[NAME ...]": as many as there are.
@@ -58,18 +86,25 @@ package struct CommandDescription: Sendable {
         return parsed
     }
 
+    func option(named name: String) -> Option? { options.first { $0.names.contains(name) } }
+
+    /// - Returns: the option's current name, even if an alias is the nearest.
+    func nearestOption(to word: String) -> String? {
+        let names = options.filter { !$0.isHidden }.flatMap(\.names)
+        return Spelling.nearest(to: word, among: names).flatMap(option(named:))?.name
+    }
+
     private func parseOption(
         _ word: String, rest: inout ArraySlice<String>, into parsed: inout ParsedOptions
     ) throws(UsageError) {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         let spelled = String(parts[0])
-        guard spelled.hasPrefix("--"),
-            let option = options.first(where: { $0.name == spelled.dropFirst(2) })
-        else {
-            throw UsageError(name, "unknown option \(spelled)")
+        guard spelled.hasPrefix("--"), let option = option(named: String(spelled.dropFirst(2))) else {
+            let nearest = nearestOption(to: String(spelled.drop { $0 == "-" }))
+            throw UsageError(name, "unknown option \(spelled)" + (nearest.map { "; did you mean --\($0)?" } ?? ""))
         }
         guard parsed.values[option.name] == nil || option.isRepeated else {
-            throw UsageError(name, "\(spelled) stands there twice")
+            throw UsageError(name, "\(spelled) is given twice")
         }
         guard let placeholder = option.placeholder else {
             guard parts.count == 1 else { throw UsageError(name, "\(spelled) takes no value") }
@@ -98,20 +133,10 @@ package struct CommandDescription: Sendable {
             throw UsageError(name, "unexpected argument \(parsed.arguments[arguments.count])")
         }
     }
+}
 
-    /// The text of `--help`.
-    package var help: String {
-        let usage = ([name] + arguments + ["[options]"]).joined(separator: " ")
-        var rows = options.map { option in
-            (option.placeholder.map { "--\(option.name) \($0)" } ?? "--\(option.name)", option.help)
-        }
-        rows.append(("--help", "show this text"))
-        let width = (rows.map(\.0.count).max() ?? 0) + 2
-        let lines = rows.map { row in
-            "  \(row.0)" + String(repeating: " ", count: width - row.0.count) + row.1
-        }
-        return "\(summary)\n\nUsage: \(usage)\n\nOptions:\n" + lines.joined(separator: "\n") + "\n"
-    }
+extension [CommandDescription.Option] {
+    package func under(_ heading: String) -> Self { map { $0.under(heading) } }
 }
 
 /// What a command line said.
@@ -143,6 +168,9 @@ package struct ParsedOptions: Sendable {
         }
         return number
     }
+
+    /// Sets an option unless it is set already. A flag has an empty value.
+    package mutating func setDefault(_ name: String, _ value: String = "") { values[name] = values[name] ?? value }
 
     /// Adds an option that the command line does not name.
     /// - Parameter place: where it stands, for errors.

@@ -101,7 +101,9 @@ struct ProgramPipes {
             var ends: [Int32] = [-1, -1]
             // Closed in programs that others start at the same moment.
             let result = uv_pipe(&ends, 0, 0)
-            guard result == 0 else { throw ChildProgramError("no pipe for a program: \(systemErrorText(-result))") }
+            guard result == 0 else {
+                throw ChildProgramError("cannot create a pipe for a program: \(systemErrorText(-result))")
+            }
             (read, write) = (ends[0], ends[1])
         }
 

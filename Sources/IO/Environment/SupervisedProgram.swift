@@ -96,7 +96,7 @@ package final class SupervisedProgram: Sendable {
         pipes.input.closeWrite()
         let isTooLarge = follow(pid, memory, &pipes, bell.read, patience, output)
         let end = ProgramStart.reap(pid)
-        if let memory, isTooLarge { throw ChildProgramError("it took more than its \(memory) bytes of memory") }
+        if let memory, isTooLarge { throw ChildProgramError("it exceeded its memory limit of \(memory) bytes") }
         return end
     }
 

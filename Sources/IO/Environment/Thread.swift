@@ -54,7 +54,8 @@ package func onThread<Result: Sendable>(
         case .success(let thread): thread.detach()
         case .failure(let failure):
             continuation.resume(
-                throwing: LoopError(.cannotStart, "no thread for \(name): \(systemErrorText(failure.errno))"))
+                throwing: LoopError(
+                    .cannotStart, "cannot create a thread for \(name): \(systemErrorText(failure.errno))"))
         }
     }
 }

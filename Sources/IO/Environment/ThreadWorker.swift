@@ -37,7 +37,7 @@ public final class ThreadWorker: Worker, @unchecked Sendable {
         case .failure(let failure):
             throw LoopError(
                 .cannotStart,
-                "no thread for \(name): \(systemErrorText(failure.errno)); raise the limit on processes"
+                "cannot create a thread for \(name): \(systemErrorText(failure.errno)); raise the limit on processes"
             )
         }
     }

@@ -73,7 +73,7 @@ package struct FrameDecoder: Sendable {
     package func finish() throws(NetworkError) {
         guard failure == nil, isWithinFrame else { return }
         if isFirst, TLSRecord.isRefusal(headerBytes) {
-            throw NetworkError(.connectFailed, "the other end speaks TLS, and this end does not; switch TLS on here")
+            throw NetworkError(.connectFailed, "the peer uses TLS, but this end does not; enable TLS here")
         }
         throw NetworkError(
             .frameCut,
@@ -90,7 +90,7 @@ package struct FrameDecoder: Sendable {
     private mutating func checkLength() throws(NetworkError) {
         if isFirst, TLSRecord.isClientHello(headerBytes) == true {
             throw fail(
-                NetworkError(.connectFailed, "the other end speaks TLS, and this port does not; switch TLS on here"))
+                NetworkError(.connectFailed, "the peer uses TLS, but this port does not; enable TLS here"))
         }
         isFirst = false
         guard length <= FrameCodec.payloadBytesMax else {

@@ -46,7 +46,7 @@ package struct AllowedAddresses: Hashable, Sendable {
     /// What to tell whoever wanted to go there.
     /// - Parameter address: as text.
     package func refusal(of address: String) -> String {
-        "\(address) is an address of this machine or its network, to which no requests go; \(option) \(address) allows it"
+        "\(address) is a private or loopback address, which is blocked to prevent SSRF; \(option) \(address) allows it"
     }
 
     /// By IANA's registries of special-purpose addresses (RFC 6890), of July 2025.
@@ -91,13 +91,13 @@ struct IPNetwork: Hashable, Sendable {
             let address = SocketAddress(numeric: target)
         else {
             throw NetworkError(
-                .invalidAddress, "\"\(text)\" is no range of addresses: write it as 10.0.0.0/8, fd00::/8 or 10.1.2.3")
+                .invalidAddress, "\"\(text)\" is not an address range, such as 10.0.0.0/8, fd00::/8 or 10.1.2.3")
         }
         self.init(start: address.number, bits: bits + 128 - width)
         guard self.bits == 128 || start << self.bits == 0 else {
             throw NetworkError(
                 .invalidAddress,
-                "\"\(text)\" has digits behind its first \(bits) bits: write the first address of the range")
+                "\"\(text)\" has bits set after its first \(bits) bits: use the first address of the range")
         }
     }
 

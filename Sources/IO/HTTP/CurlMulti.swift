@@ -94,7 +94,7 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
 
     private static func giveUp(_ transfer: CurlTransfer) {
         transfer.outcome.fulfill(
-            .failure(OutgoingError(.failed, "this process sends no more requests", mayHaveArrived: false)))
+            .failure(OutgoingError(.failed, "the HTTP client has shut down", mayHaveArrived: false)))
     }
 
     // MARK: libcurl

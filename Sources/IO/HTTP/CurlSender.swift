@@ -73,7 +73,7 @@ package final class CurlSender: HTTPSender {
         } catch {
             let mayHaveArrived = await loop.run { [transfers] in transfers.cancel(transfer) }
             throw OutgoingError(
-                .failed, "\(transfer.url.origin): the request was given up", mayHaveArrived: mayHaveArrived)
+                .failed, "\(transfer.url.origin): the request was cancelled", mayHaveArrived: mayHaveArrived)
         }
         return try outcome.get()
     }

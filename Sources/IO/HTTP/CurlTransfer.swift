@@ -86,7 +86,8 @@ final class CurlTransfer: @unchecked Sendable {
             else {
                 throw OutgoingError(
                     .invalidRequest,
-                    "the header \"\(name)\" is not valid HTTP: no line breaks, and letters in its name",
+                    "the header \"\(name)\" is not valid HTTP: it contains a line break, or its name has invalid "
+                        + "characters",
                     mayHaveArrived: false)
             }
             // libcurl counts the body itself.

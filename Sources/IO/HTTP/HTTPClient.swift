@@ -89,22 +89,22 @@ public enum HTTPClient {
         switch code {
         case CURLE_URL_MALFORMAT, CURLE_UNSUPPORTED_PROTOCOL:
             return HTTPClientError(
-                .invalidRequest, "\(url) is no URL to call: write http://host:port/path (\(words))")
+                .invalidRequest, "\(url) is not a valid URL: expected http://host:port/path (\(words))")
         case CURLE_COULDNT_CONNECT, CURLE_COULDNT_RESOLVE_HOST:
             return HTTPClientError(
-                .connectFailed, "\(url): \(words); check the address, and that the node runs")
+                .connectFailed, "\(url): \(words); check the address, and that the node is running")
         case CURLE_OPERATION_TIMEDOUT:
             return HTTPClientError(.timedOut, "\(url): no answer within \(timeout)")
         case CURLE_PEER_FAILED_VERIFICATION:
             return HTTPClientError(
                 .connectFailed,
-                "\(url): the node's certificate is for other names than this one, or of another authority (\(words))")
+                "\(url): the node's certificate does not cover this host name, or is signed by another CA (\(words))")
         case CURLE_SSL_CERTPROBLEM, CURLE_SSL_CACERT_BADFILE:
             return HTTPClientError(.connectFailed, "\(url): the client's own certificates cannot be used (\(words))")
         case CURLE_SSL_CONNECT_ERROR:
             return HTTPClientError(
                 .connectFailed,
-                "\(url): \(words); the node may speak HTTP without TLS: write http:// before the address")
+                "\(url): \(words); if the node does not use TLS, put http:// before the address")
         case CURLE_WRITE_ERROR where response.isTooLong:
             return HTTPClientError(
                 .failed, "\(url): the answer is longer than \(responseBytesMax) bytes")

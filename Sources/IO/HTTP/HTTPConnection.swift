@@ -151,9 +151,9 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     }
 
     private static let tooMany = HTTPProblem(
-        503, "this server has as many connections as it takes; try again later")
+        503, "this server has reached its connection limit; try again later")
 
-    private static let cutOff = HTTPProblem(400, "the request ended before it was whole")
+    private static let cutOff = HTTPProblem(400, "the request is incomplete")
 
     /// Answers in the server's own name and closes.
     func fail(_ problem: HTTPProblem) {

@@ -119,19 +119,19 @@ final class HTTPRequestParser {
     /// What begins like a request is one with a method that nobody here knows; anything else is no HTTP.
     private static func problemOfMethod(_ bytes: RawSpan) -> HTTPProblem {
         let start = bytes.withUnsafeBytes { Array($0.prefix(64)) }
-        if start.first == 0x16 { return HTTPProblem(400, "this port speaks HTTP, not HTTPS; write http://") }
+        if start.first == 0x16 { return HTTPProblem(400, "this port speaks HTTP, not HTTPS; use http://") }
         let line = start.drop { $0 == UInt8(ascii: "\r") || $0 == UInt8(ascii: "\n") }
         let word = line.prefix { $0 > 0x20 }
         guard !word.isEmpty, word.allSatisfy(HTTPResponseWriter.isTokenByte),
             line.dropFirst(word.count).first == UInt8(ascii: " ")
         else {
-            return HTTPProblem(400, "this is no HTTP request")
+            return HTTPProblem(400, "this is not an HTTP request")
         }
         return HTTPProblem(501, "this server does not know the method \(String(decoding: word, as: UTF8.self))")
     }
 
     private static let headTooLong = HTTPProblem(
-        431, "request line and headers may have \(headBytesMax) bytes together")
+        431, "the request line and headers exceed \(headBytesMax) bytes")
 
     private func takeRequest() -> Outcome {
         let method = String(
@@ -187,7 +187,7 @@ extension HTTPRequestParser {
         guard countHead(bytes.count) else { return false }
         // http-parser lets blanks pass; another reader may take such a name for another one (RFC 9112, 5.1).
         guard !bytes.contains(UInt8(ascii: " ")) else {
-            failure = HTTPProblem(400, "no blank may stand between a header's name and its colon")
+            failure = HTTPProblem(400, "whitespace between a header's name and its colon is not allowed")
             return false
         }
         for byte in bytes {
@@ -265,7 +265,7 @@ extension HTTPRequestParser {
     }
 
     private var bodyTooLong: HTTPProblem {
-        HTTPProblem(413, "a body may have \(bodyBytesMax) bytes")
+        HTTPProblem(413, "the body exceeds \(bodyBytesMax) bytes")
     }
 
     private func values(_ name: String) -> [String] {
@@ -282,15 +282,15 @@ extension HTTPRequestParser {
             return HTTPProblem(505, "this server speaks HTTP/1.1")
         }
         guard parser.method != HTTP_CONNECT.rawValue else {
-            return HTTPProblem(501, "this server is no proxy")
+            return HTTPProblem(501, "this server is not a proxy")
         }
         let lengths = values("content-length")
         let encodings = values("transfer-encoding")
         guard lengths.isEmpty || encodings.isEmpty else {
-            return HTTPProblem(400, "a request has Content-Length or Transfer-Encoding, not both")
+            return HTTPProblem(400, "a request must not have both Content-Length and Transfer-Encoding")
         }
         guard lengths.count <= 1, encodings.count <= 1 else {
-            return HTTPProblem(400, "Content-Length and Transfer-Encoding may be given once")
+            return HTTPProblem(400, "Content-Length and Transfer-Encoding must not be repeated")
         }
         if let encoding = encodings.first,
             encoding.lowercased() != "chunked" || parser.http_minor == 0
@@ -298,7 +298,7 @@ extension HTTPRequestParser {
             return HTTPProblem(501, "the only transfer encoding understood is chunked, in HTTP/1.1")
         }
         guard parser.http_minor == 0 || values("host").count == 1 else {
-            return HTTPProblem(400, "a request has exactly one Host header")
+            return HTTPProblem(400, "a request must have exactly one Host header")
         }
         guard !hasContentLength || parser.content_length <= UInt64(bodyBytesMax) else {
             return bodyTooLong

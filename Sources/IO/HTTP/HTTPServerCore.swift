@@ -91,7 +91,7 @@ final class HTTPServerCore: LoopResource, @unchecked Sendable {
     func handle(_ request: HTTPRequest, of connection: HTTPConnection) {
         switch inbox.yield(Work(request: request, connection: connection)) {
         case .enqueued: break
-        case .dropped: connection.refuse(request, HTTPProblem(503, "too many requests wait; try again later"))
+        case .dropped: connection.refuse(request, HTTPProblem(503, "too many pending requests; try again later"))
         case .terminated: connection.close()
         @unknown default: connection.close()
         }

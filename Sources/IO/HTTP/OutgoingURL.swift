@@ -22,7 +22,7 @@ package struct OutgoingURL: Hashable, Sendable {
             let port = part(CURLUPART_PORT, CURLU_DEFAULT_PORT).flatMap({ UInt16($0) })
         else {
             throw OutgoingError(
-                .invalidRequest, "\"\(text)\" is no URL to call: write https://host/path", mayHaveArrived: false)
+                .invalidRequest, "\"\(text)\" is not a valid URL: expected https://host/path", mayHaveArrived: false)
         }
         isSecure = scheme == "https"
         self.host = host.lowercased().filter { $0 != "[" && $0 != "]" }

@@ -113,7 +113,7 @@ public final class EventLoop: Loop, NodeLoop, @unchecked Sendable {
             handles.abandon()
             throw LoopError(
                 .cannotStart,
-                "no thread for \(name): \(systemErrorText(failure.errno)); raise the limit on processes"
+                "cannot create a thread for \(name): \(systemErrorText(failure.errno)); raise the limit on processes"
             )
         }
     }

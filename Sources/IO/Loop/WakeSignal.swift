@@ -12,7 +12,8 @@ final class WakeSignal: Sendable {
         descriptor = eventfd(0, Int32(EFD_NONBLOCK | EFD_CLOEXEC))
         guard descriptor >= 0 else {
             throw LoopError(
-                .cannotStart, "no eventfd: \(systemErrorText(errno)); raise the limit on open files (ulimit -n)")
+                .cannotStart,
+                "cannot create an eventfd: \(systemErrorText(errno)); raise the limit on open files (ulimit -n)")
         }
     }
 

@@ -83,7 +83,7 @@ final class ConnectionRace {
         handle.initialize(to: uv_tcp_t())
         guard uv_tcp_init(handles.uv, handle) == 0 else {
             handle.deallocate()
-            return tryNext(after: "no socket; raise the limit on open files")
+            return tryNext(after: "cannot create a socket; raise the limit on open files")
         }
         let attempt = Attempt(handle, self)
         attempts.append(attempt)

@@ -23,7 +23,8 @@ enum NameLookup {
         case .success(let thread): thread.detach()
         case .failure(let failure):
             finish(
-                target.host, .failure(Self.failure(target.host, "no thread for it: \(systemErrorText(failure.errno))")))
+                target.host,
+                .failure(Self.failure(target.host, "cannot create a thread: \(systemErrorText(failure.errno))")))
         }
     }
 
@@ -54,6 +55,6 @@ enum NameLookup {
 
     private static func failure(_ host: String, _ why: String) -> NetworkError {
         NetworkError(
-            .connectFailed, "\(host) could not be looked up: \(why); check the name, or write the IP address")
+            .connectFailed, "\(host) could not be looked up: \(why); check the name, or use the IP address")
     }
 }

@@ -31,7 +31,7 @@ package struct HostPort: Hashable, Sendable {
     private static func invalid(_ text: String) -> NetworkError {
         NetworkError(
             .invalidAddress,
-            "\"\(text)\" is not an address: write host:port, such as 127.0.0.1:7000, [::1]:7000 or name:7000"
+            "\"\(text)\" is not an address: expected host:port, such as 127.0.0.1:7000, [::1]:7000 or name:7000"
         )
     }
 }

@@ -156,12 +156,12 @@ package final class TCPListener: LoopResource, NetworkListener, @unchecked Senda
         case UV_EADDRINUSE.rawValue:
             NetworkError(
                 .addressInUse,
-                "\(address) is in use by another process: stop it, or choose another port (0 takes a free one)"
+                "\(address) is in use by another process: stop it, or choose another port (0 picks a free one)"
             )
         case UV_EADDRNOTAVAIL.rawValue:
             NetworkError(
                 .invalidAddress,
-                "\(address) is no address of this machine: write one of its own, or 0.0.0.0")
+                "\(address) is not an address of this machine: use one of its addresses, or 0.0.0.0")
         default:
             NetworkError(.invalidAddress, "\(address): \(uvErrorText(code))")
         }

@@ -303,7 +303,7 @@ package final class TCPStream: LoopResource, @unchecked Sendable {
         _ = asStream(handle) { uv_try_write($0, &buffer, 1) }
     }
 
-    func loopWillStop() { close(error: NetworkError(.shutDown, "the loop \(loop.name) stops")) }
+    func loopWillStop() { close(error: NetworkError(.shutDown, "the loop \(loop.name) is stopping")) }
 
     private func shutDownWriting() {
         guard !isShutDown, let handle else { return }

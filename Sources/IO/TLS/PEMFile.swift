@@ -82,7 +82,9 @@ struct PEMFile: ~Copyable {
         }
         guard !found.isEmpty else {
             throw TLSCredentialsError(
-                .notPEM, "\(path) has no certificate in PEM: a block that begins with -----BEGIN CERTIFICATE-----")
+                .notPEM,
+                "\(path) contains no PEM certificate: expected a block that begins with -----BEGIN "
+                    + "CERTIFICATE-----")
         }
         return found
     }
@@ -103,10 +105,10 @@ struct PEMFile: ~Copyable {
         if let key { return PrivateKey(key) }
         if wasAsked {
             throw TLSCredentialsError(
-                .encryptedKey, "the key \(path) has a password; store it without: openssl pkey -in \(path) -out NEW")
+                .encryptedKey, "the key \(path) has a password; remove it with: openssl pkey -in \(path) -out NEW")
         }
         throw TLSCredentialsError(
-            .notPEM, "\(path) has no sound key in PEM: a block that begins with -----BEGIN PRIVATE KEY-----")
+            .notPEM, "\(path) contains no valid PEM key: expected a block that begins with -----BEGIN PRIVATE KEY-----")
     }
 
     private func source() throws(TLSCredentialsError) -> OpaquePointer {

@@ -15,7 +15,8 @@ extension TCPStream {
         guard let tls = TLSSession(settings.current, connectingTo: server) else {
             return close(
                 error: handshakeFailure(
-                    "no memory for TLS, or no certificate can be for \(server?.host ?? "it")"))
+                    "cannot start TLS: out of memory, or \(server?.host ?? "it") is not a valid name for a certificate")
+            )
         }
         self.tls = tls
         startTimer(Self.handshakeTimeout) { stream in
@@ -106,7 +107,7 @@ extension TCPStream {
         }
         if tls.held.first == 22 { return true }
         let failure = handshakeFailure(
-            "the client does not speak TLS, and this port takes nothing else; switch TLS on there")
+            "the client does not speak TLS, which this port requires; enable TLS on the client")
         self.tls = nil
         filling.removeAll()
         let answer = options.protocols.contains("http/1.1") ? Self.plainHTTPRefusal(loop.wallNow) : TLSRecord.refusal
@@ -116,7 +117,7 @@ extension TCPStream {
     }
 
     private static func plainHTTPRefusal(_ time: WallTime) -> [UInt8] {
-        let response = HTTPProblem(400, "this port speaks HTTPS; write https://").response
+        let response = HTTPProblem(400, "this port speaks HTTPS; use https://").response
         return HTTPResponseWriter.head(of: response, keepAlive: false, time: time) + response.body
     }
 
@@ -137,7 +138,8 @@ extension TCPStream {
                 error: handshakeFailure(
                     "the server closed the connection during the TLS handshake; it does not speak TLS, or is too busy"))
         } else if tls.hasBegun {
-            close(error: handshakeFailure("the client left during the TLS handshake; its log says why"))
+            close(
+                error: handshakeFailure("the client disconnected during the TLS handshake; see its log for the reason"))
         } else {
             // A look whether the port is open, as balancers and probes take.
             delegate?.streamDidEnd()

@@ -27,7 +27,7 @@ package struct TLSCredentials: Sendable {
         guard let own else {
             throw TLSCredentialsError(
                 .foreignKey,
-                "the key \(key) does not belong to the certificate \(certificate); give the two that were made together"
+                "the key \(key) does not belong to the certificate \(certificate); use a matching pair"
             )
         }
         var rest = found
@@ -38,7 +38,7 @@ package struct TLSCredentials: Sendable {
         notAfter = WallTime(asn1: X509_get0_notAfter(found[own].pointer))
         if let why = TLSContext.objection(to: self) {
             throw TLSCredentialsError(
-                .refused, "\(certificate) and \(key) cannot be used: \(why); make a key of 2048 bits (RSA) or P-256")
+                .refused, "\(certificate) and \(key) cannot be used: \(why); use a key of 2048 bits (RSA) or P-256")
         }
     }
 
@@ -47,7 +47,7 @@ package struct TLSCredentials: Sendable {
         (chain, key, notBefore, notAfter) = ([], nil, nil, nil)
         self.authorities = try PEMFile(authorities).certificates()
         if let why = TLSContext.objection(to: self) {
-            throw TLSCredentialsError(.refused, "OpenSSL cannot be used: \(why); look at its settings, openssl.cnf")
+            throw TLSCredentialsError(.refused, "OpenSSL cannot be used: \(why); check its configuration, openssl.cnf")
         }
     }
 }

@@ -11,7 +11,7 @@ enum TLSFailure {
         switch reason {
         case SSL_R_CERTIFICATE_VERIFY_FAILED: return refusal(verification, other, session)
         case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-            return "the client has no certificate, and this port asks for one; give it a certificate of a CA that is "
+            return "the client has no certificate, and this port requires one; give it a certificate from a CA that is "
                 + "trusted here"
         case SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_VERSION_TOO_LOW, SSL_R_WRONG_SSL_VERSION:
             return "the \(other) speaks only older versions of TLS than \(oldest(session)); update it"
@@ -20,14 +20,14 @@ enum TLSFailure {
         case SSL_R_WRONG_VERSION_NUMBER, SSL_R_HTTP_REQUEST, SSL_R_PACKET_LENGTH_TOO_LONG, SSL_R_RECORD_TOO_SMALL:
             return "the \(other) does not speak TLS"
         case SSL_R_DECRYPTION_FAILED_OR_BAD_RECORD_MAC:
-            return "bytes were changed on their way; look at what is between the two ends"
+            return "data was corrupted in transit; check the network between the two ends"
         default: return alert(reason, other, session) ?? "TLS failed: \(words(reason))"
         }
     }
 
     static func expired(_ certificate: PeerCertificate, isServer: Bool) -> String {
         "the \(isServer ? "server" : "client")'s certificate (\(certificate.names)) expired on "
-            + "\(certificate.notAfter.secondText); renew it, or set this machine's clock right"
+            + "\(certificate.notAfter.secondText); renew it, or correct this machine's clock"
     }
 
     /// Why this end refused the other's certificate.
@@ -37,9 +37,9 @@ enum TLSFailure {
         switch verification {
         case X509_V_ERR_CERT_HAS_EXPIRED:
             if let refused = session.refused { return expired(refused, isServer: session.server != nil) }
-            return "\(certificate) has expired; renew it, or set this machine's clock right"
+            return "\(certificate) has expired; renew it, or correct this machine's clock"
         case X509_V_ERR_CERT_NOT_YET_VALID:
-            return "\(certificate) is not valid yet; set the clocks of both machines right"
+            return "\(certificate) is not valid yet; check the clocks of both machines"
         case X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH:
             return
                 "the server's certificate is for \(names), not for \(session.server?.host ?? "this name"); connect to "
@@ -47,8 +47,9 @@ enum TLSFailure {
         case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
             X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT,
             X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, X509_V_ERR_CERT_SIGNATURE_FAILURE:
-            return "\(certificate) comes from a CA that is not trusted here; both ends need certificates of one CA, or "
-                + "that CA among their authorities"
+            return
+                "\(certificate) comes from a CA that is not trusted here; both ends need certificates from one CA, or "
+                + "must trust each other's CA"
         case X509_V_ERR_INVALID_PURPOSE:
             return "\(certificate) may not be used for a \(other); issue it for server and client authentication"
         default:
@@ -61,20 +62,20 @@ enum TLSFailure {
     /// is looked at.
     private static func alert(_ reason: Int32, _ other: String, _ session: TLSSession) -> String? {
         let own = session.context.credentials
-        let advice = "its log says more"
+        let advice = "see its log for details"
         switch reason {
         case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
             return
                 "the \(other) asks for a certificate, and this end has none; give it one of a CA that the \(other) trusts"
         case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE where session.server != nil && own.chain.isEmpty:
-            return "the server ended the handshake; mostly it asks for a certificate, and this end has none"
+            return "the server ended the handshake, probably because it requires a certificate and this end has none"
         case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
             return
                 "the \(other) does not speak TLS, or not the versions from \(oldest(session)) on; update the older end"
         case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
             return
-                "the \(other) does not trust the CA of this end's certificate; both ends need certificates of one CA, "
-                + "or that CA among their authorities"
+                "the \(other) does not trust the CA of this end's certificate; both ends need certificates from one "
+                + "CA, or must trust each other's CA"
         case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED, SSL_R_SSLV3_ALERT_BAD_CERTIFICATE,
             SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN, SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE,
             SSL_R_TLSV1_ALERT_ACCESS_DENIED:
@@ -88,13 +89,13 @@ enum TLSFailure {
         let names = own.chain.first.map { PeerCertificate($0.pointer).names } ?? "none"
         let certificate = "the \(other) refused this end's certificate (\(names))"
         if let notAfter = own.notAfter, notAfter < .now || reason == SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED {
-            return "\(certificate): it expired on \(notAfter.secondText); renew it, or set the clocks right"
+            return "\(certificate): it expired on \(notAfter.secondText); renew it, or check the clocks"
         }
         if let notBefore = own.notBefore, notBefore > .now {
-            return "\(certificate): it is not valid before \(notBefore.secondText); set the clocks right"
+            return "\(certificate): it is not valid before \(notBefore.secondText); check the clocks"
         }
         if session.server == nil {
-            return "\(certificate): mostly the client connected to a name or an address that is not in it; \(advice)"
+            return "\(certificate): the client probably connected to a name or an address that is not in it; \(advice)"
         }
         return "\(certificate): \(words(reason)); \(advice)"
     }

@@ -31,7 +31,7 @@ extension HTTPRequest {
         guard let text = text(name) else { return nil }
         guard let duration = DurationText.parse(text) else {
             throw .badRequest(
-                "\(name)=\(text) is no duration; write 500ms, 30s or 2m, a day at most")
+                "\(name)=\(text) is not a duration such as 500ms, 30s or 2m (at most 1d)")
         }
         return duration
     }
@@ -40,7 +40,7 @@ extension HTTPRequest {
     package func age(_ name: String) throws(Problem) -> Duration? {
         guard let text = text(name) else { return nil }
         guard let age = DurationText.parse(text, limit: DurationText.ageLimit) else {
-            throw .badRequest("\(name)=\(text) is no duration; write 30m, 12h or 7d, 3650d at most")
+            throw .badRequest("\(name)=\(text) is not a duration such as 30m, 12h or 7d (at most 3650d)")
         }
         return age
     }
@@ -60,7 +60,7 @@ extension HTTPRequest {
     package func allowQuery(_ names: [String]) throws(Problem) {
         guard let unknown = query.map(\.name).filter({ !names.contains($0) }).min() else { return }
         let known =
-            names.isEmpty ? "this path takes none" : "there are " + names.joined(separator: ", ")
+            names.isEmpty ? "this path has no parameters" : "valid parameters: " + names.joined(separator: ", ")
         throw .badRequest("unknown query parameter \(unknown); \(known)")
     }
 
@@ -70,7 +70,7 @@ extension HTTPRequest {
         if let name = text("status") {
             guard let status = WorkflowStatus(name: name) else {
                 let known = WorkflowStatus.allCases.map(\.description).joined(separator: ", ")
-                throw .badRequest("status=\(name): there are \(known)")
+                throw .badRequest("status=\(name): expected one of \(known)")
             }
             filter.status = status
         }
@@ -86,7 +86,7 @@ extension HTTPRequest {
         var attributes: [String: String] = [:]
         for text in query.filter({ $0.name == "attribute" }).map(\.value) {
             guard let attribute = AttributeText(text) else {
-                throw .badRequest("attribute=\(text): write attribute=NAME=VALUE")
+                throw .badRequest("attribute=\(text): expected attribute=NAME=VALUE")
             }
             attributes[attribute.name] = attribute.value
         }
@@ -96,7 +96,7 @@ extension HTTPRequest {
     private func moment(_ name: String) throws(Problem) -> Int64? {
         guard let text = text(name) else { return nil }
         guard let time = WallTime(rfc3339: text) else {
-            throw .badRequest("\(name)=\(text) is no moment; write \(JSONObject.momentForms)")
+            throw .badRequest("\(name)=\(text) is not a timestamp; use \(JSONObject.momentForms)")
         }
         return time.nanoseconds
     }
@@ -110,7 +110,7 @@ extension HTTPRequest {
     /// - Throws: 400, naming what is wrong.
     package func object(allowing names: Set<String>) throws(Problem) -> JSONObject {
         if let encoding = list("content-encoding"), encoding.lowercased() != "identity" {
-            throw .unsupportedMedia("the body is encoded with \(encoding); send it as it is")
+            throw .unsupportedMedia("the body is encoded with \(encoding); send it without a content encoding")
         }
         let members: [(key: String, value: JSONText)]?
         do throws(JSONError) {
@@ -130,10 +130,10 @@ extension HTTPRequest {
         var documents: [String: JSONText] = [:]
         for (name, document) in members {
             guard names.contains(name) else {
-                throw .badRequest("unknown member \(name); there are \(names.sorted().joined(separator: ", "))")
+                throw .badRequest("unknown member \(name); valid members: \(names.sorted().joined(separator: ", "))")
             }
             guard documents.updateValue(document, forKey: name) == nil else {
-                throw .badRequest("\(name) stands twice in the body")
+                throw .badRequest("\(name) appears twice in the body")
             }
         }
         return JSONObject(documents: documents)
@@ -185,12 +185,12 @@ package struct JSONObject: Sendable {
     package func nodes(_ name: String) throws(Problem) -> [NodeID]? {
         guard let value = self[name], value != .null else { return nil }
         guard case .array(let elements) = value else {
-            throw .badRequest("\(name) is not a list of node ids, such as [1, 2, 3]")
+            throw .badRequest("\(name) is not a list of node IDs, such as [1, 2, 3]")
         }
         var nodes: [NodeID] = []
         for element in elements {
             guard case .integer(let number) = element, number > 0 else {
-                throw .badRequest("\(name) holds \(element.cell), which is no node id; ids are numbers from 1 on")
+                throw .badRequest("\(name) contains \(element.cell), which is not a node ID; IDs are positive integers")
             }
             nodes.append(NodeID(UInt64(number)))
         }
@@ -202,7 +202,7 @@ package struct JSONObject: Sendable {
         switch self[name] {
         case nil, .null?: return nil
         case .integer(let number)? where number >= 1: return UInt64(number)
-        case _?: throw .badRequest("\(name) is not a whole number from 1 on")
+        case _?: throw .badRequest("\(name) must be a positive integer")
         }
     }
 
@@ -212,7 +212,7 @@ package struct JSONObject: Sendable {
         case nil, .null?: return nil
         case .integer(let number)? where number >= 1 && number <= Int64(UInt32.max):
             return UInt32(number)
-        case _?: throw .badRequest("\(name) is not a whole number from 1 to \(UInt32.max)")
+        case _?: throw .badRequest("\(name) must be an integer from 1 to \(UInt32.max)")
         }
     }
 }
@@ -224,7 +224,7 @@ extension JSONObject {
     /// - Throws: 400 unless the member is a moment.
     package func moment(_ name: String) throws(Problem) -> Int64 {
         guard let text = try string(name), let time = WallTime(rfc3339: text) else {
-            throw .badRequest("\(name) is no moment; write \(Self.momentForms)")
+            throw .badRequest("\(name) is not a timestamp; use \(Self.momentForms)")
         }
         return time.nanoseconds
     }

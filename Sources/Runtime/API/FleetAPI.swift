@@ -1,6 +1,7 @@
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
+import FlotillaValues
 
 // Clusters, nodes and the policy under /v1. What is changed is durable with the answer; the groups follow by themselves.
 
@@ -94,7 +95,7 @@ extension HTTPAPI {
         let body = try request.optionalObject(allowing: ["role"])
         let name = try body.string("role") ?? NodeRole.voter.name
         guard let role = NodeRole(name: name) else {
-            throw Problem.badRequest("role \(name): there are voter and learner")
+            throw Problem.badRequest("role \(name): expected voter or learner")
         }
         try await node.addMember(try Self.nodeID(text), toCluster: id, asLearner: role == .learner)
         return .json(try FleetJSON.value(try await node.cluster(id)))
@@ -136,7 +137,7 @@ extension HTTPAPI {
         var roles: [NodeID: NodeRole] = [:]
         for (id, role) in changes {
             guard roles.updateValue(role, forKey: id).map({ $0 == role }) ?? true else {
-                throw Problem.badRequest("\(id) is to be promoted and demoted")
+                throw Problem.badRequest("\(id) cannot be both promoted and demoted")
             }
         }
         try await node.setRoles(roles)
@@ -149,7 +150,7 @@ extension HTTPAPI {
 
     private static func nodeID(_ text: String) throws(Problem) -> NodeID {
         guard let number = UInt64(text), number > 0 else {
-            throw .badRequest("\(text) is no node id; ids are numbers from 1 on")
+            throw .badRequest("\(text) is not a node ID; IDs are positive integers")
         }
         return NodeID(number)
     }
@@ -171,7 +172,7 @@ extension HTTPAPI {
         } catch {
             throw Problem.badRequest("\(error.field.name): \(error.message)")
         }
-        if let problem = policy.problem { throw Problem.badRequest(problem) }
+        if let problem = policy.problem { throw Problem.badRequest(StoredWording.management.display(problem)) }
         try await node.setPolicy(policy)
         return .json(PolicyField.value(of: policy))
     }

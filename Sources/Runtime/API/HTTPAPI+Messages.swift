@@ -13,7 +13,7 @@ extension HTTPAPI {
         let body = try request.object(allowing: ["value", "sender", "number", "namespace"])
         let (sender, number) = (try body.string("sender"), try body.number("number"))
         guard (sender == nil) == (number == nil) else {
-            throw Problem.badRequest("sender and number belong together: a sender numbers its signals from 1")
+            throw Problem.badRequest("sender and number must be given together; number starts at 1")
         }
         var from: (String, UInt64)?
         if let sender, let number { from = (sender, number) }
@@ -61,7 +61,7 @@ extension HTTPAPI {
         let value = body.documents["value"]
         let refusal = try Self.refusal(body["reject"])
         guard (value == nil) != (refusal == nil) else {
-            throw Problem.badRequest("say either value, which completes it, or reject, with the reason")
+            throw Problem.badRequest("specify either value, to resolve the awakeable, or reject, with a reason")
         }
         try await node.completeAwakeable(token, value: value, reason: refusal?.reason ?? "", type: refusal?.type)
         return HTTPResponse(status: 204)

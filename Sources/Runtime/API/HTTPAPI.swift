@@ -52,7 +52,10 @@ package struct HTTPAPI: Sendable {
             guard let access else { return try await handler(request) }
             return try await access.answer(request, by: handler)
         } catch {
-            let problem = Problem(describing: error)
+            var problem = Problem(describing: error)
+            if (error as? WorkflowError)?.code == .notFound, request.concernsWorkflow {
+                problem.detail += "; GET /v1/workflows lists them"
+            }
             if problem.retryAfter != nil, request.wantsEvents { return .retryingEvents(problem.detail) }
             return .problem(problem)
         }
@@ -100,9 +103,9 @@ package struct HTTPAPI: Sendable {
             }
             if let routes = features.lazy.compactMap({ $0(path) }).first { return routes }
             throw .notFound(
-                "there is nothing at /\(path.joined(separator: "/")); workflows are at /v1/workflows, schedules at "
-                    + "/v1/schedules, jobs at /v1/jobs, the node's state at /v1/status, the fleet at /v1/nodes, /v1/clusters and "
-                    + "/v1/policy")
+                "no route matches /\(path.joined(separator: "/")); workflows are at /v1/workflows, schedules at "
+                    + "/v1/schedules, jobs at /v1/jobs, the node's state at /v1/status, the fleet at /v1/nodes, "
+                    + "/v1/clusters and /v1/policy")
         }
     }
 
@@ -176,7 +179,7 @@ package struct HTTPAPI: Sendable {
         try request.allowQuery()
         let names: Set<String> = ["reason", "namespace"]
         let body = try request.optionalObject(allowing: names)
-        guard let action = WorkflowAction(name: action) else { throw Problem.badRequest("\(action) is no action") }
+        guard let action = WorkflowAction(name: action) else { throw Problem.badRequest("unknown action \(action)") }
         let info = try await node.controlWorkflow(
             id, namespace: try body.string("namespace") ?? Self.namespaceDefault, action,
             reason: try body.string("reason") ?? "")
@@ -192,7 +195,7 @@ package struct HTTPAPI: Sendable {
     private func pruneFinished(_ request: HTTPRequest) async throws -> HTTPResponse {
         try request.allowQuery("finished", "olderThan", "keep", "namespace")
         guard try request.flag("finished") else {
-            throw Problem.badRequest("say finished=1: only workflows that have ended are removed")
+            throw Problem.badRequest("finished=1 is required: only finished workflows can be deleted")
         }
         let keep = try request.number("keep", in: 0...Int.max)
         // Whoever says nothing of what to keep keeps nothing.
@@ -218,7 +221,7 @@ package struct HTTPAPI: Sendable {
         let filter = try request.filter()
         let name = request.text("order") ?? ListOrder.oldest.rawValue
         guard let order = ListOrder(rawValue: name) else {
-            throw Problem.badRequest("order=\(name): a list begins with the oldest or the newest")
+            throw Problem.badRequest("order=\(name): expected oldest or newest")
         }
         let page = try await node.listWorkflows(
             namespace: request.text("namespace") ?? Self.namespaceDefault, filter, order: order,
@@ -257,7 +260,7 @@ package struct HTTPAPI: Sendable {
     package static let namespaceDefault = "default"
 
     package static func unknown(_ id: String) -> Problem {
-        .notFound("there is no workflow with the id \(id); GET /v1/workflows lists them")
+        .notFound("there is no workflow with the ID \(id); GET /v1/workflows lists them")
     }
 
     // MARK: Nodes
@@ -322,4 +325,9 @@ package struct HTTPAPI: Sendable {
             Metrics.text(status, try await node.counters(), try await node.figures()) + page.text,
             contentType: "text/plain; version=0.0.4; charset=utf-8")
     }
+}
+
+extension HTTPRequest {
+    /// Whether the path names a workflow by its ID. A graph is a workflow too.
+    fileprivate var concernsWorkflow: Bool { segments.count > 2 && ["workflows", "graphs"].contains(segments[1]) }
 }

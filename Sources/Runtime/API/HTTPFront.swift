@@ -48,7 +48,8 @@ package final class HTTPFront: Sendable {
         name: String, respond: @escaping HTTPServer.Handler
     ) async throws -> HTTPFront {
         guard let loop = loop as? EventLoop else {
-            throw NodeError(.invalidConfiguration, "HTTP is served on a libuv loop only; a simulated node has none")
+            throw NodeError(
+                .invalidConfiguration, "HTTP requires a libuv event loop, which a simulated node does not have")
         }
         let state = Lock(State())
         var limits = limits
@@ -102,10 +103,10 @@ package final class HTTPFront: Sendable {
         let reason: String
         switch phase {
         case .serving: return nil
-        case .starting: reason = "\(name) is starting: it reads its data and enters its fleet; try again soon"
+        case .starting: reason = "\(name) is starting: it is reading its data and joining its fleet; try again soon"
         case .leaving:
             guard request.path == "/health/ready" else { return nil }
-            reason = "\(name) is about to stop; ask another one"
+            reason = "\(name) is shutting down; use another node"
         }
         return request.wantsEvents ? .retryingEvents(reason) : .problem(.unavailable(reason))
     }

@@ -81,7 +81,7 @@ extension WorkflowHistory {
         }
         let run = try HistoryField(document["workflow"], "workflow")
         guard let runID = RunID(try run.text("run")), let status = WorkflowStatus(name: try run.text("status")) else {
-            throw HistoryField.error("has no run id or no status that this version knows")
+            throw HistoryField.error("has no run ID, or a status that this version does not know")
         }
         var info = WorkflowInfo(
             workflowID: try run.text("id"), runID: runID, type: try run.text("type"),
@@ -106,7 +106,7 @@ extension WorkflowDeed {
     fileprivate init(_ field: HistoryField) throws {
         let name = try field.text("kind")
         guard let kind = Kind(name: name) else {
-            throw HistoryField.error("has a deed of kind '\(name)', which this version does not know")
+            throw HistoryField.error("has an audit event of kind '\(name)', which this version does not know")
         }
         self.init(kind, by: try field.text("principal"), at: try field.time("time"))
     }
@@ -150,7 +150,9 @@ extension WorkflowEvent {
 
 extension WorkflowEvent {
     fileprivate static func messageKind(_ name: String) throws -> WorkflowMessageKind {
-        guard let box = Mailbox(ByteText(name)) else { throw HistoryField.error("has a message of no kind: '\(name)'") }
+        guard let box = Mailbox(ByteText(name)) else {
+            throw HistoryField.error("has a message of the unknown kind '\(name)'")
+        }
         return box.kind
     }
 }

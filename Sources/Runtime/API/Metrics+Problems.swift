@@ -10,10 +10,10 @@ extension Metrics {
         let byCode = Dictionary(grouping: facts.problems, by: \.code)
         let codes = FleetProblem.Code.allCases
         page.gauges(
-            "flotilla_problems", "The number of problems in the fleet by code, as this node sees them.",
+            "flotilla_problems", "Number of problems in the fleet by code, as this node sees them.",
             codes.map { (["code": $0.rawValue], UInt64(byCode[$0]?.count ?? 0)) })
         page.gauges(
-            "flotilla_problem", "1 for each problem in the fleet, as this node sees it.",
+            "flotilla_problem", "1 for each problem in the fleet by code, severity and subject, as this node sees it.",
             codes.flatMap { code -> [(labels: MetricsPage.Labels, value: UInt64)] in
                 // Prometheus rejects duplicate series, and a subject can have several problems of one code.
                 var subjects: Set<String> = []
@@ -26,10 +26,10 @@ extension Metrics {
             "flotilla_queue_waiting_tasks", "Tasks in the fleet that wait for a worker, by queue.",
             queues.map { (["queue": $0.name], UInt64($0.waiting)) })
         page.gauges(
-            "flotilla_queue_workers", "Workers in the fleet that were heard within the last minute, by queue.",
+            "flotilla_queue_workers", "Workers in the fleet that were seen within the last minute, by queue.",
             queues.map { (["queue": $0.name], UInt64($0.workers)) })
         page.gauge(
-            "flotilla_queues_omitted", "Queues that the figures above leave out.",
+            "flotilla_queues_omitted", "Queues omitted from the per-queue metrics.",
             UInt64(facts.queues.count - queues.count))
     }
 

@@ -14,8 +14,8 @@ package enum Metrics {
         page.gauge(
             "flotilla_ready", "1 when the node has caught up with its groups.", status.ready ? 1 : 0
         )
-        page.gauge("flotilla_boot", "How often the node was started on its data.", status.boot)
-        page.gauge("flotilla_nodes", "Members of the cluster.", UInt64(status.nodes.count))
+        page.gauge("flotilla_boot", "Number of times that the node has started on its data.", status.boot)
+        page.gauge("flotilla_nodes", "Number of nodes in the fleet.", UInt64(status.nodes.count))
         let counts = status.workflows
         page.gauges(
             "flotilla_workflows", "Workflow runs by status, as this node's replica knows them.",
@@ -30,16 +30,16 @@ package enum Metrics {
                 (["status": "continued"], UInt64(counts.continued)),
             ])
         page.gauge(
-            "flotilla_workflows_owned", "Running workflows that this node owns, without dormant ones.",
+            "flotilla_workflows_owned", "Running workflows that this node owns, excluding dormant ones.",
             UInt64(counts.owned))
         let groupFigures: [(String, String, @Sendable (NodeStatus.Group) -> UInt64)] = [
-            ("term", "The Raft term.", { $0.term }),
-            ("commit_index", "The last committed entry.", { $0.commitIndex }),
-            ("applied_index", "The last entry that this replica has applied.", { $0.appliedIndex }),
-            ("last_index", "The last entry of this replica's log.", { $0.lastIndex }),
-            ("leader", "1 where this replica leads.", { $0.role == "leader" ? 1 : 0 }),
-            ("quiet", "1 where the group has nothing to do.", { $0.quiet ? 1 : 0 }),
-            ("voters", "Voting members.", { UInt64($0.voters.count) }),
+            ("term", "The Raft term, by group.", { $0.term }),
+            ("commit_index", "Index of the last committed entry, by group.", { $0.commitIndex }),
+            ("applied_index", "Index of the last entry that this replica has applied, by group.", { $0.appliedIndex }),
+            ("last_index", "Index of the last entry in this replica's log, by group.", { $0.lastIndex }),
+            ("leader", "1 if this replica is the leader, by group.", { $0.role == "leader" ? 1 : 0 }),
+            ("quiet", "1 if the group is idle and sends no messages, by group.", { $0.quiet ? 1 : 0 }),
+            ("voters", "Number of voting members, by group.", { UInt64($0.voters.count) }),
         ]
         let groups = status.groups.prefix(groupLimit)
         for (name, help, figure) in groupFigures {
@@ -48,7 +48,7 @@ package enum Metrics {
                 groups.map { (["group": "\($0.group)", "kind": $0.kind], figure($0)) })
         }
         page.gauge(
-            "flotilla_groups_omitted", "Groups of this node that the figures above leave out.",
+            "flotilla_groups_omitted", "Groups of this node omitted from the per-group metrics.",
             UInt64(status.groups.count - groups.count))
         add(figures, to: &page)
         addMachine(figures, to: &page)
@@ -60,15 +60,16 @@ package enum Metrics {
     private static func add(_ figures: FleetFigures, to page: inout MetricsPage) {
         let clusters = figures.clusters.map { (cluster: $0, labels: ["cluster_id": $0.id] as MetricsPage.Labels) }
         page.family(
-            "flotilla_cluster_workflows", .gauge, "Runs that have not ended, of the clusters that this node leads.",
+            "flotilla_cluster_workflows", .gauge,
+            "Unfinished runs of the clusters that this node leads, by cluster_id.",
             clusters.map { .init(labels: $0.labels, value: "\($0.cluster.workflows)") })
         page.family(
             "flotilla_cluster_checkpoints_total", .counter,
-            "Results of steps and checkpoints recorded, of the clusters that this node leads.",
+            "Step results and checkpoints recorded in the clusters that this node leads, by cluster_id.",
             clusters.map { .init(labels: $0.labels, value: "\($0.cluster.checkpoints)") })
         page.family(
             "flotilla_cluster_quorum_seconds", .summary,
-            "Time until a majority had an entry, of the clusters that this node leads; a sample of the entries.",
+            "Sampled time until a majority has an entry, in the clusters that this node leads, by cluster_id.",
             clusters.flatMap { cluster, labels -> [MetricsPage.Sample] in
                 [
                     .init(suffix: "_sum", labels: labels, value: "\(cluster.quorumTime / .seconds(1))"),
@@ -76,25 +77,26 @@ package enum Metrics {
                 ]
             })
         page.gauge(
-            "flotilla_clusters_omitted", "Clusters that this node leads and that the figures above leave out.",
+            "flotilla_clusters_omitted",
+            "Clusters that this node leads and that are omitted from the per-cluster metrics.",
             UInt64(figures.omittedClusters))
         let node = "\(figures.node.rawValue)"
         page.family(
             "flotilla_node_memberships", .gauge, "Clusters that this node is a member of.",
             [.init(labels: ["node": node], value: "\(figures.memberships)")])
         page.family(
-            "flotilla_node_messages_total", .counter, "Raft messages from and to peers.",
+            "flotilla_node_messages_total", .counter, "Raft messages exchanged with peers, by direction.",
             [
                 .init(labels: ["node": node, "direction": "received"], value: "\(figures.messagesReceived)"),
                 .init(labels: ["node": node, "direction": "sent"], value: "\(figures.messagesSent)"),
             ])
         if let seconds = figures.certificateSeconds {
             page.family(
-                "flotilla_certificate_seconds", .gauge, "For how long this node's certificate is still good.",
+                "flotilla_certificate_seconds", .gauge, "Time until this node's certificate expires.",
                 [.init(value: "\(seconds)")])
         }
         page.gauge(
-            "flotilla_fleet_workflows", "Runs of the whole fleet that have not ended, as far as this node has heard.",
+            "flotilla_fleet_workflows", "Unfinished runs in the whole fleet, as last reported to this node.",
             UInt64(figures.workflows))
         page.family(
             "flotilla_fleet_utilisation", .gauge,

@@ -29,7 +29,7 @@ package struct Problem: Error, Hashable, Sendable {
     }
 
     package static func badRequest(_ detail: String) -> Problem {
-        Problem("bad-request", "The request cannot be understood", status: 400, detail)
+        Problem("bad-request", "Bad request", status: 400, detail)
     }
     package static func notFound(_ detail: String) -> Problem {
         Problem("not-found", "Not found", status: 404, detail)
@@ -43,30 +43,30 @@ package struct Problem: Error, Hashable, Sendable {
         return problem
     }
     package static func conflict(_ detail: String) -> Problem {
-        Problem("conflict", "The id is taken", status: 409, detail)
+        Problem("conflict", "The ID is in use", status: 409, detail)
     }
     package static func alreadyRun(_ detail: String) -> Problem {
-        Problem("already-run", "The id has already run", status: 409, detail)
+        Problem("already-run", "The ID has already run", status: 409, detail)
     }
     package static func wrongState(_ detail: String) -> Problem {
         Problem("wrong-state", "The workflow's state does not allow it", status: 409, detail)
     }
     package static func refused(_ detail: String) -> Problem {
-        Problem("refused", "The state of the fleet does not allow it", status: 409, detail)
+        Problem("refused", "The fleet's state does not allow it", status: 409, detail)
     }
     package static func tooLarge(_ detail: String) -> Problem {
         Problem("too-large", "Too large", status: 413, detail)
     }
     package static func unsupportedMedia(_ detail: String) -> Problem {
-        Problem("unsupported-media", "The body's encoding is not understood", status: 415, detail)
+        Problem("unsupported-media", "Unsupported content encoding", status: 415, detail)
     }
     package static func unprocessable(_ detail: String) -> Problem {
-        Problem("unprocessable", "The request cannot be carried out", status: 422, detail)
+        Problem("unprocessable", "The request cannot be processed", status: 422, detail)
     }
     package static func tooMany(_ detail: String) -> Problem {
-        Problem("too-many-workflows", "Too many workflows have not ended", status: 429, detail)
+        Problem("too-many-workflows", "Too many unfinished workflows", status: 429, detail)
     }
     package static func unavailable(_ detail: String) -> Problem {
-        Problem("unavailable", "Not available now", status: 503, detail)
+        Problem("unavailable", "Temporarily unavailable", status: 503, detail)
     }
 }

@@ -12,9 +12,9 @@ extension Problem {
         case let error as NodeError: self.init(error)
         case let error as JSONError: self = .badRequest(error.message)
         case is CancellationError:
-            self = .unavailable("this node stops; ask another one")
+            self = .unavailable("this node is shutting down; use another node")
         default:
-            self.init("internal", "The node failed", status: 500, "\(error)")
+            self.init("internal", "Internal error", status: 500, "\(error)")
         }
     }
 
@@ -22,44 +22,41 @@ extension Problem {
         switch error.code {
         case .invalidName, .invalidInput, .invalidAttribute, .invalidPage, .unencodable, .undecodableInput:
             self = .badRequest(error.message)
-        case .notFound where error.message.contains("workflow"):
-            self = .notFound("\(error.message); GET /v1/workflows lists them")
         case .notFound: self = .notFound(error.message)
         case .conflict where error.hasAlreadyRun: self = .alreadyRun(error.message)
         case .conflict: self = .conflict(error.message)
         case .wrongState, .messageOutOfOrder, .alreadyCompleted: self = .wrongState(error.message)
         case .unknownQuery, .unknownMethod: self = .notFound(error.message)
         case .rejected: self = .unprocessable(error.message)
-        case .mailboxFull: self = .unavailable("\(error.message); send it again later")
+        case .mailboxFull: self = .unavailable("\(error.message); retry later")
         case .unknownWorkflow: self = .unprocessable(error.message)
         case .unknownPayloadKey, .damagedPayload:
-            self.init("unreadable-payload", "A payload cannot be read here", status: 500, error.message)
+            self.init("unreadable-payload", "Unreadable payload", status: 500, error.message)
         case .inputTooLarge, .resultTooLarge: self = .tooLarge(error.message)
-        case .overloaded: self = .unavailable("too many requests wait already: \(error.message)")
+        case .overloaded: self = .unavailable("too many pending requests: \(error.message)")
         case .tooManyWorkflows: self = .tooMany(error.message)
-        case .diskFull: self = .unavailable("a disk is full, another node may have room: \(error.message)")
+        case .diskFull: self = .unavailable("a disk is full; another node may have free space: \(error.message)")
         case .timedOut, .unavailable:
             self = .unavailable(
-                "\(error.message). Whether it was done is unknown; the same request with the same id may be sent "
-                    + "again, to any node")
-        case .stopped: self = .unavailable("\(error.message); ask another node")
+                "\(error.message). The outcome is unknown; it is safe to retry with the same ID, on any node")
+        case .stopped: self = .unavailable("\(error.message); use another node")
         case .duplicateStep, .contextEnded, .outboxFull, .undecodableResult, .failed, .cancelled, .terminated,
             .stepFailed, .stepTimedOut, .outcomeUnknown, .compensationFailed, .duplicateWorkflow,
             .unexpectedAnswer, .payloadUnavailable:
-            self.init("internal", "The node failed", status: 500, error.description)
+            self.init("internal", "Internal error", status: 500, error.description)
         }
     }
 
     private init(_ error: GroupError) {
         switch error.code {
         case .tooLarge: self = .tooLarge(error.message)
-        case .overloaded: self = .unavailable("too many requests wait already: \(error.message)")
-        case .diskFull: self = .unavailable("a disk is full, another node may have room: \(error.message)")
+        case .overloaded: self = .unavailable("too many pending requests: \(error.message)")
+        case .diskFull: self = .unavailable("a disk is full; another node may have free space: \(error.message)")
         case .timedOut:
             self = .unavailable(
-                "no majority answered in time, so that nobody knows whether it was done: \(error.message). "
-                    + "The same request may be sent again, to any node")
-        case .stopped, .unknownGroup: self = .unavailable("\(error.message); ask another node")
+                "no majority responded in time, so the outcome is unknown: \(error.message). It is safe to retry on "
+                    + "any node")
+        case .stopped, .unknownGroup: self = .unavailable("\(error.message); use another node")
         }
     }
 
@@ -69,7 +66,7 @@ extension Problem {
         case .refused: self = .refused(error.message)
         case .invalidConfiguration, .joinRefused: self = .unprocessable(error.message)
         case .dataUnusable, .listenFailed, .alreadyRunning, .stopped:
-            self = .unavailable("\(error.message); ask another node")
+            self = .unavailable("\(error.message); use another node")
         }
     }
 }

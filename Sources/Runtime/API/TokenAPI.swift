@@ -27,13 +27,13 @@ extension HTTPAPI {
         guard let role = CertificateRole(rawValue: name) else {
             let known = CertificateRole.allCases.map(\.rawValue).joined(separator: ", ")
             throw Problem.badRequest(
-                name.isEmpty ? "role is missing: there are \(known)" : "role \(name): there are \(known)")
+                name.isEmpty ? "role is missing: expected one of \(known)" : "role \(name): expected one of \(known)")
         }
         var lifetime: Duration?
         if let text = try body.string("expires") {
             lifetime = DurationText.parse(text, limit: DurationText.ageLimit)
             guard let lifetime, lifetime > .zero else {
-                throw Problem.badRequest("expires=\(text) is no duration; write 12h or 90d, 3650d at most")
+                throw Problem.badRequest("expires=\(text) is not a duration such as 12h or 90d (at most 3650d)")
             }
         }
         let (token, secret) = try await node.createToken(
@@ -50,7 +50,7 @@ extension HTTPAPI {
     private func revokeToken(_ text: String, _ request: HTTPRequest) async throws -> HTTPResponse {
         try request.allowQuery()
         guard let id = AccessToken.id(text), try await node.revokeToken(id) else {
-            throw Problem.notFound("there is no token with this id; GET /v1/tokens lists them with their ids")
+            throw Problem.notFound("there is no token with this ID; GET /v1/tokens lists them with their IDs")
         }
         return HTTPResponse(status: 204)
     }
@@ -71,9 +71,9 @@ extension JSONObject {
     /// Texts; nil where the member is missing.
     fileprivate func list(_ name: String) throws(Problem) -> [String]? {
         guard let value = self[name], value != .null else { return nil }
-        guard case .array(let elements) = value else { throw .badRequest("\(name) is not a list of texts") }
+        guard case .array(let elements) = value else { throw .badRequest("\(name) is not a list of strings") }
         let texts = elements.compactMap(\.text)
-        guard texts.count == elements.count else { throw .badRequest("\(name) is not a list of texts") }
+        guard texts.count == elements.count else { throw .badRequest("\(name) is not a list of strings") }
         return texts
     }
 }

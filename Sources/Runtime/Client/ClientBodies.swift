@@ -83,7 +83,7 @@ extension StartedRun {
             default: try reader.skip()
             }
         }
-        guard let runID = RunID(run) else { throw WireError(.invalidValue, "'\(run)' is no run id") }
+        guard let runID = RunID(run) else { throw WireError(.invalidValue, "'\(run)' is not a run ID") }
         self.init(
             workflowID: id, runID: runID, type: WorkflowType(name, version: version), existed: existed)
     }

@@ -78,16 +78,16 @@ package actor ClientConnection {
     ) async throws -> [UInt8] {
         guard body.count <= ClientFrame.bodyBytesMax else {
             throw WorkflowError(
-                .inputTooLarge, "a request of \(body.count) bytes; the limit is \(ClientFrame.bodyBytesMax)")
+                .inputTooLarge, "the request has \(body.count) bytes; the limit is \(ClientFrame.bodyBytesMax)")
         }
         let item = Item(
             request: ClientRequest(number: 0, name: name, body: body), isRepeatable: isRepeatable,
             deadline: loop.now.advanced(by: timeout), completion: Completion())
         let isFirst = try inbox.withLock { inbox in
-            guard !inbox.isClosed else { throw WorkflowError(.stopped, "the client has ended") }
+            guard !inbox.isClosed else { throw WorkflowError(.stopped, "the client has shut down") }
             guard inbox.open < Self.requestsMax else {
                 throw WorkflowError(
-                    .overloaded, "\(Self.requestsMax) requests of this client wait for their answers; try again later")
+                    .overloaded, "this client has \(Self.requestsMax) pending requests; try again later")
             }
             inbox.open += 1
             inbox.items.append(item)
@@ -113,7 +113,7 @@ package actor ClientConnection {
         timer = nil
         connection?.close()
         drain()
-        for item in takeAll() { finish(item, .failure(WorkflowError(.stopped, "the client has ended"))) }
+        for item in takeAll() { finish(item, .failure(WorkflowError(.stopped, "the client has shut down"))) }
     }
 
     private func takeAll() -> [Item] {
@@ -142,7 +142,7 @@ package actor ClientConnection {
         case .disconnected where nextAttempt <= now: connect()
         case .greeting(let connection), .ready(let connection):
             if lastHeard.duration(to: now) > Self.silenceLimit {
-                lastProblem = "\(connection.remoteAddress) says nothing"
+                lastProblem = "\(connection.remoteAddress) does not respond"
                 connection.close()
             } else if isReady, lastSaid.duration(to: now) >= ClientFrame.pingInterval {
                 send(ClientFrame().encoded)
@@ -158,8 +158,7 @@ package actor ClientConnection {
             .failure(
                 WorkflowError(
                     .unavailable,
-                    "no answer in time (\(lastProblem)). Whether it was done is unknown; the same request with the same id "
-                        + "may be sent again")))
+                    "timed out (\(lastProblem)). The outcome is unknown; it is safe to retry with the same ID")))
     }
 
     private func finish(_ item: Item, _ result: Result<[UInt8], any Error>) {
@@ -205,7 +204,7 @@ package actor ClientConnection {
         }
         if case .greeting = phase {
             guard let hello = frame.hello, hello.objection == nil else {
-                lastProblem = frame.hello?.objection ?? "\(connection.remoteAddress) is no node that takes clients"
+                lastProblem = frame.hello?.objection ?? "\(connection.remoteAddress) is not the client port of a node"
                 return connection.close()
             }
             phase = .ready(connection)

@@ -154,7 +154,7 @@ extension ClientAnswer {
             }
         }
         guard let known else {
-            throw WireError(.invalidValue, "answer \(number) says nothing that this version knows; upgrade this client")
+            throw WireError(.invalidValue, "response \(number) is unknown to this version; upgrade this client")
         }
         content = known
     }

@@ -60,9 +60,9 @@ package actor ClientServer {
     private func accept(_ connection: any FrameConnection) {
         var identity = identity
         if listener == nil {
-            identity.refusal = "this node stops; ask another one"
+            identity.refusal = "this node is shutting down; use another node"
         } else if clients.count >= Self.connectionsMax {
-            identity.refusal = "\(Self.connectionsMax) clients are connected to this node already; ask another one"
+            identity.refusal = "this node already has \(Self.connectionsMax) client connections; use another node"
         }
         let client = ServedClient(connection, loop: loop, identity: identity, handler: handler) { [weak self] client in
             self?.assumeIsolated { $0.clients[ObjectIdentifier(client)] = nil }
@@ -168,7 +168,7 @@ private final class ServedClient: FrameConnectionDelegate, @unchecked Sendable {
                 .failed(
                     RemoteFailure(
                         WorkflowError(
-                            .overloaded, "\(ClientServer.openMax) requests of this client wait for their answers"))))
+                            .overloaded, "this client has \(ClientServer.openMax) pending requests"))))
         }
         handler(
             ClientCall(
@@ -184,7 +184,8 @@ private final class ServedClient: FrameConnectionDelegate, @unchecked Sendable {
                             RemoteFailure(
                                 WorkflowError(
                                     .resultTooLarge,
-                                    "the answer takes \(bytes.count) bytes, of \(ClientFrame.bodyBytesMax) at most"))))
+                                    "the response has \(bytes.count) bytes; the limit is \(ClientFrame.bodyBytesMax)")))
+                    )
                 case .failure(let error): self?.answer(number, .failed(RemoteFailure(error)))
                 }
             })

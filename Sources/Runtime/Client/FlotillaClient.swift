@@ -80,7 +80,7 @@ public final class FlotillaClient: Sendable {
             let outcome = try decode { () throws(WireError) in try ClientOutcome(decoding: answer) }.outcome
             if let outcome { return try outcome.value(of: id, as: type) }
             if let deadline, loop.now >= deadline {
-                throw WorkflowError(.timedOut, "workflow '\(id)' has not ended in time; it goes on")
+                throw WorkflowError(.timedOut, "timed out waiting for workflow '\(id)'; it is still running")
             }
         }
     }
@@ -96,7 +96,7 @@ public final class FlotillaClient: Sendable {
         do throws(WireError) {
             return try body()
         } catch {
-            throw WorkflowError(.unexpectedAnswer, "an answer cannot be read: \(error)")
+            throw WorkflowError(.unexpectedAnswer, "cannot decode a response: \(error)")
         }
     }
 }
@@ -155,7 +155,7 @@ package func withFlotillaClient<Result: Sendable>(
     _ body: (FlotillaClient) async throws -> Result
 ) async throws -> Result {
     guard !addresses.isEmpty else {
-        throw WorkflowError(.unavailable, "the client was given no address of a node")
+        throw WorkflowError(.unavailable, "the client needs the address of at least one node")
     }
     let client = FlotillaClient(addresses, token: token, loop: loop, network: network)
     await client.start()

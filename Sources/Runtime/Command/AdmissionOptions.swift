@@ -4,14 +4,14 @@ import FlotillaWorkflows
 /// What `flotilla node run` says of how much the node takes on.
 enum AdmissionOptions {
     static let options: [CommandDescription.Option] = [
-        .value("max-running", "N", "refuse starts while so many workflows have not ended (default: no limit)"),
-        .value("max-running-of", "TYPE=N,...", "the same by type"),
-        .value("max-requests", "N", "starts and messages that may wait in this node (default: 10000)"),
-        .value("max-request-bytes", "BYTES", "their bytes (default: 268435456)"),
+        .value("max-running", "N", "reject starts while this many workflows are unfinished (default: no limit)"),
+        .value("max-running-of", "TYPE=N,...", "like --max-running, for each workflow type"),
+        .value("max-requests", "N", "maximum number of pending starts and messages on this node (default: 10000)"),
+        .value("max-request-bytes", "BYTES", "maximum total size of pending starts and messages (default: 268435456)"),
         .value(
             "max-memory", "BYTES",
-            "refuse the same above so much memory of this process (default: four fifths of what there is)"),
-    ]
+            "reject starts and messages while this process uses more memory (default: 80% of the available memory)"),
+    ].under("Admission control")
 
     static func limits(_ options: ParsedOptions) throws(UsageError) -> AdmissionLimits {
         var limits = AdmissionLimits()
@@ -19,7 +19,7 @@ enum AdmissionOptions {
         for text in (options.string("max-running-of") ?? "").split(separator: ",") {
             let parts = text.split(separator: "=", omittingEmptySubsequences: false)
             guard parts.count == 2, !parts[0].isEmpty, let number = Int(parts[1]), number > 0 else {
-                throw options.fail("--max-running-of \(text): write TYPE=N, with a number from 1 on")
+                throw options.fail("--max-running-of \(text): expected TYPE=N, where N is at least 1")
             }
             guard limits.workflowsByType.updateValue(number, forKey: String(parts[0])) == nil else {
                 throw options.fail("--max-running-of names \(parts[0]) twice")

@@ -7,24 +7,24 @@ enum CertificateCommands {
 
     private static let defaultFolder = "certs"
     private static let folder = CommandDescription.Option.value(
-        "certs", "DIR", "the folder with the certificates (default: \(defaultFolder))")
+        "certs", "DIR", "certificate directory (default: \(defaultFolder))")
     private static let days = CommandDescription.Option.value(
-        "days", "N", "how long it is good (default: 365; not longer than the authority)")
-    private static let overwrite = CommandDescription.Option.flag("overwrite", "replace the files that are there")
+        "days", "N", "validity in days, limited by the CA's validity (default: 365)")
+    private static let overwrite = CommandDescription.Option.flag("overwrite", "replace existing files")
     private static let roles = CertificateRole.allCases.map(\.rawValue).joined(separator: "|")
 
     private static let createAuthority = Subcommand(
         description: CommandDescription(
             "flotilla certs create-ca",
             summary:
-                "Makes the authority that signs a cluster's certificates, and its first administrator's certificate.",
+                "Creates a fleet's CA and the first administrator's certificate.",
             options: [
                 folder,
                 .value(
                     "cluster", "ID",
-                    "the id of a cluster that runs, as 'flotilla status' shows it (default: that of a replaced "
-                        + "authority, else a new one)"),
-                .flag("overwrite", "replace an authority: what the old one signed is worth nothing then"),
+                    "cluster ID of a running fleet, as shown by 'flotilla status' (default: the ID in the replaced "
+                        + "CA, or a new one)"),
+                .flag("overwrite", "replace an existing CA, which invalidates all certificates that it signed"),
             ])
     ) { options in
         Terminal.write(try createAuthority(options, now: .now))
@@ -33,7 +33,7 @@ enum CertificateCommands {
     private static let createNode = Subcommand(
         description: CommandDescription(
             "flotilla certs create-node",
-            summary: "Makes a node's certificate, for all names and addresses by which it is reached.",
+            summary: "Creates a node's certificate. List every host name and IP address of the node.",
             arguments: ["ID", "[NAME ...]"], options: [folder, days, overwrite])
     ) { options in
         Terminal.write(try createNode(options, now: .now))
@@ -41,9 +41,9 @@ enum CertificateCommands {
 
     private static let createClient = Subcommand(
         description: CommandDescription(
-            "flotilla certs create-client", summary: "Makes the certificate of a person or a program.",
+            "flotilla certs create-client", summary: "Creates a client certificate for a person or a program.",
             arguments: ["NAME"],
-            options: [.value("role", roles, "what it may do (required)"), folder, days, overwrite])
+            options: [.value("role", roles, "the client's role (required)"), folder, days, overwrite])
     ) { options in
         Terminal.write(try createClient(options, now: .now))
     }
@@ -51,7 +51,7 @@ enum CertificateCommands {
     private static let createProxy = Subcommand(
         description: CommandDescription(
             "flotilla certs create-proxy",
-            summary: "Makes the certificate by which 'flotilla proxy' is known, for all its names and addresses.",
+            summary: "Creates a certificate for 'flotilla proxy'. List every host name and IP address of the proxy.",
             arguments: ["[NAME ...]"], options: [folder, days, overwrite])
     ) { options in
         Terminal.write(try createProxy(options, now: .now))
@@ -60,7 +60,7 @@ enum CertificateCommands {
     private static let list = Subcommand(
         description: CommandDescription(
             "flotilla certs list",
-            summary: "Lists a folder's certificates: for whom, until when, and signed by whom.", options: [folder])
+            summary: "Lists certificates with their subject, expiry and issuer.", options: [folder])
     ) { options in
         Terminal.write(try CertificateTable.text(of: try folder(options), now: .now))
     }
@@ -74,7 +74,7 @@ enum CertificateCommands {
         if let text = options.string("cluster") {
             guard let known = ClusterName.parse(text) else {
                 throw options.fail(
-                    "--cluster \(text): write the id as 'flotilla status' shows it, such as 7f3a90b2c4d5e6f1")
+                    "--cluster \(text): expected the ID that 'flotilla status' shows, such as 7f3a90b2c4d5e6f1")
             }
             cluster = known
         }
@@ -86,12 +86,12 @@ enum CertificateCommands {
                 + folder.files(administrator.name, client.certificate, client.key),
             overwrites: options.has("overwrite"))
         return """
-            Made \(folder.path(of: "ca.crt")) and ca.key: the authority of cluster \(ClusterName.text(cluster)), \
+            Created \(folder.path(of: "ca.crt")) and ca.key: the CA of cluster \(ClusterName.text(cluster)), \
             until \(day(authority.certificate)).
-            Made \(folder.path(of: "client-admin.crt")) and client-admin.key: for the first administrator, \
+            Created \(folder.path(of: "client-admin.crt")) and client-admin.key: for the first administrator, \
             until \(day(client.certificate)).
-            Whoever has ca.key can be anybody in this cluster: it stays here. ca.crt goes to every machine.
-            Next, for each node, with the names and addresses by which it is reached:
+            Anybody with ca.key can impersonate any node or client, so keep it here. Copy ca.crt to every machine.
+            Next, create a certificate for each node, with all its host names and addresses:
               flotilla certs create-node 1 10.0.0.1 db1.example.com\(option(folder))
 
             """
@@ -100,7 +100,7 @@ enum CertificateCommands {
     private static func createNode(_ options: ParsedOptions, now: WallTime) throws -> String {
         let text = options.arguments[0]
         guard let id = UInt64(text), id > 0, "\(id)" == text else {
-            throw options.fail("\(text) is no node's number: write the one of its --id, from 1 on")
+            throw options.fail("\(text) is not a node ID: use the node's --id, a positive integer")
         }
         let names = try hostNames(options.arguments.dropFirst(), options)
         let (folder, summary) = try issue(.node(id), names: names, options, now)
@@ -108,13 +108,14 @@ enum CertificateCommands {
         let host = first.contains(":") ? "[\(first)]" : first
         let files = "ca.crt, node-\(id).crt and node-\(id).key"
         let note =
-            names.isEmpty ? "\nOther machines cannot reach it so: for them, say by which names or addresses." : ""
+            names.isEmpty
+            ? "\nTo let other machines connect, list the node's host names or addresses after its ID." : ""
         return """
-            Made \(folder.path(of: "node-\(id).crt")) and node-\(id).key: node \(id), until \(day(summary)), \
+            Created \(folder.path(of: "node-\(id).crt")) and node-\(id).key: node \(id), until \(day(summary)), \
             reached as \(summary.names.joined(separator: ", ")).\(note)
-            Copy \(files) into a folder "certs" on the node's machine; ca.key stays here. Start it there:
+            Copy \(files) into a directory "certs" on the node's machine; ca.key stays here. Start it there:
               flotilla node run --id \(id) --listen \(host):7001 --data data --certs certs
-            with --bootstrap for the cluster's first node, and --join HOST:7001 for every other.
+            with --bootstrap for the fleet's first node, and --join HOST:7001 for every other.
 
             """
     }
@@ -123,16 +124,16 @@ enum CertificateCommands {
         let name = options.arguments[0]
         guard CertificateIdentity.isClientName(name) else {
             throw options.fail(
-                "\"\(name)\" cannot be a client's name: write letters, digits, dots, hyphens and underscores, "
-                    + "\(CertificateIdentity.clientNameBytesMax) at most")
+                "\"\(name)\" is not a valid client name: use up to \(CertificateIdentity.clientNameBytesMax) letters, "
+                    + "digits, dots, hyphens and underscores")
         }
         guard let roleName = options.string("role") else { throw options.fail("--role is missing: \(roles)") }
         guard let role = CertificateRole(rawValue: roleName) else {
-            throw options.fail("--role \(roleName): there are \(roles)")
+            throw options.fail("--role \(roleName): expected one of \(roles)")
         }
         let (folder, summary) = try issue(.client(name: name, role: role), names: [], options, now)
         return """
-            Made \(folder.path(of: "client-\(name).crt")) and client-\(name).key: \(name), \
+            Created \(folder.path(of: "client-\(name).crt")) and client-\(name).key: \(name), \
             with the role \(role.rawValue), until \(day(summary)).
             Give \(name) ca.crt, client-\(name).crt and client-\(name).key; ca.key stays here.
 
@@ -147,9 +148,9 @@ enum CertificateCommands {
         try folder.write(try folder.files("proxy", certificate, key), overwrites: options.has("overwrite"))
         let summary = CertificateSummary(certificate)
         return """
-            Made \(folder.path(of: "proxy.crt")) and proxy.key, until \(day(summary)), for a proxy that is reached as \
+            Created \(folder.path(of: "proxy.crt")) and proxy.key, until \(day(summary)), for a proxy that is reached as \
             \(summary.names.joined(separator: ", ")).
-            Copy ca.crt, proxy.crt and proxy.key into a folder on its machine, which 'flotilla proxy --certs' names; \
+            Copy ca.crt, proxy.crt and proxy.key into a directory on its machine, and pass that to 'flotilla proxy --certs'; \
             ca.key stays here.
 
             """
@@ -180,7 +181,7 @@ enum CertificateCommands {
 
     private static func folder(_ options: ParsedOptions) throws(UsageError) -> CertificateFolder {
         let path = options.string("certs") ?? defaultFolder
-        guard !path.isEmpty else { throw options.fail("--certs names no folder") }
+        guard !path.isEmpty else { throw options.fail("--certs must not be empty") }
         return CertificateFolder(path)
     }
 

@@ -5,7 +5,7 @@ enum CertificateTable {
     static func text(of folder: CertificateFolder, now: WallTime) throws(CertificateError) -> String {
         let files = try folder.certificateNames()
         guard !files.isEmpty else {
-            return "There is no certificate in \(folder.path). 'flotilla certs create-ca' makes the first.\n"
+            return "There is no certificate in \(folder.path). Start with 'flotilla certs create-ca'.\n"
         }
         let authority = try? Certificate(pem: folder.read(CertificateFolder.authorityCertificate))
         var table = TextTable(["FILE", "FOR", "NAMES", "UNTIL", "SIGNED BY"])
@@ -28,14 +28,14 @@ enum CertificateTable {
         switch (summary.cluster, summary.identity?.subject) {
         case (let cluster?, .node(let id)): "node \(id) of \(ClusterName.text(cluster))"
         case (let cluster?, .client(let name, let role)): "\(name), \(role.rawValue) of \(ClusterName.text(cluster))"
-        case (let cluster?, nil): "authority of \(ClusterName.text(cluster))"
-        case (nil, _): "\(summary.subject), who has no part in a cluster"
+        case (let cluster?, nil): "CA of \(ClusterName.text(cluster))"
+        case (nil, _): "\(summary.subject), not part of a fleet"
         }
     }
 
     private static func end(_ summary: CertificateSummary, _ now: WallTime) -> String {
         let day = String(summary.notAfter.rfc3339.prefix(10))
-        if summary.notAfter <= now { return "\(day), ended" }
+        if summary.notAfter <= now { return "\(day), expired" }
         return summary.endsSoon(at: now) ? "\(day), renew it" : day
     }
 

@@ -18,7 +18,8 @@ enum ClientCommands {
     private static func traceHeaders(_ options: ParsedOptions) throws -> [(name: String, value: String)] {
         if let text = options.string("traceparent") {
             guard TraceContext(traceparent: text) != nil else {
-                throw options.fail("--traceparent \(text): write 00-, 32 hexadecimal digits, -, 16 more, - and 01")
+                throw options.fail(
+                    "--traceparent \(text): expected 00-TRACE-SPAN-01, with 32 and 16 hexadecimal digits")
             }
             return [("traceparent", text)]
         }
@@ -29,21 +30,21 @@ enum ClientCommands {
         description: CommandDescription(
             "flotilla workflow start",
             summary:
-                "Starts a workflow; with an id that is taken by an equal start, finds that one.",
+                "Starts a workflow. If an identical start already used the ID, it returns that run.",
             arguments: ["TYPE"],
             options: [
-                .value("version", "N", "(default: the newest)"),
+                .value("version", "N", "workflow version (default: the newest)"),
                 .value(
                     "id", "ID",
-                    "the workflow's id, which makes the start safe to repeat (default: a new one)"),
+                    "workflow ID, which makes the start idempotent (default: generated)"),
                 .value(
                     "input", "JSON|@FILE|-",
-                    "the input, from a file, or from standard input (default: null)"),
-                SharedOptions.attributes("what lists find it by"),
+                    "input as JSON, from a file, or from standard input (default: null)"),
+                SharedOptions.attributes("search attributes"),
                 .value(
                     "traceparent", "VALUE",
-                    "the trace that it belongs to, as in the HTTP header (default: $TRACEPARENT)"),
-                .flag("wait", "wait for the result and write it"),
+                    "W3C trace context of the parent span (default: $TRACEPARENT)"),
+                .flag("wait", "wait for the result and print it"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -67,13 +68,13 @@ enum ClientCommands {
             return try await WorkflowResult.print(of: info["id"]?.text ?? "", options)
         }
         if options.has("json") { return Terminal.writeJSON(info) }
-        let verb = answer.status == 201 ? "Started" : "Was started before:"
+        let verb = answer.status == 201 ? "Started" : "Already started:"
         Terminal.writeLine("\(verb) \(info["id"]?.cell ?? "") (run \(info["run"]?.cell ?? ""))")
     }
 
     private static let describe = Subcommand(
         description: CommandDescription(
-            "flotilla workflow describe", summary: "Shows a workflow with its steps.",
+            "flotilla workflow describe", summary: "Shows a workflow and its steps.",
             arguments: ["ID"],
             options: [SharedOptions.namespace, APIClient.option, SharedOptions.json])
     ) { options in
@@ -88,19 +89,19 @@ enum ClientCommands {
 
     private static let result = Subcommand(
         description: CommandDescription(
-            "flotilla workflow result", summary: "Writes a workflow's result, as JSON.",
+            "flotilla workflow result", summary: "Waits for a workflow and prints its result as JSON.",
             arguments: ["ID"],
             options: [
                 .value(
                     "wait", "DURATION",
-                    "how long to wait for it, such as 30s (default: as long as it takes)"),
+                    "maximum time to wait, such as 30s (default: no limit)"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
         var wait: Duration?
         if let text = options.string("wait") {
             guard let duration = DurationText.parse(text) else {
-                throw options.fail("--wait \(text): write 500ms, 30s or 2m, a day at most")
+                throw options.fail("--wait \(text): expected a duration such as 500ms, 30s or 2m (at most 1d)")
             }
             wait = duration
         }

@@ -81,7 +81,7 @@ enum ClientTables {
     private static func missing(_ answer: JSONValue) -> String {
         let clusters = (answer["unavailable"]?.elements ?? []).map(\.cell)
         return clusters.isEmpty
-            ? "" : "Without the clusters \(clusters.joined(separator: ", ")), which do not answer.\n"
+            ? "" : "Incomplete: the clusters \(clusters.joined(separator: ", ")) do not respond.\n"
     }
 
     static func description(_ workflow: JSONValue) -> String {
@@ -90,7 +90,7 @@ enum ClientTables {
             ("id", "id"), ("run", "run"), ("execution", "execution"), ("parent", "parent"), ("type", "type"),
             ("version", "version"), ("status", "status"),
             ("reason", "reason"), ("cancel requested", "cancelRequestedAt"),
-            ("owner", "owner"), ("body on worker", "worker"), ("fencing token", "epoch"),
+            ("owner", "owner"), ("running on worker", "worker"), ("fencing token", "epoch"),
             ("started", "startedAt"),
             ("finished", "finishedAt"), ("attributes", "attributes"), ("trace", "traceparent"),
             ("forked from", "forkedFrom"), ("input", "input"),

@@ -22,7 +22,7 @@ enum ClusterCommands {
     // MARK: Looking
 
     private static let list = command(
-        "list", "Lists clusters in the order of their making, with what is stuck and why."
+        "list", "Lists clusters and their problems, oldest first."
     ) {
         options, client in
         let value = try client.get("/v1/clusters")
@@ -31,7 +31,7 @@ enum ClusterCommands {
     }
 
     private static let describe = command(
-        "describe", "Shows a cluster; of its id the beginning is enough.", arguments: ["ID"]
+        "describe", "Shows a cluster. A unique prefix of its ID is enough.", arguments: ["ID"]
     ) { options, client in
         let value = try client.get(path(options.arguments[0]))
         if options.has("json") { return Terminal.writeJSON(value) }
@@ -41,11 +41,12 @@ enum ClusterCommands {
     // MARK: Changing
 
     private static let create = command(
-        "create", "Makes a cluster.",
+        "create", "Creates a cluster.",
         options: [
             .value(
-                "nodes", "N,N,...", "its members (default: those with the fewest places, as many as the policy wants)"),
-            .value("type", "TYPE", "workflows of this type alone run there (default: all that are not pinned)"),
+                "nodes", "N,N,...",
+                "the members (default: the nodes with the fewest memberships, up to the policy's cluster size)"),
+            .value("type", "TYPE", "run only workflows of this type (default: all types that are not pinned)"),
         ]
     ) { options, client in
         var body: [String: JSONValue] = [:]
@@ -54,24 +55,24 @@ enum ClusterCommands {
         let cluster = try APIClient.parse(try client.send("POST", "/v1/clusters", body: JSONText(.object(body))).body)
         try report(
             cluster, options,
-            "Created \(cluster["id"]?.cell ?? "") on nodes \(FleetTables.nodes(of: cluster)). "
-                + "It takes runs as soon as a majority of them has heard, and gets homes of ids by itself.")
+            "Created \(cluster["id"]?.cell ?? "") on nodes \(FleetTables.nodes(of: cluster)). It accepts runs as soon "
+                + "as a majority of them has started it, and is assigned ID slots automatically.")
     }
 
     private static let destroy = command(
-        "destroy", "Removes a cluster that is drained and sealed.", arguments: ["ID"],
-        options: [.flag("force", "whatever it holds: its runs are lost")]
+        "destroy", "Removes a drained and sealed cluster.", arguments: ["ID"],
+        options: [.flag("force", "remove it even if it is not empty; its runs are lost")]
     ) { options, client in
         let id = try client.get(path(options.arguments[0]))["id"]?.cell ?? options.arguments[0]
         _ = try client.send("DELETE", path(id), query: [("force", options.has("force") ? "1" : nil)])
         try report(
             .object(["id": .string(id)]), options,
-            "Destroyed \(id). Its nodes remove their replicas; one that is away does when it returns.")
+            "Destroyed \(id). Its nodes remove their replicas; an unreachable node does so when it returns.")
     }
 
     private static let add = command(
-        "add", "Takes a node into a cluster.", arguments: ["ID", "NODE"],
-        options: [.flag("learner", "it gets the log and no vote")]
+        "add", "Adds a node to a cluster.", arguments: ["ID", "NODE"],
+        options: [.flag("learner", "add it as a learner, which replicates the log and does not vote")]
     ) { options, client in
         let cluster = try client.get(path(options.arguments[0]))
         let node = try NodeCommands.id(options.arguments[1], options)
@@ -81,23 +82,23 @@ enum ClusterCommands {
             body: JSONText(.object(["role": .string(role)])))
         try report(
             try APIClient.parse(answer.body), options,
-            "Node \(node) is to be a \(role) of \(cluster["id"]?.cell ?? "")"
-                + (role == "voter" ? ". It follows as a learner until it has caught up, and votes then." : "."))
+            "Node \(node) will become a \(role) of \(cluster["id"]?.cell ?? "")"
+                + (role == "voter" ? ". It is a learner until it has caught up." : "."))
     }
 
-    private static let remove = command("remove", "Takes a node out of a cluster.", arguments: ["ID", "NODE"]) {
+    private static let remove = command("remove", "Removes a node from a cluster.", arguments: ["ID", "NODE"]) {
         options, client in
         let id = try client.get(path(options.arguments[0]))["id"]?.cell ?? ""
         let node = try NodeCommands.id(options.arguments[1], options)
         _ = try client.send("DELETE", path(id) + "/members/\(node)")
         try report(
             .object(["id": .string(id)]), options,
-            "Node \(node) is to leave \(id). Its runs there go on with the other members, and its replica is removed.")
+            "Node \(node) will leave \(id). Its runs there move to the other members, and its replica is removed.")
     }
 
     private static let drain = command(
-        "drain", "Moves a cluster's runs elsewhere; then it is sealed and removed.", arguments: ["ID"],
-        options: [.value("into", "ID", "where they go (default: the cluster with the fewest)")]
+        "drain", "Moves a cluster's runs elsewhere, then seals and removes it.", arguments: ["ID"],
+        options: [.value("into", "ID", "the target cluster (default: the one with the fewest runs)")]
     ) { options, client in
         var body: [String: JSONValue] = [:]
         body["into"] = options.string("into").map(JSONValue.string)
@@ -107,21 +108,23 @@ enum ClusterCommands {
         let target = cluster["successor"]?.cell ?? ""
         try report(
             cluster, options,
-            "\(id) takes no new runs. Those that it has go "
+            "\(id) accepts no new runs. Its runs move "
                 + (target.isEmpty ? "to another cluster as soon as there is one" : "to \(target)")
-                + "; when nothing is left it is sealed and removed. 'flotilla cluster resume' takes that back.")
+                + ". When it is empty, it is sealed and removed. 'flotilla cluster resume' cancels the drain.")
     }
 
-    private static let resume = command("resume", "Takes a drain back.", arguments: ["ID"]) { options, client in
+    private static let resume = command("resume", "Cancels a drain.", arguments: ["ID"]) { options, client in
         let id = try client.get(path(options.arguments[0]))["id"]?.cell ?? ""
         let cluster = try APIClient.parse(try client.send("POST", path(id) + "/resume").body)
-        try report(cluster, options, "\(id) takes new runs again. Runs that have moved stay where they are.")
+        try report(cluster, options, "\(id) accepts new runs again. Runs that have moved stay where they are.")
     }
 
     private static let recover = command(
-        "recover", "Founds a cluster anew that has lost its majority for good, with what the best survivor has.",
+        "recover",
+        "Recovers a cluster that has permanently lost its quorum. The cluster continues from the best surviving "
+            + "replica.",
         arguments: ["ID"],
-        options: [.flag("force", "do it; without this it only says what would be done, and what may be lost")]
+        options: [.flag("force", "execute the recovery; without this, only show the plan and what may be lost")]
     ) { options, client in
         let path = path(options.arguments[0]) + "/recovery"
         let isForced = options.has("force")
@@ -134,7 +137,7 @@ enum ClusterCommands {
             Terminal.write(FleetTables.recovery(plan))
         }
         guard isForced else {
-            throw CommandError("nothing was changed; repeat it with --force to carry it out")
+            throw CommandError("nothing was changed; add --force to execute the plan")
         }
     }
 

@@ -10,10 +10,10 @@ enum ControlCommands {
     private static let fork = Subcommand(
         description: CommandDescription(
             "flotilla workflow fork",
-            summary: "Starts a workflow with what another one had recorded before a step.", arguments: ["ID"],
+            summary: "Starts a new workflow from another's history before a step.", arguments: ["ID"],
             options: [
-                .value("from", "STEP", "what is done again, and all behind it: its name, or NAME#N (required)"),
-                .value("id", "NEW", "the new workflow's id (default: a new one)"),
+                .value("from", "STEP", "the first step to run again: NAME, or NAME#N (required)"),
+                .value("id", "NEW", "ID of the new workflow (default: generated)"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -33,7 +33,7 @@ enum ControlCommands {
             description: CommandDescription(
                 "flotilla workflow \(action)", summary: summary(action), arguments: ["ID"],
                 options: [
-                    .value("reason", "TEXT", "kept with the workflow"),
+                    .value("reason", "TEXT", "a reason, which is stored with the workflow"),
                     SharedOptions.namespace, APIClient.option, SharedOptions.json,
                 ])
         ) { options in
@@ -46,17 +46,17 @@ enum ControlCommands {
             if options.has("json") { return Terminal.writeJSON(info) }
             let status = info["status"]?.text
             let isToEnd = action == .cancel && status != WorkflowStatus.cancelled.description
-            Terminal.writeLine("\(id) is \(status ?? "")" + (isToEnd ? ", and is to end." : "."))
+            Terminal.writeLine("\(id) is \(status ?? "")" + (isToEnd ? "; cancellation was requested." : "."))
         }
     }
 
     private static func summary(_ action: WorkflowAction) -> String {
         switch action {
-        case .cancel: "Asks a workflow to end; it may clean up first."
-        case .terminate: "Ends a workflow at once, wherever it is."
-        case .pause: "Takes a workflow from its node until it is resumed."
-        case .resume: "Lets a paused workflow go on."
-        case .retry: "Runs a failed workflow again, from the step that failed."
+        case .cancel: "Requests cancellation of a workflow, which may clean up first."
+        case .terminate: "Terminates a workflow immediately, without cleanup."
+        case .pause: "Pauses a workflow until it is resumed."
+        case .resume: "Resumes a paused workflow."
+        case .retry: "Retries a failed workflow from the step that failed."
         }
     }
 }

@@ -43,13 +43,13 @@ enum FleetTables {
         }
         if case .object(let types)? = cluster["activeWorkflows"], !types.isEmpty {
             let counts = types.sorted { $0.key < $1.key }.map { "\($0.value.cell) \($0.key)" }
-            facts.add(["of them", counts.joined(separator: ", ")])
+            facts.add(["by type", counts.joined(separator: ", ")])
         }
-        var members = TextTable(["NODE", "WANTED AS", "IS"], rightAligned: [0])
+        var members = TextTable(["NODE", "DESIRED ROLE", "CURRENT ROLE"], rightAligned: [0])
         let (voters, learners) = (numbers(cluster, "voters"), numbers(cluster, "learners"))
         for member in cluster["members"]?.elements ?? [] {
             guard case .integer(let node)? = member["node"] else { continue }
-            let now = voters.contains(node) ? "voter" : learners.contains(node) ? "learner" : "no member yet"
+            let now = voters.contains(node) ? "voter" : learners.contains(node) ? "learner" : "not a member yet"
             members.add(["\(node)", cell(member, "role"), now])
         }
         return facts.text + "\n" + members.text + problems([cluster])
@@ -72,8 +72,8 @@ enum FleetTables {
         let voters = nodes.filter { cell($0, "role") == "voter" }.compactMap(number)
         let mode =
             switch cell(fleet, "mode") {
-            case "single": "one cluster for everything"
-            case "migrating": "leaving the one cluster for everything"
+            case "single": "all runs in one cluster"
+            case "migrating": "migrating to execution clusters"
             default: "execution clusters"
             }
         let leader = cell(fleet, "leader")
@@ -108,7 +108,7 @@ enum FleetTables {
         let lines = values.flatMap { value in
             (value["waitsFor"]?.elements ?? []).map { "  \(name(value)): \($0.cell)\n" }
         }
-        return lines.isEmpty ? "" : "\nUnder way:\n" + lines.joined()
+        return lines.isEmpty ? "" : "\nIn progress:\n" + lines.joined()
     }
 
     // MARK: Cells

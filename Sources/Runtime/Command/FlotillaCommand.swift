@@ -23,25 +23,27 @@ public enum FlotillaCommand {
 
     /// Runs the command in the process's arguments and exits, for an executable that also has services.
     public static func main(workflows: [any RegisterableWorkflow], services: [FleetService]) async -> Never {
-        let status = await run(Array(CommandLine.arguments.dropFirst()), workflows: workflows, services: services)
+        await main(workflows: workflows, services: services, sample: nil)
+    }
+
+    /// - Parameter sample: the arguments of a `workflow start` that `dev` suggests.
+    package static func main(
+        workflows: [any RegisterableWorkflow], services: [FleetService], sample: String?
+    ) async -> Never {
+        let table = CommandTable(workflows: workflows, services: services, sample: sample)
+        let status = await run(Array(CommandLine.arguments.dropFirst()), table)
         await LogLines.flush()
         exit(status)
     }
 
-    static func subcommands(workflows: [any RegisterableWorkflow], services: [FleetService] = []) -> [Subcommand] {
-        [
-            NodeRunCommand.subcommand(workflows: workflows, services: services),
-            WorkerRunCommand.subcommand(workflows: workflows).asking,
-        ] + ClientCommands.all.map(\.asking)
-            + BackupCommands.all + StorageCommands.all
-            + CertificateCommands.all + ProxyCommands.all
+    static func run(_ words: [String], workflows: [any RegisterableWorkflow]) async -> Int32 {
+        await run(words, CommandTable(workflows: workflows))
     }
 
-    static func run(
-        _ words: [String], workflows: [any RegisterableWorkflow], services: [FleetService] = []
-    ) async -> Int32 {
+    private static func run(_ words: [String], _ table: CommandTable) async -> Int32 {
         do {
-            return try await run(words, subcommands(workflows: workflows, services: services))
+            try await dispatch(words, table)
+            return 0
         } catch let error as UsageError {
             Terminal.writeLine(LogLines.remark("\(error)", level: .error), to: .error)
             return UsageError.exitCode
@@ -54,59 +56,21 @@ public enum FlotillaCommand {
         }
     }
 
-    private static func run(_ words: [String], _ subcommands: [Subcommand]) async throws -> Int32 {
+    private static func dispatch(_ words: [String], _ table: CommandTable) async throws {
         switch words.first {
-        case "--version":
-            Terminal.writeLine("flotilla \(FlotillaVersion.current)")
-            return 0
-        case nil, "--help", "-h", "help":
-            Terminal.write(help(subcommands))
-            return 0
+        case "--version": return Terminal.writeLine("flotilla \(FlotillaVersion.current)")
+        case nil, "--help", "-h": return Terminal.write(table.help())
+        case "help": return try await dispatch(Array(words.drop { $0 == "help" }) + ["--help"], table)
         default: break
         }
-        // A word that several commands begin with is no command alone, though one of them may have no other word.
-        let isGroup = words.count == 1 && subcommands.count { $0.words.first == words[0] } > 1
-        guard !isGroup, let subcommand = subcommands.first(where: { words.starts(with: $0.words) }) else {
-            return try helpForGroup(words, subcommands)
+        guard let command = table.command(for: words) else {
+            let asksForHelp = words.count == 1 || words[1] == "--help" || words[1] == "-h"
+            guard asksForHelp, table.nouns.contains(words[0]) else { throw table.unknown(words) }
+            return Terminal.write(table.help(under: words[0]))
         }
-        guard
-            let options = try subcommand.description.parse(
-                Array(words.dropFirst(subcommand.words.count)))
-        else {
-            Terminal.write(subcommand.description.help)
-            return 0
+        guard let options = try command.description.parse(Array(words.dropFirst(command.words.count))) else {
+            return Terminal.write(command.description.help)
         }
-        try await subcommand.run(options)
-        return 0
-    }
-
-    /// "flotilla node --help" and the like.
-    private static func helpForGroup(_ words: [String], _ subcommands: [Subcommand])
-        throws(UsageError) -> Int32
-    {
-        let group = subcommands.filter { $0.words.first == words[0] }
-        if !group.isEmpty, words.count == 1 || words[1] == "--help" || words[1] == "-h" {
-            Terminal.write(help(group))
-            return 0
-        }
-        let isOption = words[0].hasPrefix("-")
-        throw UsageError(
-            "flotilla",
-            (isOption ? "unknown option " : "unknown command ")
-                + words.prefix(group.isEmpty ? 1 : 2).joined(separator: " "))
-    }
-
-    private static func help(_ subcommands: [Subcommand]) -> String {
-        var table = TextTable(["", ""])
-        for subcommand in subcommands {
-            let description = subcommand.description
-            table.add([
-                "  " + ([description.name] + description.arguments).joined(separator: " "),
-                description.summary,
-            ])
-        }
-        table.add(["  flotilla --version", "Shows the version."])
-        return "Durable workflows on their own replication.\n\n" + table.text
-            + "\n'flotilla COMMAND --help' shows a command's options.\n"
+        try await command.run(options)
     }
 }

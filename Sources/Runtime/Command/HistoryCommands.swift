@@ -12,10 +12,10 @@ enum HistoryCommands {
     private static let follow = Subcommand(
         description: CommandDescription(
             "flotilla workflow follow",
-            summary: "Writes what a workflow emits, a line each, until it has ended.", arguments: ["ID"],
+            summary: "Prints a workflow's stream, one event per line, until it ends.", arguments: ["ID"],
             options: [
                 .value("stream", "NAME", "(default: \(WorkflowStreams.standard))"),
-                .value("after", "PLACE", "go on behind an event"),
+                .value("after", "PLACE", "resume after the event at this position"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -44,11 +44,14 @@ enum HistoryCommands {
     private static let history = Subcommand(
         description: CommandDescription(
             "flotilla workflow history",
-            summary: "Shows what a workflow recorded; with --json all of it, with the values, for a replay.",
+            summary:
+                "Shows a workflow's history. With --json, it exports the whole history with its values, for replay "
+                + "tests.",
             arguments: ["ID"],
             options: [
-                .value("limit", "N", "so many events at most (default: \(HTTPAPI.listLimitDefault); with --json: all)"),
-                .value("after", "PLACE", "go on where the page before ended"),
+                .value(
+                    "limit", "N", "maximum number of events (default: \(HTTPAPI.listLimitDefault); with --json: all)"),
+                .value("after", "PLACE", "pagination cursor from the previous page"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -99,28 +102,30 @@ enum HistoryCommands {
     private static let prune = Subcommand(
         description: CommandDescription(
             "flotilla workflow prune",
-            summary: "Removes a workflow that has ended, or many, with all that they recorded, and frees their IDs.",
+            summary: "Deletes finished workflows and their history, and frees their IDs.",
             arguments: ["[ID]"],
             options: [
-                .flag("finished", "all that have ended, instead of one; the next two say which to keep"),
-                .value("older-than", "DURATION", "those that ended so long ago, such as 12h or 7d"),
-                .value("keep", "N", "all but the N that ended last"),
+                .flag(
+                    "finished", "delete all finished workflows instead of one; narrow it with --older-than and --keep"),
+                .value(
+                    "older-than", "DURATION", "only workflows that finished at least this long ago, such as 12h or 7d"),
+                .value("keep", "N", "keep the N workflows that finished last"),
                 SharedOptions.namespace, APIClient.option,
             ])
     ) { options in
         let client = APIClient(options)
         guard options.has("finished") else {
-            guard let id = options.arguments.first else { throw options.fail("say which: an ID, or --finished") }
+            guard let id = options.arguments.first else { throw options.fail("specify an ID or --finished") }
             guard !options.has("older-than"), !options.has("keep") else {
-                throw options.fail("--older-than and --keep go with --finished")
+                throw options.fail("--older-than and --keep require --finished")
             }
             let query = [("namespace", options.string("namespace"))]
             _ = try client.send("DELETE", ClientCommands.path(id), query: query)
-            return Terminal.writeLine("\(id) is removed.")
+            return Terminal.writeLine("Removed \(id).")
         }
-        guard options.arguments.isEmpty else { throw options.fail("an ID and --finished exclude each other") }
+        guard options.arguments.isEmpty else { throw options.fail("an ID and --finished are mutually exclusive") }
         if let age = options.string("older-than"), DurationText.parse(age, limit: DurationText.ageLimit) == nil {
-            throw options.fail("--older-than \(age): write 30m, 12h or 7d, 3650d at most")
+            throw options.fail("--older-than \(age): expected a duration such as 30m, 12h or 7d (at most 3650d)")
         }
         _ = try options.number("keep", in: 0...Int.max)
         var count: Int64 = 0
@@ -137,6 +142,6 @@ enum HistoryCommands {
             if case .integer(let pruned)? = answer["pruned"] { count += pruned }
             guard answer["hasMore"] == .bool(true) else { break }
         }
-        Terminal.writeLine("\(count) workflows are removed.")
+        Terminal.writeLine("Removed \(count) workflows.")
     }
 }

@@ -4,32 +4,37 @@ import FlotillaIO
 /// What `flotilla node run` says of jobs.
 enum JobOptions {
     static let options: [CommandDescription.Option] = [
-        .value("jobs-at-once", "N", "requests of jobs at the same time, from this node (default: 100)"),
-        .value("jobs-at-once-each", "N", "the same to one destination (default: 20)"),
+        .value("jobs-concurrency", "N", "maximum concurrent job requests from this node (default: 100)").alias(
+            "jobs-at-once"),
         .value(
-            "jobs-per-second-each", "N", "requests in a second to one destination, such as 5 or 0.5 (default: no limit)"
-        ),
+            "jobs-concurrency-per-destination", "N", "maximum concurrent job requests to one destination (default: 20)"
+        ).alias("jobs-at-once-each"),
+        .value(
+            "jobs-rate-per-destination", "N",
+            "rate limit in requests per second to one destination, such as 5 or 0.5 (default: no limit)"
+        ).alias("jobs-per-second-each"),
         .value(
             "jobs-allow", "NETWORK,...",
-            "inside addresses that jobs may go to, such as 10.0.0.0/8 (default: none, only public ones)"),
+            "private networks that jobs may call, such as 10.0.0.0/8 (default: only public addresses)"),
         .value("jobs-by", "members|leader", "which nodes of a cluster send its jobs (default: members)"),
-        .value("max-jobs", "N", "refuse jobs while so many have not ended (default: 1000000)"),
-    ]
+        .value("max-jobs", "N", "reject new jobs while this many are unfinished (default: 1000000)"),
+    ].under("Webhook jobs")
 
     static func settings(_ options: ParsedOptions) throws(UsageError) -> JobSettings {
         var settings = JobSettings()
-        settings.atOnce = try options.number("jobs-at-once", in: 1...100_000) ?? settings.atOnce
-        settings.atOnceEach = try options.number("jobs-at-once-each", in: 1...100_000) ?? settings.atOnceEach
+        settings.atOnce = try options.number("jobs-concurrency", in: 1...100_000) ?? settings.atOnce
+        settings.atOnceEach =
+            try options.number("jobs-concurrency-per-destination", in: 1...100_000) ?? settings.atOnceEach
         settings.openMax = try options.number("max-jobs", in: 1...Int.max) ?? settings.openMax
-        if let text = options.string("jobs-per-second-each") {
+        if let text = options.string("jobs-rate-per-destination") {
             guard let rate = Double(text), (0.001...100_000).contains(rate) else {
-                throw options.fail("--jobs-per-second-each \(text): not a number from 0.001 to 100000")
+                throw options.fail("--jobs-rate-per-destination \(text): not a number from 0.001 to 100000")
             }
             settings.perSecondEach = rate
         }
         if let text = options.string("jobs-by") {
             guard let sender = JobSettings.Sender(rawValue: text) else {
-                throw options.fail("--jobs-by \(text): write members or leader")
+                throw options.fail("--jobs-by \(text): expected members or leader")
             }
             settings.sender = sender
         }

@@ -10,19 +10,19 @@ enum ListCommands {
         .value(
             "status", "STATUS",
             "only " + WorkflowStatus.allCases.map(\.description).joined(separator: ", ") + " ones"),
-        .value("type", "TYPE", "only those of a type"),
-        .value("id-prefix", "TEXT", "only those whose ID starts with this text"),
+        .value("type", "TYPE", "only workflows of this type"),
+        .value("id-prefix", "TEXT", "only workflows whose ID starts with this text"),
         SharedOptions.attributes("only those with all of these attributes"),
-        .value("started-from", "TIME", "only those started then or later, such as 2026-11-22T08:00:00Z"),
-        .value("started-before", "TIME", "only those started before"),
+        .value("started-from", "TIME", "only workflows started at or after this time, such as 2026-11-22T08:00:00Z"),
+        .value("started-before", "TIME", "only workflows started before this time"),
     ]
 
     private static let list = Subcommand(
         description: CommandDescription(
-            "flotilla workflow list", summary: "Lists workflows in the order of their starts.",
+            "flotilla workflow list", summary: "Lists workflows, oldest first.",
             options: filter + [
-                .value("limit", "N", "so many at most (default: \(HTTPAPI.listLimitDefault))"),
-                .value("after", "PLACE", "go on where the page before ended"),
+                .value("limit", "N", "maximum number of results (default: \(HTTPAPI.listLimitDefault))"),
+                .value("after", "PLACE", "pagination cursor from the previous page"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -38,7 +38,7 @@ enum ListCommands {
 
     private static let count = Subcommand(
         description: CommandDescription(
-            "flotilla workflow count", summary: "Counts workflows, by status.",
+            "flotilla workflow count", summary: "Counts workflows by status.",
             options: filter + [SharedOptions.namespace, APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/workflow-count", query: try query(options))

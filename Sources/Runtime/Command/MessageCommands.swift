@@ -13,9 +13,9 @@ enum MessageCommands {
         description: CommandDescription(
             "flotilla workflow signal", summary: "Sends a signal to a workflow.", arguments: ["ID", "NAME"],
             options: [
-                .value("value", jsonText, "what it says, from a file, or from standard input (default: null)"),
-                .value("sender", "NAME", "who sends it; with --number it is safe to repeat"),
-                .value("number", "N", "counts the sender's signals to the workflow, from 1"),
+                .value("value", jsonText, "payload as JSON, from a file, or from standard input (default: null)"),
+                .value("sender", "NAME", "sender ID; with --number, duplicates are dropped"),
+                .value("number", "N", "the sender's sequence number for this workflow, starting at 1"),
                 SharedOptions.namespace, APIClient.option,
             ])
     ) { options in
@@ -25,17 +25,17 @@ enum MessageCommands {
         _ = try APIClient(options).send(
             "POST", path(options, "signals"), body: .object(body, ["value": try SharedOptions.input(options, "value")])
         )
-        Terminal.writeLine("\(options.arguments[0]) will receive it.")
+        Terminal.writeLine("Sent the signal to \(options.arguments[0]).")
     }
 
     private static let update = Subcommand(
         description: CommandDescription(
-            "flotilla workflow update", summary: "Asks a workflow to do something, and writes its answer, as JSON.",
+            "flotilla workflow update", summary: "Sends an update to a workflow and prints its reply as JSON.",
             arguments: ["ID", "NAME"],
             options: [
-                .value("input", jsonText, "the input, from a file, or from standard input (default: null)"),
-                .value("id", "ID", "the update's id, which makes it safe to repeat (default: a new one)"),
-                .value("wait", "DURATION", "how long to wait for the answer, a minute at most (default: 10s)"),
+                .value("input", jsonText, "input as JSON, from a file, or from standard input (default: null)"),
+                .value("id", "ID", "update ID, which makes the update idempotent (default: generated)"),
+                .value("wait", "DURATION", "maximum time to wait for the reply, up to 1m (default: 10s)"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -44,7 +44,7 @@ enum MessageCommands {
         var wait = HTTPAPI.updateWaitDefault
         if let text = options.string("wait") {
             guard let duration = DurationText.parse(text) else {
-                throw options.fail("--wait \(text): write 500ms, 30s or 1m")
+                throw options.fail("--wait \(text): expected a duration such as 500ms, 30s or 1m")
             }
             wait = duration
         }
@@ -54,7 +54,7 @@ enum MessageCommands {
         let (value, document) = (try APIClient.parse(answer.body), try APIClient.document(answer.body))
         if options.has("json") { Terminal.writeJSON(document) }
         let id = value["id"]?.cell ?? ""
-        if answer.status == 202 { throw CommandError("\(id) is not answered yet; ask again with --id \(id)") }
+        if answer.status == 202 { throw CommandError("\(id) has no reply yet; retry with --id \(id)") }
         if let failure = value["failure"] {
             throw CommandError("\(id) was rejected: \(failure["message"]?.cell ?? "")")
         }
@@ -63,10 +63,10 @@ enum MessageCommands {
 
     private static let query = Subcommand(
         description: CommandDescription(
-            "flotilla workflow query", summary: "Asks a workflow something, and writes its answer, as JSON.",
+            "flotilla workflow query", summary: "Queries a workflow and prints the result as JSON.",
             arguments: ["ID", "NAME"],
             options: [
-                .value("input", jsonText, "the input, from a file, or from standard input (default: null)"),
+                .value("input", jsonText, "input as JSON, from a file, or from standard input (default: null)"),
                 SharedOptions.namespace, APIClient.option,
             ])
     ) { options in
@@ -79,9 +79,9 @@ enum MessageCommands {
 
     private static let resolve = Subcommand(
         description: CommandDescription(
-            "flotilla awakeable resolve", summary: "Completes what a workflow waits for.", arguments: ["TOKEN"],
+            "flotilla awakeable resolve", summary: "Resolves an awakeable with a value.", arguments: ["TOKEN"],
             options: [
-                .value("value", jsonText, "what it gets, from a file, or from standard input (default: null)"),
+                .value("value", jsonText, "value as JSON, from a file, or from standard input (default: null)"),
                 APIClient.option,
             ])
     ) { options in
@@ -91,10 +91,10 @@ enum MessageCommands {
 
     private static let reject = Subcommand(
         description: CommandDescription(
-            "flotilla awakeable reject", summary: "Says no to what a workflow waits for.", arguments: ["TOKEN"],
+            "flotilla awakeable reject", summary: "Rejects an awakeable.", arguments: ["TOKEN"],
             options: [
-                .value("reason", "TEXT", "what it is told"),
-                .value("type", "NAME", "of the failure, by which the workflow tells it from others"), APIClient.option,
+                .value("reason", "TEXT", "the failure's message"),
+                .value("type", "NAME", "the failure's type, which the workflow can match on"), APIClient.option,
             ])
     ) { options in
         let reason = JSONValue.string(options.string("reason") ?? "")
@@ -105,11 +105,11 @@ enum MessageCommands {
 
     private static let heartbeat = Subcommand(
         description: CommandDescription(
-            "flotilla awakeable heartbeat", summary: "Says that what a workflow waits for is still worked on.",
+            "flotilla awakeable heartbeat", summary: "Sends a heartbeat for an awakeable.",
             arguments: ["TOKEN"], options: [APIClient.option])
     ) { options in
         try complete(options, nil, "/heartbeat")
-        Terminal.writeLine("Noted.")
+        Terminal.writeLine("Recorded the heartbeat.")
     }
 
     private static func complete(_ options: ParsedOptions, _ body: JSONText?, _ what: String = "") throws {

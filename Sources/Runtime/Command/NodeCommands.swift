@@ -18,7 +18,7 @@ enum NodeCommands {
     }
 
     private static let list = command(
-        "list", "Lists nodes with their roles and load, and who is silent.", options: [SharedOptions.json]
+        "list", "Lists nodes with their role, load and reachability.", options: [SharedOptions.json]
     ) { options, client in
         let value = try client.get("/v1/nodes")
         if options.has("json") { return Terminal.writeJSON(value) }
@@ -26,15 +26,16 @@ enum NodeCommands {
     }
 
     private static let remove = command(
-        "remove", "Takes a node out of the cluster for good; its id cannot come back with old data.", arguments: ["ID"]
+        "remove", "Removes a node from the fleet permanently. It cannot rejoin with its old data.", arguments: ["ID"]
     ) { options, client in
         let id = try id(options.arguments[0], options)
         _ = try client.send("DELETE", "/v1/nodes/\(id)")
-        Terminal.writeLine("Node \(id) is removed.")
+        Terminal.writeLine("Removed node \(id).")
     }
 
     private static let drain = command(
-        "drain", "Gives a node's places in clusters to others, before it leaves.", arguments: ["ID"],
+        "drain", "Moves a node's cluster memberships to other nodes. Use it before you remove the node.",
+        arguments: ["ID"],
         options: [SharedOptions.json]
     ) { options, client in
         let id = try id(options.arguments[0], options)
@@ -42,25 +43,25 @@ enum NodeCommands {
         if options.has("json") { return Terminal.writeJSON(answer) }
         let what = answer["nodes"]?.elements.first?["waitsFor"]?.elements.first?.cell ?? ""
         Terminal.writeLine(
-            "Node \(id) takes no more clusters" + (what.isEmpty ? "." : ": it \(what).")
-                + " 'flotilla node resume \(id)' takes that back.")
+            "Node \(id) joins no more clusters" + (what.isEmpty ? "." : ": it \(what).")
+                + " 'flotilla node resume \(id)' cancels the drain.")
     }
 
     private static let resume = command(
-        "resume", "Takes a drain back.", arguments: ["ID"], options: [SharedOptions.json]
+        "resume", "Cancels a drain.", arguments: ["ID"], options: [SharedOptions.json]
     ) { options, client in
         let id = try id(options.arguments[0], options)
         let answer = try APIClient.parse(try client.send("POST", "/v1/nodes/\(id)/resume").body)
         if options.has("json") { return Terminal.writeJSON(answer) }
-        Terminal.writeLine("Node \(id) may be given places in clusters again.")
+        Terminal.writeLine("Node \(id) can join clusters again.")
     }
 
     // MARK: Roles
 
     private static let promote = command(
-        "promote", "Makes nodes voters of the management group; an odd number of voters has to be left.",
+        "promote", "Makes nodes voters of the management group. The number of voters must remain odd.",
         arguments: ["ID[,ID...]"],
-        options: [.value("demote", "ID,...", "voters that become learners with it"), SharedOptions.json]
+        options: [.value("demote", "ID,...", "voters to demote in the same change"), SharedOptions.json]
     ) { options, client in
         try changeRoles(
             promoted: try ids(options.arguments[0], options),
@@ -68,9 +69,9 @@ enum NodeCommands {
     }
 
     private static let demote = command(
-        "demote", "Makes voters of the management group learners; an odd number of voters has to be left.",
+        "demote", "Makes voters of the management group learners. The number of voters must remain odd.",
         arguments: ["ID[,ID...]"],
-        options: [.value("promote", "ID,...", "learners that become voters with it"), SharedOptions.json]
+        options: [.value("promote", "ID,...", "learners to promote in the same change"), SharedOptions.json]
     ) { options, client in
         try changeRoles(
             promoted: try options.string("promote").map { try ids($0, options) } ?? [],
@@ -81,7 +82,7 @@ enum NodeCommands {
         promoted: [Int64], demoted: [Int64], _ options: ParsedOptions, _ client: APIClient
     ) throws {
         if let both = promoted.first(where: demoted.contains) {
-            throw options.fail("node \(both) cannot be promoted and demoted at once")
+            throw options.fail("node \(both) cannot be both promoted and demoted")
         }
         let (first, verb) = promoted.first.map { ($0, "promote") } ?? (demoted[0], "demote")
         let body: [String: JSONValue] = [
@@ -90,9 +91,10 @@ enum NodeCommands {
         let answer = try APIClient.parse(
             try client.send("POST", "/v1/nodes/\(first)/\(verb)", body: JSONText(.object(body))).body)
         if options.has("json") { return Terminal.writeJSON(answer) }
-        var lines = promoted.map { "Node \($0) is to vote in the management group, as soon as it has caught up." }
-        lines += demoted.map { "Node \($0) is a learner of the management group from now on." }
-        lines.append("The policy goes on choosing who votes: see 'flotilla policy show', voters and voter-selection.")
+        var lines = promoted.map { "Node \($0) will vote in the management group as soon as it has caught up." }
+        lines += demoted.map { "Node \($0) is now a learner of the management group." }
+        lines.append(
+            "The policy still selects the voters: see voters and voter-selection in 'flotilla policy describe'.")
         for line in lines { Terminal.writeLine(line) }
     }
 
@@ -100,7 +102,7 @@ enum NodeCommands {
 
     static func id(_ text: String, _ options: ParsedOptions) throws -> Int64 {
         guard let id = Int64(text), id > 0 else {
-            throw options.fail("\(text) is no node id; ids are numbers from 1 on")
+            throw options.fail("\(text) is not a node ID; IDs are positive integers")
         }
         return id
     }

@@ -11,68 +11,82 @@ import FlotillaWorkflows
 enum NodeRunCommand {
     static let description = CommandDescription(
         "flotilla node run",
-        summary: "Runs a node until SIGTERM or SIGINT, which hand its work over first.",
+        summary: "Runs a node. On SIGTERM or SIGINT, it hands over its work and shuts down gracefully.",
         options: [
-            .value("id", "N", "this node's number in the cluster, from 1 on (required)"),
-            .value("listen", "HOST:PORT", "where peers connect (required)"),
+            .value("id", "N", "this node's ID in the fleet, a positive integer (required)"),
+            .value("listen", "HOST:PORT", "address for connections from other nodes (required)").under("Network"),
             .value(
-                "advertise", "HOST:PORT", "what peers are told to connect to (default: --listen)"),
-            .value("http", "HOST:PORT", "where the HTTP interface listens (default: none)"),
-            .value("clients", "HOST:PORT", "where programs connect that use FlotillaClient (default: nowhere)"),
-            .value("data", "DIR", "where the log is kept; this or --memory"),
+                "advertise", "HOST:PORT", "address that other nodes are told to connect to (default: --listen)"
+            ).under("Network"),
+            .value("http", "HOST:PORT", "address of the HTTP API and the dashboard (default: none)").under("Network"),
+            .value("clients", "HOST:PORT", "address for FlotillaClient connections (default: none)").under("Network"),
+            .value("data", "DIR", "data directory; either this or --memory is required").under("Storage"),
             .value(
-                "storage", "FORMAT", "how --data keeps the log: log, or rocksdb (default: what is there, else log)"),
+                "storage", "log|rocksdb", "storage format of --data (default: the existing format, or log)"
+            ).under("Storage"),
             .value(
                 "executor-timeout", "DURATION",
-                "a node that was silent for this long loses the workflows that it runs, where this one leads "
-                    + "(default: 1s)"),
+                "in clusters that this node leads, reassign a node's workflows after it has been unreachable for this "
+                    + "long (default: 1s)"
+            ).under("Fleet membership"),
             .value(
                 "step-grace-period", "DURATION",
-                "how long running steps may take to finish when the node stops or a run is paused (default: 10s)"),
+                "how long running steps may take to finish when the node stops or a run is paused (default: 10s)"
+            ).under("Execution"),
             .value(
-                "payload-file-limit", "BYTES", "longer commands are in files beside the log (default: 262144)"),
+                "payload-file-limit", "BYTES", "store larger commands in files outside the log (default: 262144)"
+            ).under("Storage"),
             .flag(
                 "disk-may-stall",
-                "make all writes to the log on its own thread, so that no heartbeat waits for the disk"),
-            .flag("memory", "keep nothing on disk: what this node held is lost when it ends"),
+                "write the log only from its own thread, so that a slow disk cannot delay heartbeats"
+            ).under("Storage"),
+            .flag("memory", "keep all data in memory; it is lost when the node stops").under("Storage"),
             .flag(
                 "bootstrap",
-                "found a cluster, unless the data belongs to one; with --join, unless one of those does"
-            ),
+                "create a new fleet, unless the data already belongs to one or a --join node does"
+            ).under("Fleet membership"),
             .value(
                 "join", "HOST:PORT,...",
-                "nodes to ask for membership, unless the data belongs to a cluster"),
+                "nodes of the fleet to join; ignored if the data already belongs to a fleet"
+            ).under("Fleet membership"),
             .value(
                 "role", "voter|learner",
-                "whether this node is to vote in the management group (default: as the policy chooses)"),
+                "this node's role in the management group (default: chosen by the policy)"
+            ).under("Fleet membership"),
             .value(
-                "workflows-on", "QUEUE", "leave the code of workflows to that queue's workers (default: it runs here)"),
-            .value("label", "KEY=VALUE,...", "what is to be known of this node, such as zone=b"),
+                "workflows-on", "QUEUE", "run workflow code on the workers of this queue (default: on this node)"
+            ).under("Execution"),
+            .value("labels", "KEY=VALUE,...", "labels of this node, such as zone=b").under("Fleet membership").alias(
+                "label"),
             .flag(
                 "programs",
-                "run programs as services: whoever may apply blueprints chooses what runs here, with this node's rights"
-            ),
+                "allow services that run programs; anybody who may apply blueprints can then run any command with "
+                    + "this node's privileges"
+            ).under("Execution"),
             .value(
                 "certs", "DIR",
-                "encrypt all connections, with the files that 'flotilla certs' has made for this node (default: none)"),
+                "enable mTLS with the certificates that 'flotilla certs' created for this node (default: none)"
+            ).under("TLS"),
             .flag(
-                "accept-plain", "with --certs: take connections without TLS as well, while a running fleet changes over"
-            ),
+                "accept-plain",
+                "with --certs: also accept connections without TLS, while a running fleet migrates to TLS"
+            ).under("TLS"),
             .flag(
                 "insecure",
-                "listen beyond loopback without certificates: whoever reaches this node rules it"
-            ),
+                "listen beyond loopback without certificates; anybody who can connect has full control"
+            ).under("TLS"),
             .value(
                 "otlp", "URL",
-                "an OpenTelemetry collector that gets the spans of traced runs, such as http://collector:4318 (default: none)"
-            ),
+                "OpenTelemetry collector for the spans of traced runs, such as http://collector:4318 (default: none)"
+            ).under("Observability"),
             .value(
                 "log-level", "LEVEL",
-                "trace, debug, info, notice, warning, error or critical (default: info)"),
+                "trace, debug, info, notice, warning, error or critical (default: info)"
+            ).under("Observability"),
             NodeSettings.option,
         ] + AccessOptions.options + PayloadOptions.options + AdmissionOptions.options
             + RetentionOptions.options + JobOptions.options
-            + PolicyCommands.options.map { .value($0.name, $0.placeholder ?? "", "with --bootstrap: \($0.help)") })
+            + PolicyCommands.options.under("Placement policy (only with --bootstrap)"))
 
     static func subcommand(workflows: [any RegisterableWorkflow], services: [FleetService]) -> Subcommand {
         Subcommand(description: description) { options in
@@ -94,19 +108,20 @@ enum NodeRunCommand {
         switch (options.string("data"), options.has("memory")) {
         case (let directory?, false): data = .directory(directory)
         case (nil, true): data = .memory
-        case (nil, false): throw options.fail("say where the data is kept: --data DIR, or --memory")
-        case (_?, true): throw options.fail("--data and --memory exclude each other")
+        case (nil, false): throw options.fail("specify --data DIR or --memory")
+        case (_?, true): throw options.fail("--data and --memory are mutually exclusive")
         }
         var format: StorageFormat?
         if let name = options.string("storage") {
-            guard !options.has("memory") else { throw options.fail("--memory and --storage exclude each other") }
+            guard !options.has("memory") else { throw options.fail("--memory and --storage are mutually exclusive") }
             format = try StorageFormat(option: name, options)
         }
         let payloadFileLimit = try options.number("payload-file-limit", in: 0...1 << 30)
         let seeds = (options.string("join") ?? "").split(separator: ",").map(String.init)
         let levelName = options.string("log-level") ?? "info"
         guard let level = LogLines.level(named: levelName) else {
-            throw options.fail("--log-level \(levelName): no such level")
+            throw options.fail(
+                "--log-level \(levelName): expected trace, debug, info, notice, warning, error or critical")
         }
         var configuration = NodeConfiguration(
             id: id, listen: listen, http: options.string("http"), data: data, join: seeds,
@@ -116,7 +131,7 @@ enum NodeRunCommand {
         configuration.executionClusterPolicy = try policy(options)
         if let name = options.string("role") {
             guard let role = NodeRole(name: name) else {
-                throw options.fail("--role \(name): there are voter and learner")
+                throw options.fail("--role \(name): expected voter or learner")
             }
             configuration.managementRole = role
         }
@@ -138,13 +153,14 @@ enum NodeRunCommand {
         configuration.collector = try collector(options)
         if let text = options.string("executor-timeout") {
             guard let timeout = DurationText.parse(text), timeout >= .milliseconds(100) else {
-                throw options.fail("--executor-timeout \(text): write 300ms or 2s, 100ms at least")
+                throw options.fail(
+                    "--executor-timeout \(text): expected a duration such as 300ms or 2s (at least 100ms)")
             }
             configuration.executorFailureTimeout = timeout
         }
         if let text = options.string("step-grace-period") {
             guard let period = DurationText.parse(text), period <= .days(1) else {
-                throw options.fail("--step-grace-period \(text): write a duration such as 30s or 5m, 24h at most")
+                throw options.fail("--step-grace-period \(text): expected a duration such as 30s or 5m (at most 24h)")
             }
             configuration.limits.stepGracePeriod = period
         }
@@ -154,7 +170,7 @@ enum NodeRunCommand {
             certificates.acceptsPlain = options.has("accept-plain")
             configuration.certificates = certificates
         } else if options.has("accept-plain") {
-            throw options.fail("--accept-plain goes with --certs")
+            throw options.fail("--accept-plain requires --certs")
         }
         try AccessOptions.apply(options, to: &configuration)
         return configuration
@@ -162,10 +178,12 @@ enum NodeRunCommand {
 
     private static func labels(_ options: ParsedOptions) throws(UsageError) -> [String: String] {
         var labels: [String: String] = [:]
-        for text in (options.string("label") ?? "").split(separator: ",") {
-            guard let label = NodeLabel(String(text)) else { throw options.fail("--label \(text): write KEY=VALUE") }
+        for text in (options.string("labels") ?? "").split(separator: ",") {
+            guard let label = NodeLabel(String(text)) else {
+                throw options.fail("--labels \(text): expected KEY=VALUE")
+            }
             guard labels.updateValue(label.value.text, forKey: label.key.text) == nil else {
-                throw options.fail("--label names \(label.key.text) twice")
+                throw options.fail("--labels names \(label.key.text) twice")
             }
         }
         return labels
@@ -187,7 +205,8 @@ enum NodeRunCommand {
         guard options.has("bootstrap") else {
             let named = PolicyField.all.filter { members[$0.name] != nil }.map { "--\($0.option)" }
             throw options.fail(
-                "\(named.joined(separator: ", ")): a policy goes with --bootstrap; flotilla policy set changes it later"
+                "\(named.joined(separator: ", ")): policy options require --bootstrap; use 'flotilla policy set' on a "
+                    + "running fleet"
             )
         }
         var policy = ExecutionClusterPolicy()
@@ -199,8 +218,10 @@ enum NodeRunCommand {
         return policy
     }
 
-    private static func run(
-        _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow], services: [FleetService]
+    /// - Parameter onReady: called each time the node has become ready.
+    static func run(
+        _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow], services: [FleetService],
+        onReady: @escaping @Sendable (Node) async -> Void = { _ in }
     ) async throws {
         warnLoudly(configuration)
         let (hangUps, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -212,7 +233,7 @@ enum NodeRunCommand {
                     let node = Node(configuration, workflows: workflows, services: services)
                     do {
                         return try await withThrowingTaskGroup { group in
-                            group.addTask { await report(node, to: ServiceManager(), hangUps: hangUps) }
+                            group.addTask { await report(node, to: ServiceManager(), hangUps: hangUps, onReady) }
                             try await node.run()
                             group.cancelAll()
                         }
@@ -225,11 +246,14 @@ enum NodeRunCommand {
     }
 
     /// Tells what started the process how far it is, until the task is cancelled.
-    private static func report(_ node: Node, to manager: ServiceManager, hangUps: AsyncStream<Void>) async {
+    private static func report(
+        _ node: Node, to manager: ServiceManager, hangUps: AsyncStream<Void>, _ onReady: @Sendable (Node) async -> Void
+    ) async {
         // What keeps it from getting ready is thrown by the node's own task.
         guard (try? await node.untilReady()) != nil else { return }
         defer { manager.noteStop() }
         manager.noteReady()
+        await onReady(node)
         for await _ in hangUps {
             manager.noteReload()
             node.renewCertificates()
@@ -241,16 +265,18 @@ enum NodeRunCommand {
         var warnings: [String] = []
         if case .memory = configuration.data {
             warnings.append(
-                "NOTHING IS KEPT ON DISK (--memory): what this node held is lost when it ends.")
+                "NOTHING IS KEPT ON DISK (--memory): this node's data is lost when it stops.")
         }
         if configuration.certificates?.acceptsPlain == true {
             warnings.append(
-                "CONNECTIONS WITHOUT TLS ARE TAKEN AS WELL (--accept-plain): start all nodes without it once all have --certs."
+                "CONNECTIONS WITHOUT TLS ARE ACCEPTED (--accept-plain): remove this option once all nodes have "
+                    + "--certs."
             )
         }
         if configuration.allowsInsecureListening, configuration.certificates == nil {
             warnings.append(
-                "CONNECTIONS ARE NEITHER ENCRYPTED NOR AUTHENTICATED (--insecure): whoever reaches this node rules it."
+                "CONNECTIONS ARE NEITHER ENCRYPTED NOR AUTHENTICATED (--insecure): anybody who can connect has full "
+                    + "control."
             )
         }
         for warning in warnings {

@@ -6,7 +6,8 @@ import FlotillaIO
 enum NodeSettings {
     static let option = CommandDescription.Option.value(
         "config", "FILE",
-        "a line \"NAME = VALUE\" for each option that is not named here, nor by a variable such as FLOTILLA_LISTEN")
+        "configuration file with one line \"NAME = VALUE\" per option; environment variables such as FLOTILLA_LISTEN "
+            + "override it, and the command line overrides both")
 
     static func complete(
         _ options: ParsedOptions, environment: (String) -> String? = Terminal.environment

@@ -5,16 +5,17 @@ import FlotillaValues
 /// What `flotilla node run` says of payloads.
 enum PayloadOptions {
     static let options: [CommandDescription.Option] = [
-        .flag("compress-payloads", "record inputs and results compressed"),
+        .flag("compress-payloads", "compress recorded inputs and results"),
         .value(
             "payload-keys", "FILE",
-            "record inputs and results encrypted: a line \"ID KEY\" for each key, of 64 hexadecimal digits; the first encrypts"
+            "encrypt recorded inputs and results; the file has one line \"ID KEY\" per key of 64 hexadecimal digits, "
+                + "and the first key encrypts"
         ),
-        .value("payload-store", "DIRECTORY", "keep what steps store there; all nodes share it"),
+        .value("payload-store", "DIRECTORY", "directory for large payloads that steps store; all nodes must share it"),
         .value(
             "max-payload", "BYTES",
-            "refuse inputs and results above this (default: 4194304, up to \(WorkflowLimits.payloadBytesMax))"),
-    ]
+            "maximum size of inputs and results (default: 4194304, up to \(WorkflowLimits.payloadBytesMax))"),
+    ].under("Payloads")
 
     static func coding(_ options: ParsedOptions) throws(UsageError) -> PayloadCoding {
         var codecs: [any PayloadCodec] = options.has("compress-payloads") ? [ZstandardCodec()] : []
@@ -42,15 +43,15 @@ enum PayloadOptions {
             // What stands there is not repeated: it is a secret.
             guard words.count == 2, let key = Self.bytes(words[1]) else {
                 throw PayloadError(
-                    .invalidConfiguration, "line \(index + 1) is not an id and a key of 64 hexadecimal digits")
+                    .invalidConfiguration, "line \(index + 1) is not an ID and a key of 64 hexadecimal digits")
             }
             let id = String(words[0])
             guard keys.updateValue(key, forKey: id) == nil else {
-                throw PayloadError(.invalidConfiguration, "line \(index + 1) names key '\(id)' again")
+                throw PayloadError(.invalidConfiguration, "line \(index + 1) repeats key '\(id)'")
             }
             current = current ?? id
         }
-        guard let current else { throw PayloadError(.invalidConfiguration, "there is no key") }
+        guard let current else { throw PayloadError(.invalidConfiguration, "the file contains no key") }
         return try AESGCMCodec(keys: keys, current: current)
     }
 

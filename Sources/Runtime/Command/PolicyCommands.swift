@@ -3,7 +3,7 @@ import FlotillaFleet
 import FlotillaIO
 import FlotillaValues
 
-/// `flotilla policy show` and `set`, and the policy that a founder brings with it.
+/// `flotilla policy describe` and `set`, and the policy that a founder brings with it.
 enum PolicyCommands {
     static let all = [show, set]
 
@@ -20,16 +20,16 @@ enum PolicyCommands {
             do throws(PolicyFieldError) {
                 try PolicyField.apply([field.name: field.parse(text)], to: &policy)
             } catch {
-                throw options.fail("--\(field.option) \(text): write \(field.placeholder)")
+                throw options.fail("--\(field.option) \(text): expected \(field.placeholder)")
             }
         }
-        if let problem = policy.problem { throw options.fail(problem) }
+        if let problem = policy.problem { throw options.fail(StoredWording.management.display(problem)) }
         return members
     }
 
     private static let show = Subcommand(
         description: CommandDescription(
-            "flotilla policy show", summary: "Shows how clusters are made, filled and moved, and who votes.",
+            "flotilla policy describe", summary: "Shows the policy for cluster placement, rebalancing and voters.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let policy = try APIClient(options).get("/v1/policy")
@@ -39,15 +39,15 @@ enum PolicyCommands {
 
     private static let set = Subcommand(
         description: CommandDescription(
-            "flotilla policy set", summary: "Changes the policy of the whole fleet; what is not named stays as it is.",
+            "flotilla policy set", summary: "Changes the fleet's policy. Fields that you omit stay unchanged.",
             options: Self.options + [APIClient.option, SharedOptions.json])
     ) { options in
         let members = try members(options)
-        guard !members.isEmpty else { throw options.fail("say what to change, such as --max-workflows 40") }
+        guard !members.isEmpty else { throw options.fail("specify at least one option, such as --max-workflows 40") }
         let answer = try APIClient(options).send("PATCH", "/v1/policy", body: JSONText(.object(members)))
         let policy = try APIClient.parse(answer.body)
         if options.has("json") { return Terminal.writeJSON(policy) }
         Terminal.write(FleetTables.policy(policy))
-        Terminal.writeLine("It counts from now on; clusters follow with the next rebalancing.")
+        Terminal.writeLine("The policy is in effect. Clusters adapt at the next rebalancing.")
     }
 }

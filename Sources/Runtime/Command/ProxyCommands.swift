@@ -12,28 +12,27 @@ enum ProxyCommands {
 
     static let description = CommandDescription(
         "flotilla proxy",
-        summary: "Answers for several independent deployments as if they were one, until SIGTERM or SIGINT.",
+        summary: "Runs a proxy that shards requests across independent fleets. It stops on SIGTERM or SIGINT.",
         options: [
-            .value("listen", "HOST:PORT", "where clients connect; :PORT is every address of this machine (required)"),
+            .value("listen", "HOST:PORT", "address for clients; :PORT listens on all interfaces (required)"),
             .values(
                 "shard", "NAME[:WEIGHT]=URL,...",
-                "a deployment, by the HTTP interfaces of its nodes; once for each (required)"),
+                "a fleet and the HTTP addresses of its nodes; repeat for each shard (required)"),
             .value(
                 "by", "RULE",
-                "where ids belong: ring; modulo, as programs have it that hash by FNV-1a; or hint, for ids that end in "
-                    + "-NAME (default: ring)"),
+                "how IDs map to shards: ring (consistent hashing), modulo (of the FNV-1a hash), or hint (IDs that end "
+                    + "in -NAME) (default: ring)"),
             .value(
-                "previous", "NAME[:WEIGHT],...", "the shards as they were before: what began there is still found"),
+                "previous", "NAME[:WEIGHT],...", "the previous shards, so that runs started under them are still found"),
             .flag(
                 "failover-named",
-                "create also what clients have named in the next shard while its own does not answer; it may be there "
-                    + "twice then"),
-            .value("probe-every", "DURATION", "how often each node is asked whether it is ready (default: 5s)"),
+                "if a shard is down, create client-chosen IDs in the next shard too; this can create duplicates"),
+            .value("probe-every", "DURATION", "interval between readiness checks of each node (default: 5s)"),
             .value(
                 "certs", "DIR",
-                "a folder with ca.crt, which the shards' certificates must come from, and with the proxy's own, which "
-                    + "'flotilla certs create-proxy' makes (default: the system's authorities, and plain HTTP)"),
-            .flag("insecure", "listen beyond loopback without a certificate: tokens can be read on the way"),
+                "directory with the ca.crt that signed the shards' certificates, and the proxy's certificate from "
+                    + "'flotilla certs create-proxy' (default: the system's CAs, and plain HTTP)"),
+            .flag("insecure", "listen beyond loopback without a certificate; tokens then travel unencrypted"),
             .value(
                 "log-level", "LEVEL", "trace, debug, info, notice, warning, error or critical (default: info)"),
         ])
@@ -46,27 +45,28 @@ enum ProxyCommands {
         try addShards(options, to: &configuration)
         if let text = options.string("probe-every") {
             guard let interval = DurationText.parse(text), interval >= .milliseconds(100) else {
-                throw options.fail("--probe-every \(text): write 500ms or 5s, 100ms at least")
+                throw options.fail("--probe-every \(text): expected a duration such as 500ms or 5s (at least 100ms)")
             }
             configuration.probeInterval = interval
         }
         let levelName = options.string("log-level") ?? "info"
         guard let level = LogLines.level(named: levelName) else {
-            throw options.fail("--log-level \(levelName): no such level")
+            throw options.fail(
+                "--log-level \(levelName): expected trace, debug, info, notice, warning, error or critical")
         }
         configuration.logger = LogLines.logger(level: level)
         try addCertificates(options, to: &configuration)
         guard configuration.certificate != nil || options.has("insecure") || NodeConfiguration.isLoopback(listen) else {
             throw options.fail(
-                "--listen \(listen) can be reached from other machines, and without TLS whoever is on the way reads "
-                    + "tokens and data: make a certificate with 'flotilla certs create-proxy' and name its folder by "
-                    + "--certs, or say --insecure where everybody is trusted, or TLS ends before this proxy")
+                "--listen \(listen) can be reached from other machines, and without TLS tokens and data travel "
+                    + "unencrypted: create a certificate with 'flotilla certs create-proxy' and pass its directory "
+                    + "with --certs, or pass --insecure if the network is trusted or TLS terminates before this proxy")
         }
         let isOpen = configuration.shards.flatMap(\.nodes).contains { $0.lowercased().hasPrefix("http://") }
         guard !isOpen || options.has("insecure") || NodeConfiguration.isLoopback(listen) else {
             throw options.fail(
-                "--listen \(listen) can be reached from other machines, and nodes at http:// let everybody do "
-                    + "everything: give them certificates, or say --insecure where everybody is trusted")
+                "--listen \(listen) can be reached from other machines, and nodes at http:// do not authenticate "
+                    + "callers: give them certificates, or pass --insecure if the network is trusted")
         }
         return configuration
     }
@@ -75,12 +75,12 @@ enum ProxyCommands {
         _ options: ParsedOptions, to configuration: inout ProxyConfiguration
     ) throws(UsageError) {
         guard options.has("shard") else {
-            throw options.fail("--shard is missing: write --shard a=https://HOST:PORT,https://HOST:PORT for each")
+            throw options.fail("--shard is missing: pass --shard a=https://HOST:PORT,https://HOST:PORT for each shard")
         }
         if let name = options.string("by") {
             guard let rule = ShardMap.Rule(rawValue: name) else {
                 let rules = ShardMap.Rule.allCases.map(\.rawValue).joined(separator: ", ")
-                throw options.fail("--by \(name): there are \(rules)")
+                throw options.fail("--by \(name): expected one of \(rules)")
             }
             configuration.rule = rule
         }
@@ -112,7 +112,7 @@ enum ProxyCommands {
             configuration.certificate = file("\(name).crt").map { ($0, folder.path(of: "\(name).key")) }
         }
         guard configuration.authorities != nil || configuration.certificate != nil else {
-            throw options.fail("--certs \(path): there is neither ca.crt nor proxy.crt")
+            throw options.fail("--certs \(path): the directory contains neither ca.crt nor proxy.crt")
         }
     }
 
@@ -120,7 +120,7 @@ enum ProxyCommands {
         OpenFiles.raiseLimit()
         if configuration.rule == .modulo, configuration.shards.count > 5 {
             configuration.logger.warning(
-                "by modulo nearly all ids move when there is another shard than these \(configuration.shards.count)"
+                "with --by modulo, adding a shard to these \(configuration.shards.count) moves nearly all IDs"
             )
         }
         let (hangUps, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -131,7 +131,7 @@ enum ProxyCommands {
                 try await withProxy(configuration) { proxy in
                     let manager = ServiceManager()
                     defer { manager.noteStop() }
-                    configuration.logger.info("the proxy answers", ["address": proxy.address])
+                    configuration.logger.info("the proxy has started", ["address": proxy.address])
                     manager.noteReady()
                     for await _ in hangUps {
                         manager.noteReload()
@@ -151,7 +151,7 @@ enum ProxyCommands {
         description: CommandDescription(
             "flotilla proxy moves",
             summary:
-                "Counts what has not ended where it began, and would begin in another shard now; --http is the proxy.",
+                "Counts unfinished runs whose IDs now map to another shard. Point --http at the proxy.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let client = APIClient(options)
@@ -168,9 +168,9 @@ enum ProxyCommands {
             return Terminal.writeJSON(.object(["moves": .array(rows)]))
         }
         guard !counts.isEmpty else {
-            return Terminal.writeLine("Everything is where it belongs: start the proxies without --previous.")
+            return Terminal.writeLine("Every run is in its current shard: restart the proxies without --previous.")
         }
-        var table = TextTable(["FROM", "TO", "NOT ENDED"], rightAligned: [2])
+        var table = TextTable(["FROM", "TO", "UNFINISHED"], rightAligned: [2])
         for move in counts { table.add([move.from, move.to, "\(move.count)"]) }
         Terminal.write(table.text)
     }

@@ -8,7 +8,7 @@ extension FleetTables {
         for candidate in plan["candidates"]?.elements ?? [] {
             let isSurvivor = candidate["node"] == plan["survivor"]
             let notes = [
-                isSurvivor ? "the cluster goes on with this one" : nil,
+                isSurvivor ? "the cluster continues from this one" : nil,
                 candidate["isDamaged"] == .bool(true) ? "damaged" : nil,
             ].compactMap(\.self)
             let names = ["node", "incarnation", "lastTerm", "lastIndex", "commitIndex"]
@@ -17,9 +17,9 @@ extension FleetTables {
         let isCarriedOut = plan["isCarriedOut"] == .bool(true)
         let (given, members) = (nodes(plan["givenUp"]), nodes(plan["members"]))
         var lines = [
-            "Cluster \(plan["cluster"]?.cell ?? "") \(isCarriedOut ? "is" : "would be") founded anew, as incarnation "
+            "Cluster \(plan["cluster"]?.cell ?? "") \(isCarriedOut ? "is" : "would be") recovered as incarnation "
                 + "\(plan["incarnation"]?.cell ?? ""), with nodes \(members).",
-            "Given up: \(given.isEmpty ? "nobody" : "nodes \(given)").",
+            "Removed members: \(given.isEmpty ? "none" : "nodes \(given)").",
         ]
         lines += (plan["consequences"]?.elements ?? []).map(\.cell)
         return logs.text + "\n" + lines.map { $0 + "\n" }.joined()

@@ -19,14 +19,14 @@ enum RetentionOptions {
             "max-remembered-ids", "N",
             "cap on those IDs per execution cluster, at up to 64 bytes each "
                 + "(default: \(RetentionPolicy().rememberedIDsMax))"),
-    ]
+    ].under("Retention")
 
     static func apply(_ options: ParsedOptions, to configuration: inout NodeConfiguration) throws(UsageError) {
         if let retention = try retention("keep-finished", options) { configuration.retention = retention }
         configuration.failedRetention = try retention("keep-failed", options)
         if let text = options.string("id-window") {
             guard let window = text == "0" ? .zero : DurationText.parse(text, limit: DurationText.ageLimit) else {
-                throw options.fail("--id-window \(text): write a duration such as 24h or 7d (3650d at most), or 0s")
+                throw options.fail("--id-window \(text): expected a duration such as 24h or 7d (3650d at most), or 0s")
             }
             configuration.idWindow = window
         }
@@ -44,7 +44,7 @@ enum RetentionOptions {
                 retention.age = age
             } else {
                 throw options.fail(
-                    "--\(name) \(text): write an age such as 7d (3650d at most), a number, both as 7d,50000, or forever"
+                    "--\(name) \(text): expected an age such as 7d (3650d at most), a number, both as 7d,50000, or forever"
                 )
             }
         }

@@ -18,9 +18,9 @@ enum StatusCommand {
     static let status = Subcommand(
         description: CommandDescription(
             "flotilla status",
-            summary: "Shows a node and its groups, all nodes and clusters, and the fleet's problems.",
+            summary: "Shows this node, the fleet and its problems.",
             options: [
-                APIClient.option, SharedOptions.json, .flag("hash", "with the hashes of the replicas' states"),
+                APIClient.option, SharedOptions.json, .flag("hash", "include a hash of each replica's state"),
                 .flag(
                     "check",
                     "show only the problems, and exit with 0 (none), 1 (warnings), 2 (critical) or 3 (no answer)"

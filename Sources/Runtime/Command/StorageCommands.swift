@@ -13,7 +13,7 @@ enum StorageCommands {
     private static let verify = Subcommand(
         description: CommandDescription(
             "flotilla storage verify",
-            summary: "Reads all of a stopped node's data and checks every checksum; ends with 1 if something is wrong.",
+            summary: "Verifies every checksum in a stopped node's data. It exits with 1 if it finds a problem.",
             arguments: ["DIR"])
     ) { options in
         var history = CheckpointVerification()
@@ -33,12 +33,13 @@ enum StorageCommands {
         description: CommandDescription(
             "flotilla storage repair",
             summary:
-                "Gives up damaged entries in a stopped node's log. The node fetches them from its peers when it starts.",
+                "Discards damaged entries from a stopped node's log. The node fetches them from its peers when it "
+                + "starts.",
             arguments: ["DIR"],
             options: [
                 .flag(
                     "accept-loss",
-                    "where a group has no other voter, go on without these entries and all that came after them")
+                    "if a group has no other voter, discard these entries and all later ones permanently")
             ])
     ) { options in
         let recovered = try StorageRepair.run(
@@ -49,37 +50,39 @@ enum StorageCommands {
     private static let rescue = Subcommand(
         description: CommandDescription(
             "flotilla storage rescue",
-            summary: "Lets a stopped node go on alone, after a majority of the nodes was lost for good.",
+            summary: "Lets a stopped node continue alone. Use it after a majority of the nodes is permanently lost.",
             arguments: ["DIR"],
-            options: [.flag("accept-loss", "do it; without this the command only says what it would do")])
+            options: [.flag("accept-loss", "execute the rescue; without this, only show the plan")])
     ) { options in
         let (directory, isForced) = (options.arguments[0], options.has("accept-loss"))
         let groups = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: isForced)
-        guard !groups.isEmpty else { return Terminal.writeLine("This node is the only member of its groups already.") }
+        guard !groups.isEmpty else { return Terminal.writeLine("This node is already the only member of its groups.") }
         for group in groups {
             let lost = group.lost.map { "\($0.rawValue)" }.joined(separator: ", ")
-            Terminal.writeLine("\(group.group): goes on without node \(lost)")
+            Terminal.writeLine("\(group.group): continues without node \(lost)")
         }
         let nodes = Set(groups.flatMap(\.lost)).sorted().map { "\($0.rawValue)" }
         guard isForced else {
             throw CommandError(
-                "nothing was changed. A rescue loses whatever this node had not received, and makes it a new fleet that "
-                    + "the other nodes can only join with empty data directories. Add --accept-loss to do it")
+                "nothing was changed. A rescue loses whatever this node had not received, and makes it a new fleet "
+                    + "that the other nodes can only join with empty data directories. Add --accept-loss to execute "
+                    + "it")
         }
         Terminal.writeLine(
-            "Start this node as always. Then 'flotilla node remove' takes out "
-                + nodes.joined(separator: ", ") + ", and new nodes join it with empty data directories.")
+            "Start this node as usual. Then run 'flotilla node remove' for "
+                + nodes.joined(separator: ", ") + ", and add new nodes with empty data directories.")
     }
 
     private static let migrate = Subcommand(
         description: CommandDescription(
             "flotilla storage migrate",
             summary:
-                "Moves a stopped node's data to a new directory in another format. The old one cannot be used again.",
+                "Converts a stopped node's data to another storage format. The data moves to a new directory, and the "
+                + "old one cannot be used again.",
             options: [
-                .value("from", "DIR", "the data of a stopped node (required)"),
-                .value("to", "DIR", "a directory that is empty or not there yet (required)"),
-                .value("format", formats, "how the new directory keeps it (required)"),
+                .value("from", "DIR", "data directory of a stopped node (required)"),
+                .value("to", "DIR", "a new or empty directory (required)"),
+                .value("format", formats, "storage format of the new directory (required)").alias("storage"),
             ])
     ) { options in
         guard let source = options.string("from") else { throw options.fail("--from is missing") }
@@ -101,16 +104,16 @@ enum StorageCommands {
     }
 
     static func text(of recovered: RecoveredLog) -> String {
-        var lines = recovered.damages.map { "\($0)" + ($0.isNeeded ? "" : "; they are needed no more") }
+        var lines = recovered.damages.map { "\($0)" + ($0.isNeeded ? "" : "; they are no longer needed") }
         for group in recovered.groups {
             let name = group.replica.group
             if let end = group.recoveringUntil {
-                lines.append("\(name) has no vote on this node until a leader has brought its log past \(end).")
+                lines.append("\(name) has no vote on this node until its log has caught up past \(end).")
             } else if recovered.damages.contains(where: { $0.isNeeded && $0.group == name }) {
-                lines.append("\(name) goes on without what came after entry \(group.outline.last).")
+                lines.append("\(name) continues without the entries after \(group.outline.last).")
             }
         }
-        lines += recovered.keptFiles.map { "\($0) is kept to be looked at; delete it when nobody needs it." }
+        lines += recovered.keptFiles.map { "\($0) is kept for inspection; delete it when you no longer need it." }
         if lines.isEmpty { lines.append("Nothing was damaged.") }
         return lines.map { $0 + "\n" }.joined()
     }
@@ -121,8 +124,8 @@ enum StorageCommands {
             report.identity.map { identity in
                 "\(identity.node)"
                     + (identity.cluster == 0
-                        ? ", of no cluster yet" : " of cluster \(String(identity.cluster, radix: 16))")
-            } ?? "no node's identity"
+                        ? ", not in a fleet yet" : " of cluster \(String(identity.cluster, radix: 16))")
+            } ?? "no node identity"
         lines.append("\(report.directory): format \(report.format), \(owner), opened \(report.boots) times")
         for group in report.groups {
             let snapshot = group.snapshot.map { "snapshot at \($0.index)" } ?? "no snapshot"
@@ -135,7 +138,7 @@ enum StorageCommands {
             lines.append("  checkpoints: \(history.records) of \(history.keys) keys of \(history.runs) runs")
         }
         lines += report.notes.map { "note: \($0)" }
-        if report.problems.isEmpty { lines.append("All of it can be read, and every checksum matches.") }
+        if report.problems.isEmpty { lines.append("All data is readable, and every checksum matches.") }
         return lines.map { $0 + "\n" }.joined()
     }
 }
@@ -144,7 +147,7 @@ extension StorageFormat {
     init(option name: String, _ options: ParsedOptions) throws(UsageError) {
         guard let format = StorageFormat(rawValue: name) else {
             let known = StorageFormat.allCases.map(\.rawValue).joined(separator: " and ")
-            throw options.fail("\(name) is no format; there are \(known)")
+            throw options.fail("unknown format \(name); the formats are \(known)")
         }
         self = format
     }

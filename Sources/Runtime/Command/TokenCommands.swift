@@ -9,21 +9,22 @@ enum TokenCommands {
     private static let create = Subcommand(
         description: CommandDescription(
             "flotilla token create",
-            summary: "Makes a token, which lets a person or a program in, and writes it to standard output, this once.",
+            summary: "Creates an access token and prints it, only this once.",
             options: [
                 .value(
-                    "role", CertificateRole.allCases.map(\.rawValue).joined(separator: "|"), "what it allows (required)"
+                    "role", CertificateRole.allCases.map(\.rawValue).joined(separator: "|"),
+                    "the token's role (required)"
                 ),
-                .value("name", "NAME", "whose it is, for lists and the audit log"),
-                .value("expires", "DURATION", "how long it is good, such as 12h or 90d (default: until it is revoked)"),
-                .value("queues", "NAME,...", "with --role worker: whose tasks it may take"),
+                .value("name", "NAME", "the token's owner, shown in lists and the audit log"),
+                .value("expires", "DURATION", "validity, such as 12h or 90d (default: until it is revoked)"),
+                .value("queues", "NAME,...", "with --role worker: the queues that it may poll"),
                 APIClient.option, SharedOptions.json,
             ])
     ) { options in
         guard let role = options.string("role") else { throw options.fail("--role is missing") }
         guard CertificateRole(rawValue: role) != nil else {
             let known = CertificateRole.allCases.map(\.rawValue).joined(separator: ", ")
-            throw options.fail("--role \(role): there are \(known)")
+            throw options.fail("--role \(role): expected one of \(known)")
         }
         var body: [String: JSONValue] = ["role": .string(role)]
         for name in ["name", "expires"] { body[name] = options.string(name).map(JSONValue.string) }
@@ -36,13 +37,13 @@ enum TokenCommands {
         Terminal.writeLine(answer["token"]?.text ?? "")
         let end = answer["endsAt"]?.text.map { "until \($0)" } ?? "until it is revoked"
         Terminal.writeLine(
-            "Token \(answer["id"]?.cell ?? "") is good \(end). Nobody can show it again: keep it where only its owner "
-                + "reads it. Commands take it by --token @FILE or \(CallerToken.environmentName).", to: .error)
+            "Token \(answer["id"]?.cell ?? "") is valid \(end). It cannot be shown again, so store it securely. Pass "
+                + "it to commands with --token @FILE or \(CallerToken.environmentName).", to: .error)
     }
 
     private static let list = Subcommand(
         description: CommandDescription(
-            "flotilla token list", summary: "Lists the tokens that are not revoked, with who made them.",
+            "flotilla token list", summary: "Lists active tokens and their creators.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let answer = try APIClient(options).get("/v1/tokens")
@@ -51,7 +52,7 @@ enum TokenCommands {
     }
 
     static func table(_ tokens: [JSONValue]) -> String {
-        var table = TextTable(["ID", "ROLE", "NAME", "QUEUES", "ENDS", "CREATED", "BY"])
+        var table = TextTable(["ID", "ROLE", "NAME", "QUEUES", "EXPIRES", "CREATED", "BY"])
         for token in tokens {
             func cell(_ name: String) -> String { token[name]?.cell ?? "" }
             table.add([
@@ -65,11 +66,11 @@ enum TokenCommands {
 
     private static let revoke = Subcommand(
         description: CommandDescription(
-            "flotilla token revoke", summary: "Has all nodes refuse a token from now on.", arguments: ["ID"],
+            "flotilla token revoke", summary: "Revokes a token on all nodes.", arguments: ["ID"],
             options: [APIClient.option])
     ) { options in
         let id = options.arguments[0]
         _ = try APIClient(options).send("DELETE", "/v1/tokens/" + PercentEncoding.encode(id))
-        Terminal.writeLine("Token \(id) is revoked.")
+        Terminal.writeLine("Revoked token \(id).")
     }
 }

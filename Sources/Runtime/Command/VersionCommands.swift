@@ -7,7 +7,7 @@ enum VersionCommands {
     static let versions = Subcommand(
         description: CommandDescription(
             "flotilla workflow versions",
-            summary: "Shows which versions of workflows there are, which nodes have them, and which runs need them.",
+            summary: "Lists workflow versions, their nodes and their open runs.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/workflow-versions")
@@ -21,6 +21,6 @@ enum VersionCommands {
                     + ["running", "parked", "paused"].map { version[$0]?.cell ?? "" })
         }
         Terminal.write(table.text)
-        for cluster in value["unavailable"]?.elements ?? [] { Terminal.writeLine("\(cluster.cell) did not answer") }
+        for cluster in value["unavailable"]?.elements ?? [] { Terminal.writeLine("\(cluster.cell) did not respond") }
     }
 }

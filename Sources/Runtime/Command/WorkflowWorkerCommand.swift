@@ -11,7 +11,7 @@ extension WorkerRunCommand {
         description.options += PayloadOptions.options.filter { $0.name != "max-payload" }
         return Subcommand(description: description) { options in
             guard options.has("workflows") else { return try await run(options, bodies: nil) }
-            guard !workflows.isEmpty else { throw options.fail("--workflows: this executable has none") }
+            guard !workflows.isEmpty else { throw options.fail("--workflows: this executable has no workflows") }
             var codec = try PayloadOptions.coding(options)
             codec.store = options.string("payload-store").map { DirectoryPayloadStore($0) }
             let loop = EventLoop()

@@ -35,7 +35,7 @@ private func measured(
     _ input: BenchmarkStepsInput, _ step: (Int) async throws -> Int
 ) async throws -> BenchmarkStepsOutput {
     guard (0...1_000_000_000).contains(input.steps) else {
-        throw SampleFailure(description: "\(input.steps) steps are not between 0 and 1,000,000,000")
+        throw SampleFailure(description: "steps must be between 0 and 1,000,000,000, got \(input.steps)")
     }
     let start = monotonicNanoseconds()
     // Of a long one each so many, so that what it measures itself with takes no memory that grows.

@@ -8,6 +8,6 @@ struct Main {
             workflows: [
                 orderProcessing, sampleWords, sampleCounter, benchmarkSteps, benchmarkTasks, benchmarkChain,
                 benchmarkWaits,
-            ], services: [sampleClock])
+            ], services: [sampleClock], sample: #"sample_words --input '["step:hello", "sleep:500", "step:world"]'"#)
     }
 }

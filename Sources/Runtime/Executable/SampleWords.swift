@@ -45,7 +45,7 @@ let sampleWords = Workflow("sample_words", version: 1) {
                     return "\(bytes.count) bytes" + (isWhole ? "" : ", and not those that were stored")
                 })
         case "trap" where getenv("FLOTILLA_SAMPLE_TRAPS") != nil: said.append("\(trap(argument))")
-        default: throw SampleFailure(description: "'\(word)' is no word that can be done")
+        default: throw SampleFailure(description: "unknown word '\(word)'")
         }
     }
     return said.value
@@ -79,9 +79,9 @@ enum SampleMessages {
 /// Durable objects that count: `flotilla object call counter page-7 add --input 1`.
 let sampleCounter = DurableObject("counter", version: 1, initial: 0)
     .on(ObjectMethod<Int, Int>("add")) { (count: inout Int, amount: Int) in
-        guard amount >= 0 else { throw SampleFailure(description: "a counter only rises") }
+        guard amount >= 0 else { throw SampleFailure(description: "the amount must not be negative") }
         let (sum, isTooLarge) = count.addingReportingOverflow(amount)
-        guard !isTooLarge else { throw SampleFailure(description: "the counter ends at \(Int.max)") }
+        guard !isTooLarge else { throw SampleFailure(description: "the counter cannot exceed \(Int.max)") }
         count = sum
         return count
     }
@@ -101,7 +101,7 @@ private func update(_ context: WorkflowContext) async throws -> String {
     while true {
         let request = try await context.receive(SampleMessages.update)
         guard !request.input.isEmpty else {
-            try await request.reject("a word has letters")
+            try await request.reject("the word must not be empty")
             continue
         }
         try await request.reply("\(request.input), indeed")

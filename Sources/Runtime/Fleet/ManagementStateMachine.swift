@@ -161,3 +161,15 @@ package struct ManagementRefused: Error, Hashable {
         self.message = message
     }
 }
+
+extension Answer {
+    /// The message of a management refusal, as users see it.
+    package var refusalText: String { ManagementRefused.display(String(decoding: body, as: UTF8.self)) }
+}
+
+extension ManagementRefused {
+    /// Client sessions keep the messages of refusals, so they are translated instead of reworded.
+    package static func display(_ message: String) -> String {
+        StoredWording.services.display(StoredWording.management.display(message))
+    }
+}

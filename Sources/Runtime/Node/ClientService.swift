@@ -42,7 +42,7 @@ final class ClientService: Sendable {
                 let isFirst = try inbox.withLock { inbox in
                     guard !inbox.isClosed else { throw stopping }
                     guard inbox.open < openLimit else {
-                        throw WorkflowError(.overloaded, "\(openLimit) requests of clients wait on this node already")
+                        throw WorkflowError(.overloaded, "this node already has \(openLimit) pending client requests")
                     }
                     inbox.open += 1
                     inbox.calls.append(call)
@@ -56,7 +56,7 @@ final class ClientService: Sendable {
         return ClientService(started, inbox: inbox, bell: bell)
     }
 
-    private static let stopping = WorkflowError(.stopped, "this node stops; ask another one")
+    private static let stopping = WorkflowError(.stopped, "this node is shutting down; use another node")
 
     /// Until the task is cancelled; what has no task by then is refused.
     func run(_ router: WorkflowRouter, _ access: AccessControl) async {
@@ -103,7 +103,7 @@ final class ClientService: Sendable {
             let start = try ClientStart(decoding: call.body)
             // Nil would make an id, and a start that is sent again another run.
             guard !start.id.isEmpty else {
-                throw WorkflowError(.invalidName, "a client's start names the id of its run")
+                throw WorkflowError(.invalidName, "a client's start request must include a workflow ID")
             }
             let wanted = WorkflowStart(
                 start.type, version: start.version, input: try canonical(start.input), attributes: start.attributes)

@@ -87,7 +87,7 @@ struct ClusterReconciler: Sendable {
         let excluded = await excluded(of: leaving, view)
         for group in leaving {
             let id = group.identity.group
-            let reason = "the group has another replica, or none, in its place"
+            let reason = "the group has replaced or removed this replica"
             guard excluded.contains(id), await remove(group, because: reason) else {
                 left.insert(id)
                 continue
@@ -114,7 +114,7 @@ struct ClusterReconciler: Sendable {
             try await core.found(foundation)
             return true
         } catch {
-            logger.error("\(cluster.id) cannot be founded here; trying again", ["error": "\(error)"])
+            logger.error("cannot create \(cluster.id) on this node; retrying", ["error": "\(error)"])
             return false
         }
     }
@@ -124,7 +124,7 @@ struct ClusterReconciler: Sendable {
             try await core.refound(group.identity.group, incarnation: incarnation)
             return true
         } catch {
-            logger.error("\(group.identity.group) cannot be founded anew here; trying again", ["error": "\(error)"])
+            logger.error("cannot recover \(group.identity.group) on this node; retrying", ["error": "\(error)"])
             return false
         }
     }
@@ -136,7 +136,7 @@ struct ClusterReconciler: Sendable {
         do {
             try await core.remove(group.identity.group, because: GroupError(.stopped, reason))
         } catch {
-            logger.error("\(group.identity.group) cannot be removed here; trying again", ["error": "\(error)"])
+            logger.error("cannot remove \(group.identity.group) from this node; retrying", ["error": "\(error)"])
             return false
         }
         return true

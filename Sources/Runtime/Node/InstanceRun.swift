@@ -76,7 +76,7 @@ final class InstanceRun: Sendable {
         guard let body else { return }
         var (starts, failures) = (instance.starts, 0)
         // Before this node ended it was there, and is no more.
-        if instance.phase == .ready { report(.starting, starts: starts, "its node was started again") }
+        if instance.phase == .ready { report(.starting, starts: starts, "its node was restarted") }
         while !Task.isCancelled {
             if let lease = instance.lease {
                 do { try await node.leases.untilHeld(instance.number, lease) } catch { break }
@@ -86,7 +86,7 @@ final class InstanceRun: Sendable {
             guard !Task.isCancelled else { break }
             // Without its lease it has to wait, and has done nothing wrong.
             guard let trouble else {
-                report(.starting, starts: starts, "this node has lost touch with the fleet's management")
+                report(.starting, starts: starts, "this node has lost contact with the management group")
                 continue
             }
             failures = isGood ? 1 : failures + 1
@@ -105,7 +105,7 @@ final class InstanceRun: Sendable {
     private var body: FleetService.Body? {
         if let program = spec.program {
             guard node.runsPrograms else {
-                report(.failed, starts: 0, "\(node.core.node) runs no programs; start it with --programs")
+                report(.failed, starts: 0, "\(node.core.node) does not allow programs; start it with --programs")
                 return nil
             }
             return ProgramBody(program, of: spec.name, memory: spec.placement.memory).run
@@ -149,7 +149,7 @@ final class InstanceRun: Sendable {
             group.addTask {
                 do {
                     try await body(context)
-                    return .ended("its body has returned")
+                    return .ended("its function returned")
                 } catch {
                     return .ended("\(error)")
                 }
@@ -185,7 +185,8 @@ final class InstanceRun: Sendable {
             await node.leases.untilLost(instance.number)
             guard !Task.isCancelled else { return }
             state.withLock { $0.start }?.limitGrace(to: .zero)
-            node.logger.warning("\(title): its lease has ended; what goes on of it may run beside the next one")
+            node.logger.warning(
+                "\(title): its lease has expired; if it is still running, it may overlap with its successor")
         }
     }
 

@@ -74,7 +74,7 @@ public final class Node: Sendable {
             phase = .running
             return true
         }
-        guard isFirst else { throw NodeError(.alreadyRunning, "a node runs once; make another one") }
+        guard isFirst else { throw NodeError(.alreadyRunning, "a Node can run only once; create a new one") }
         defer {
             started.fail(NodeError(.stopped, "the node has shut down"))
             phase.withLock { $0 = .ended }

@@ -57,9 +57,9 @@ private final class KnownTokens: AccessDirectory {
     func token(_ hash: SHA256Digest) throws(Problem) -> AccessToken? {
         guard let services = services.value, hearing.isFresh(at: services.core.loop.now) else {
             throw .unavailable(
-                "node \(node) has heard nothing of the management group for \(ManagementHearing.limit), and cannot "
-                    + "know whether the token was revoked. The fleet may have lost its majority: ask another node, or "
-                    + "come with a certificate")
+                "node \(node) has had no contact with the management group for \(ManagementHearing.limit), so it "
+                    + "cannot check whether the token was revoked. The fleet may have lost its majority: use another "
+                    + "node, or a client certificate")
         }
         return services.directory.read { $0.tokens[hash] }
     }

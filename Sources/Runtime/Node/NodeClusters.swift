@@ -47,7 +47,8 @@ extension Node {
         let id = services.newClusterID()
         guard let founders = nodes ?? MemberChoice(view).founders() else {
             throw NodeError(
-                .refused, "a cluster begins with at least \(view.policy.clusterSizes.lowerBound) nodes that stay")
+                .refused,
+                "a new cluster needs at least \(view.policy.clusterSizes.lowerBound) nodes that are not draining")
         }
         let creation = ClusterCreation(cluster: id, founders: founders, pinnedType: type.map { ByteText($0) })
         try await services.manage([.createCluster(creation)])
@@ -164,7 +165,7 @@ extension NodeServices {
         }
         guard found.count == 1 else {
             throw NodeError(
-                .unknownCluster, "'\(name)' is the beginning of \(found.count) clusters' ids; write more of it")
+                .unknownCluster, "'\(name)' matches \(found.count) cluster IDs; use a longer prefix")
         }
         return cluster
     }

@@ -175,22 +175,23 @@ public struct NodeConfiguration: Sendable {
 
     func validate() throws {
         guard id.rawValue > 0 else {
-            throw NodeError(.invalidConfiguration, "the node id is 0; choose a number from 1 on")
+            throw NodeError(.invalidConfiguration, "the node ID must be at least 1")
         }
         guard payloadFileLimit >= 0 else {
             throw NodeError(.invalidConfiguration, "the limit for payloads in the log is \(payloadFileLimit) bytes")
         }
         try validateAccess()
         if let problem = executionClusterPolicy?.problem {
-            throw NodeError(.invalidConfiguration, "the policy cannot be used: \(problem)")
+            throw NodeError(
+                .invalidConfiguration, "the policy cannot be used: \(StoredWording.management.display(problem))")
         }
         guard executionClusterPolicy == nil || founds else {
             throw NodeError(
                 .invalidConfiguration,
-                "a node that joins brings no policy: the founder does, and flotilla policy set changes it")
+                "a joining node cannot set a policy: set it on the node that bootstraps, or with flotilla policy set")
         }
         if let problem = codec.problem {
-            throw NodeError(.invalidConfiguration, "the codec of payloads cannot be used: \(problem)")
+            throw NodeError(.invalidConfiguration, "the payload codec cannot be used: \(problem)")
         }
         if let collector {
             do throws(OutgoingError) {
@@ -205,30 +206,29 @@ public struct NodeConfiguration: Sendable {
         for (key, value) in labels where !(1...128).contains(key.utf8.count) || value.utf8.count > 256 {
             throw NodeError(
                 .invalidConfiguration,
-                "label '\(key)' = '\(value)': a key has 1 to 128 bytes and a value 256 at most")
+                "label '\(key)' = '\(value)': a key must have 1 to 128 bytes, and a value at most 256")
         }
         for (name, bytes) in [("resultBytesMax", limits.resultBytesMax), ("inputBytesMax", limits.inputBytesMax)] {
             guard (1...WorkflowLimits.payloadBytesMax).contains(bytes) else {
                 throw NodeError(
                     .invalidConfiguration,
-                    "limits.\(name) is \(bytes); choose a number from 1 to \(WorkflowLimits.payloadBytesMax)")
+                    "limits.\(name) is \(bytes); it must be from 1 to \(WorkflowLimits.payloadBytesMax)")
             }
         }
         guard limits.replayedBodiesMax > 0 else {
             throw NodeError(
                 .invalidConfiguration,
-                "limits.replayedBodiesMax is \(limits.replayedBodiesMax); choose a number from 1 on")
+                "limits.replayedBodiesMax is \(limits.replayedBodiesMax); it must be at least 1")
         }
         for address in [listen, http, clients].compactMap({ $0 })
         where certificates == nil && !allowsInsecureListening && !Self.isLoopback(address) {
             throw NodeError(
                 .invalidConfiguration,
-                "\(address) can be reached from other machines, and without certificates whoever reaches it rules this "
-                    + "node. Make them once for all nodes, and start each with its own:\n"
-                    + "  flotilla certs create-ca\n"
-                    + "  flotilla certs create-node \(id.rawValue) \(Self.host(address))\n"
-                    + "  flotilla node run --id \(id.rawValue) --certs certs ...\n"
-                    + "In a network in which everybody is trusted, say --insecure (allowsInsecureListening).")
+                "\(address) can be reached from other machines, and without certificates anybody who can connect has "
+                    + "full control. Create a CA, and start each node with its own certificate:\n  flotilla certs "
+                    + "create-ca\n  flotilla certs create-node \(id.rawValue) \(Self.host(address))\n  flotilla node "
+                    + "run --id \(id.rawValue) --certs certs ...\nIn a trusted network, pass --insecure "
+                    + "(allowsInsecureListening).")
         }
     }
 

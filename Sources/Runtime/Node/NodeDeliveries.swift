@@ -14,7 +14,7 @@ extension DeliveryDesk {
 /// For a node in surroundings that have no way out.
 private struct NoSender: HTTPSender {
     func send(_ request: OutgoingRequest) async throws(OutgoingError) -> OutgoingAnswer {
-        throw OutgoingError(.connectFailed, "this node's environment sends no requests", mayHaveArrived: false)
+        throw OutgoingError(.connectFailed, "this node's environment cannot send HTTP requests", mayHaveArrived: false)
     }
 }
 

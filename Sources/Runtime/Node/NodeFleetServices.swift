@@ -78,7 +78,7 @@ extension Node {
         let services = try await running()
         // Such a member would stop at the command.
         guard services.core.featureLevel.agreed >= FeatureLevel.services else {
-            throw NodeError(.refused, "the fleet has nodes that do not know services: upgrade them, and try again")
+            throw NodeError(.refused, "some nodes do not support services: upgrade them, and try again")
         }
         let group = try await services.managementGroup
         try await group.barrier()

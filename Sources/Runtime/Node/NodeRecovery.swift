@@ -38,7 +38,8 @@ extension Node {
         var plan = try await services.recoveryPlan(of: cluster)
         guard isForced else {
             throw NodeError(
-                .refused, (plan.consequences + ["Nothing was changed: it has to be forced."]).joined(separator: " "))
+                .refused,
+                (plan.consequences + ["Nothing was changed: the recovery must be forced."]).joined(separator: " "))
         }
         let recovery = ClusterRecovery(
             cluster: cluster.id, incarnation: plan.incarnation, survivor: NodeID(plan.survivor),
@@ -53,8 +54,9 @@ extension NodeServices {
     private func noMajority(_ reason: String) -> NodeError {
         NodeError(
             .refused,
-            "the management group decides about clusters, and has no majority now (\(reason)): bring its voters back first, or, "
-                + "if they are lost for good, stop this node, and flotilla storage rescue on its data")
+            "recovering a cluster needs the management group, which has no majority (\(reason)): bring its voters "
+                + "back first, or, if they are permanently lost, stop this node and run flotilla storage rescue on "
+                + "its data")
     }
 
     fileprivate func recoveryPlan(of cluster: ExecutionCluster) async throws -> ClusterRecoveryPlan {
@@ -70,7 +72,7 @@ extension NodeServices {
         }
         let state = directory.state
         guard let known = state.clusters[cluster.id] else {
-            throw NodeError(.unknownCluster, "there is no \(cluster.id) any more")
+            throw NodeError(.unknownCluster, "\(cluster.id) no longer exists")
         }
         return try await view(state, asking: [known]).recoveryPlan(of: known)
     }

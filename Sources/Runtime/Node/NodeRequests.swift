@@ -61,9 +61,9 @@ extension Node {
             [ManagementOperation.removeNode(node, instance: nil).encoded], ownerEpoch: 0)
         switch ManagementStateMachine.Refusal(rawValue: answer.code) {
         case nil: return
-        case .unknownNode: throw NodeError(.unknownNode, "\(node) is no member of this cluster")
-        case .lastNode: throw NodeError(.unknownNode, "\(node) is the last node of this cluster; it cannot be removed")
-        default: throw NodeError(.invalidConfiguration, String(decoding: answer.body, as: UTF8.self))
+        case .unknownNode: throw NodeError(.unknownNode, "\(node) is not a member of this fleet")
+        case .lastNode: throw NodeError(.unknownNode, "\(node) is the last node of this fleet; it cannot be removed")
+        default: throw NodeError(.invalidConfiguration, answer.refusalText)
         }
     }
 
@@ -100,10 +100,10 @@ extension NodeServices {
         if let warning = deliveries.warning { status.warnings.append(warning) }
         if let security { status.warnings += security.warnings(at: core.loop.wallNow) }
         status.warnings += damagedFiles.map {
-            "\($0) holds damaged entries; the log reads it no more: delete it when nobody wants to look at it"
+            "\($0) holds damaged entries and is no longer used: delete it when you no longer need it"
         }
         if case .memory = configuration.data {
-            status.warnings.append("this node keeps its data in memory: what it holds is lost when it ends")
+            status.warnings.append("this node keeps its data in memory: the data is lost when it stops")
         }
         let expected = Set(view.clusters(on: identity.node).map(\.group))
         let led = Set(status.groups.filter { $0.leader != nil }.map { GroupID($0.group) })
@@ -171,9 +171,9 @@ extension GroupReport {
         var warnings: [String] = []
         if let stopReason { warnings.append("\(group) has stopped on this node: \(stopReason.message)") }
         if let proposalRefusal = proposalRefusal ?? stall {
-            warnings.append("\(group) takes no commands on this node: \(proposalRefusal.message)")
+            warnings.append("\(group) rejects writes on this node: \(proposalRefusal.message)")
         }
-        if isRecovering { warnings.append("\(group) recovers from damage in its log: it has no vote here") }
+        if isRecovering { warnings.append("\(group) is recovering from damage in its log: it has no vote here") }
         if voters.count == 2 { warnings.append("\(group) has two voters: it tolerates no failure") }
         return warnings
     }
@@ -185,27 +185,30 @@ extension NodeServices {
     func counters() async -> [NodeCounter] {
         let (scheduler, transport) = await core.counters()
         var counters = [
-            NodeCounter(name: "scheduler_passes", help: "Passes over dirty groups.", value: scheduler.passes),
             NodeCounter(
-                name: "frames_dropped", help: "Frames that found a full write queue.", value: scheduler.framesDropped),
+                name: "scheduler_passes", help: "Scheduler passes over groups with pending work.",
+                value: scheduler.passes),
+            NodeCounter(
+                name: "frames_dropped", help: "Frames dropped because a write queue was full.",
+                value: scheduler.framesDropped),
             NodeCounter(
                 name: "unknown_group_messages", help: "Messages for a group that this node does not host.",
                 value: scheduler.unknownGroups),
             NodeCounter(
-                name: "unknown_group_answers", help: "Answers of peers that do not host a group.",
+                name: "unknown_group_answers", help: "Replies from peers that do not host a group.",
                 value: scheduler.unknownGroupAnswers),
             NodeCounter(name: "log_writes", help: "Batches written and fsynced.", value: scheduler.logBatches),
             NodeCounter(name: "log_entries", help: "Entries written and fsynced.", value: scheduler.logEntries),
-            NodeCounter(name: "frames_received", help: "Frames from peers.", value: transport.framesIn),
-            NodeCounter(name: "frames_sent", help: "Frames to peers.", value: transport.framesOut),
-            NodeCounter(name: "heartbeats_sent", help: "Heartbeats to peers.", value: transport.heartbeatsOut),
+            NodeCounter(name: "frames_received", help: "Frames received from peers.", value: transport.framesIn),
+            NodeCounter(name: "frames_sent", help: "Frames sent to peers.", value: transport.framesOut),
+            NodeCounter(name: "heartbeats_sent", help: "Heartbeats sent to peers.", value: transport.heartbeatsOut),
             NodeCounter(
-                name: "requests_sent", help: "Questions to other nodes, and answers to theirs.",
+                name: "requests_sent", help: "Requests and responses sent to other nodes.",
                 value: transport.requestsOut),
-            NodeCounter(name: "frame_bytes_received", help: "Bytes of frames from peers.", value: transport.bytesIn),
-            NodeCounter(name: "frame_bytes_sent", help: "Bytes of frames to peers.", value: transport.bytesOut),
+            NodeCounter(name: "frame_bytes_received", help: "Bytes received from peers.", value: transport.bytesIn),
+            NodeCounter(name: "frame_bytes_sent", help: "Bytes sent to peers.", value: transport.bytesOut),
             NodeCounter(
-                name: "frames_unreadable", help: "Frames whose content made no sense.",
+                name: "frames_unreadable", help: "Frames that could not be decoded.",
                 value: transport.framesUnreadable),
             NodeCounter(
                 name: "connections_refused", help: "Connections that either side refused.",
@@ -218,7 +221,7 @@ extension NodeServices {
         let load = gate.load
         counters += [
             NodeCounter(
-                name: "requests_refused", help: "Starts and messages that were refused by the limits of admission.",
+                name: "requests_refused", help: "Starts and messages rejected by admission control.",
                 value: load.refused)
         ]
         if let network = (environment.network as? TCPNetwork)?.metrics {

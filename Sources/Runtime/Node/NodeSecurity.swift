@@ -60,7 +60,7 @@ final class NodeSecurity: Sendable {
                 last = (why, .now)
                 return true
             }
-            if isNew { logger.info("a client did not get through", ["from": address, "reason": why]) }
+            if isNew { logger.info("a client failed to connect", ["from": address, "reason": why]) }
         }
     }
 
@@ -78,7 +78,8 @@ final class NodeSecurity: Sendable {
             throw NodeError(
                 .invalidConfiguration,
                 "\(files.certificate) is not the certificate of \(node), which has the URI "
-                    + "spiffe://CLUSTER/node/\(node.rawValue): make one with 'flotilla certs create-node \(node.rawValue)'"
+                    + "spiffe://CLUSTER/node/\(node.rawValue): create one with 'flotilla certs create-node "
+                    + "\(node.rawValue)'"
             )
         }
         return (credentials, identity)
@@ -94,15 +95,17 @@ final class NodeSecurity: Sendable {
         do throws(NodeError) {
             let (credentials, identity) = try Self.read(files, node: NodeID(nodeID))
             guard identity == self.identity else {
-                throw NodeError(.invalidConfiguration, "\(files.certificate) is for another cluster than before")
+                throw NodeError(
+                    .invalidConfiguration,
+                    "\(files.certificate) has a different cluster ID than the previous certificate")
             }
             for settings in [peers, clients, http] { settings.replace(with: credentials) }
             state.withLock { $0 = State(stamps: stamps) }
             logger.info(
-                "the node's certificate was read again", ["until": credentials.notAfter?.rfc3339 ?? "unknown"])
+                "reloaded the node's certificate", ["until": credentials.notAfter?.rfc3339 ?? "unknown"])
         } catch {
             state.withLock { $0 = State(stamps: stamps, problem: error.message) }
-            logger.error("the new certificate cannot be used; the old one stays", ["reason": error.message])
+            logger.error("the new certificate cannot be used; keeping the old one", ["reason": error.message])
         }
     }
 
@@ -126,7 +129,7 @@ final class NodeSecurity: Sendable {
     /// What an operator should see to.
     func warnings(at now: WallTime) -> [String] {
         let problem = state.withLock { $0.problem }.map {
-            "the new certificate cannot be used, and the old one stays: \($0)"
+            "the new certificate cannot be used, so the old one is kept: \($0)"
         }
         return [problem, endWarning(at: now)].compactMap(\.self)
     }
@@ -134,9 +137,9 @@ final class NodeSecurity: Sendable {
     private func endWarning(at now: WallTime) -> String? {
         guard let notAfter, peers.credentials.own?.endsSoon(at: now) == true else { return nil }
         return MachineStatus.certificateWarningPrefix
-            + "\(files.certificate)) \(notAfter > now ? "expires" : "expired") on "
-            + "\(notAfter.rfc3339.prefix(10)): 'flotilla certs create-node \(nodeID) --overwrite' makes another, which is "
-            + "read without a restart"
+            + "\(files.certificate)) \(notAfter > now ? "expires" : "expired") on \(notAfter.rfc3339.prefix(10)): "
+            + "renew it with 'flotilla certs create-node \(nodeID) --overwrite'; the node reloads it without "
+            + "a restart"
     }
 
     /// What changes when a file is written anew, or a link in its path points elsewhere.

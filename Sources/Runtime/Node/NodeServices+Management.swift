@@ -19,7 +19,7 @@ extension NodeServices {
                 do {
                     try await step(membership)
                 } catch let error where !Task.isCancelled {
-                    logger.warning("could not \(what); trying again", ["error": "\(error)"])
+                    logger.warning("could not \(what); retrying", ["error": "\(error)"])
                 } catch {
                     return
                 }
@@ -54,7 +54,7 @@ extension NodeServices {
                 leader: self.core.node)
             let changes = voters.changes
             guard !changes.isEmpty else { return }
-            self.logger.info("the voters of the management group change", ["changes": "\(changes)"])
+            self.logger.info("changing the voters of the management group", ["changes": "\(changes)"])
             try await self.manage(changes)
         }
     }
@@ -72,7 +72,7 @@ extension NodeServices {
             let level = min(state.supportedLevel, self.machines.level.supported)
             guard level > state.featureLevel else { return }
             try await self.manage([.raiseFeatureLevel(level)])
-            self.logger.info("all nodes support a higher feature level: the fleet uses it", ["level": "\(level)"])
+            self.logger.info("raising the fleet's feature level, which all nodes now support", ["level": "\(level)"])
         }
     }
 }

@@ -203,8 +203,8 @@ final class NodeServices: Sendable {
         let call = count <= 1 ? core.strangersCallNow : nil
         let mistake =
             isRemoved
-            ? "\(identity.node) was removed from its fleet: stop it; its machine may come back with an empty data directory "
-                + "and --join" : call
+            ? "\(identity.node) was removed from its fleet: stop it; it can rejoin with an empty data directory and "
+                + "--join" : call
         directory.setMistake(mistake)
     }
 
@@ -220,7 +220,7 @@ final class NodeServices: Sendable {
     /// Hands over and ends. Works while the task is cancelled.
     func stop() async {
         joinInbox.finish()
-        engines.close(NodeError(.stopped, "the node shuts down"))
+        engines.close(NodeError(.stopped, "the node is shutting down"))
         let deadline = core.loop.now.advanced(by: configuration.handoverTimeLimit)
         async let servicesEnd: Void = keeper.close(until: deadline) { try await self.ask($0, of: $1) }
         await handOverRuns(until: deadline)
@@ -273,7 +273,7 @@ final class NodeServices: Sendable {
             let policy = self.configuration.executionClusterPolicy
             if let policy, !view.nodes.isEmpty, policy != view.policy {
                 self.logger.warning(
-                    "the fleet has another policy than this node's configuration; the fleet's counts",
+                    "the fleet's policy differs from this node's configuration; the fleet's policy applies",
                     ["remedy": "flotilla policy set"])
             }
             if var known = view.nodes[me.node] {
@@ -297,9 +297,9 @@ final class NodeServices: Sendable {
             let answer = try await group.propose(operations.map(\.encoded), ownerEpoch: 0)
             switch ManagementStateMachine.Refusal(rawValue: answer.code) {
             case nil: break
-            case .nodeDeparting: throw NodeError(.joinRefused, String(decoding: answer.body, as: UTF8.self))
+            case .nodeDeparting: throw NodeError(.joinRefused, answer.refusalText)
             case let refusal?:
-                self.logger.error("the cluster refuses this node", ["reason": "\(refusal)"])
+                self.logger.error("the fleet rejected this node", ["reason": "\(refusal)"])
             }
         }
     }
@@ -319,14 +319,14 @@ final class NodeServices: Sendable {
         node.tokenOffset = identity.tokenOffset
         // The first to be registered must be the founder: a cluster that knows only the other would move there.
         guard directory.read({ $0.nodes[identity.node] != nil }) else {
-            return question.replyNotReady("\(identity.node) has no place in its cluster itself yet; try again")
+            return question.replyNotReady("\(identity.node) has not finished joining its fleet; try again")
         }
         do {
             if let reason = try await reasonToWait(question) { return question.replyNotReady(reason) }
             let group = try await managementGroup
             let answer = try await group.propose([ManagementOperation.registerNode(node).encoded], ownerEpoch: 0)
             if ManagementStateMachine.Refusal(rawValue: answer.code) == .nodeDeparting {
-                return question.replyNotReady(String(decoding: answer.body, as: UTF8.self))
+                return question.replyNotReady(answer.refusalText)
             }
             question.reply(cluster: identity.cluster, refusal: Self.reason(answer, question))
         } catch {
@@ -351,11 +351,12 @@ final class NodeServices: Sendable {
         let core = core
         let silence = await core.onLoop { core.silence(of: known.node) }
         guard let silence, silence >= Self.replacementSilence else {
-            return "\(known.node) is a member with another data directory, and was heard of less than "
-                + "\(Self.replacementSilence) ago; remove it (flotilla node remove \(known.node.rawValue)), "
-                + "or choose another id"
+            return "\(known.node) is a member with another data directory, and was seen less than "
+                + "\(Self.replacementSilence) ago; remove it (flotilla node remove \(known.node.rawValue)), or "
+                + "choose another ID"
         }
-        logger.warning("\(known.node) has lost its data: it is removed, to join anew", ["address": known.address])
+        logger.warning(
+            "\(known.node) has lost its data: removing it, so that it can join again", ["address": known.address])
         _ = try await managementGroup.propose(
             [ManagementOperation.removeNode(known.node, instance: known.instance).encoded], ownerEpoch: 0)
         return "the replicas of the \(known.node) that lost its data are being removed; try again"
@@ -365,10 +366,10 @@ final class NodeServices: Sendable {
         guard answer.code != 0 else { return nil }
         switch ManagementStateMachine.Refusal(rawValue: answer.code) {
         case .duplicateNode:
-            return "\(question.node) is a member with another data directory; remove it first "
-                + "(flotilla node remove \(question.node.rawValue)) or choose another id"
-        case .featureLevelUnsupported: return String(decoding: answer.body, as: UTF8.self)
-        default: return "refused with code \(answer.code): \(String(decoding: answer.body, as: UTF8.self))"
+            return "\(question.node) is a member with another data directory; remove it first (flotilla node remove "
+                + "\(question.node.rawValue)) or choose another ID"
+        case .featureLevelUnsupported: return answer.refusalText
+        default: return "refused with code \(answer.code): \(answer.refusalText)"
         }
     }
 
@@ -382,7 +383,7 @@ final class NodeServices: Sendable {
             } catch let error as GroupError where error.code == .stopped {
                 return
             } catch {
-                logger.warning("could not \(what); trying again", ["error": "\(error)"])
+                logger.warning("could not \(what); retrying", ["error": "\(error)"])
             }
             do { try await core.loop.sleep(until: core.loop.now.advanced(by: .milliseconds(500))) } catch { return }
         }

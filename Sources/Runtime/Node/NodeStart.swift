@@ -49,8 +49,8 @@ struct NodeStart {
         for damage in store.recovered.damages {
             configuration.logger.warning(
                 damage.isNeeded
-                    ? "the log is damaged; the group has no vote here until a leader has given the entries back"
-                    : "the log is damaged where it is needed no more", ["damage": "\(damage)"])
+                    ? "the log is damaged; the group has no vote here until a leader has restored the entries"
+                    : "the log is damaged in entries that are no longer needed", ["damage": "\(damage)"])
         }
         let level = FeatureLevel(supported: configuration.featureLevel)
         let machines = GroupMachines(
@@ -128,14 +128,14 @@ struct NodeStart {
                 throw NodeError(
                     .dataUnusable,
                     "\(configuration.dataDirectory ?? "") is the data of \(known.node), not of \(configuration.id): "
-                        + "use the right directory or the right id")
+                        + "use the right directory or the right ID")
             }
             if let security, known.cluster != 0, known.cluster != security.identity.cluster {
                 throw NodeError(
                     .invalidConfiguration,
-                    "the node's certificate is for cluster \(ClusterName.text(security.identity.cluster)), and its data "
-                        + "belongs to \(ClusterName.text(known.cluster)): make the authority with "
-                        + "'flotilla certs create-ca --cluster \(ClusterName.text(known.cluster))'")
+                    "the node's certificate is for cluster \(ClusterName.text(security.identity.cluster)), and its "
+                        + "data belongs to \(ClusterName.text(known.cluster)): create the CA with 'flotilla certs "
+                        + "create-ca --cluster \(ClusterName.text(known.cluster))'")
             }
             return known
         }
@@ -162,8 +162,8 @@ struct NodeStart {
             guard recovered.groups.isEmpty else {
                 throw NodeError(
                     .dataUnusable,
-                    "\(configuration.dataDirectory ?? "") was to found a cluster and was interrupted: "
-                        + "found it again, or empty the directory to join another cluster")
+                    "the bootstrap of \(configuration.dataDirectory ?? "") was interrupted: bootstrap it again, or "
+                        + "empty the directory to join another fleet")
             }
             identity.cluster = try await join(core)
             identity.generation = await core.generation()
@@ -191,7 +191,7 @@ struct NodeStart {
         for seed in configuration.join {
             guard let cluster = await core.cluster(at: seed) else { continue }
             configuration.logger.warning(
-                "a cluster is there already: this node joins it instead of founding another one",
+                "a fleet already exists: this node joins it instead of bootstrapping a new one",
                 ["seed": seed, "cluster": String(cluster, radix: 16)])
             return true
         }
@@ -202,7 +202,8 @@ struct NodeStart {
 
     private func join(_ core: NodeCore) async throws -> UInt64 {
         guard !configuration.join.isEmpty else {
-            throw NodeError(.joinRefused, "this node belongs to no cluster yet: name a node to join, or bootstrap one")
+            throw NodeError(
+                .joinRefused, "this node belongs to no fleet yet: specify a node to join, or bootstrap a new fleet")
         }
         let deadline = environment.loop.now.advanced(by: Self.joinTimeLimit)
         var lastReason = ""
@@ -221,6 +222,6 @@ struct NodeStart {
             try await environment.loop.sleep(until: environment.loop.now.advanced(by: Self.joinRetryInterval))
         }
         let seeds = configuration.join.joined(separator: ", ")
-        throw NodeError(.joinRefused, "none of \(seeds) took this node in within \(Self.joinTimeLimit): \(lastReason)")
+        throw NodeError(.joinRefused, "could not join through \(seeds) within \(Self.joinTimeLimit): \(lastReason)")
     }
 }

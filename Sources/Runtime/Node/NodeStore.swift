@@ -31,7 +31,7 @@ struct NodeStore: Sendable {
             let format = configuration.storage ?? found ?? .log
             guard format != .rocksDB || environment.fileSystem is PosixFileSystem else {
                 throw NodeError(
-                    .invalidConfiguration, "RocksDB cannot be simulated: it reaches the machine's own disk by itself")
+                    .invalidConfiguration, "RocksDB cannot be simulated, because it accesses the real disk directly")
             }
             store = format.store(
                 in: directory, files: environment.fileSystem, segmentSizeLimit: environment.logSegmentSizeLimit,
@@ -40,7 +40,7 @@ struct NodeStore: Sendable {
         } else {
             store = MemoryLogStore()
             place = ("snapshots", MemoryFileSystem())
-            configuration.logger.warning("this node keeps its data in memory: what it holds is lost when it ends")
+            configuration.logger.warning("this node keeps its data in memory: the data is lost when it stops")
         }
         let snapshotStore = SnapshotStore(
             directory: place.directory, files: place.files,

@@ -17,7 +17,7 @@ extension Node {
         let core = services.core
         // Such a member would stop at the command.
         guard core.featureLevel.agreed >= FeatureLevel.tokens else {
-            throw NodeError(.refused, "the fleet has nodes that do not know tokens: upgrade them, and try again")
+            throw NodeError(.refused, "some nodes do not support tokens: upgrade them, and try again")
         }
         let random = services.environment.random
         let secret = AccessSecret(random: (random(), random(), random(), random()))
@@ -25,7 +25,9 @@ extension Node {
         var token = AccessToken(
             id: random(), name: name, role: role, queues: queues, hash: AccessSecret.hash(of: secret.text),
             creator: CommandPrincipal.current, endsAt: end.map { $0.overflow ? .max : $0.partialValue })
-        if let problem = token.problem { throw NodeError(.invalidConfiguration, problem) }
+        if let problem = token.problem {
+            throw NodeError(.invalidConfiguration, StoredWording.management.display(problem))
+        }
         try await services.manage([.createToken(token)])
         token.createdAt = services.directory.read { $0.tokens[token.hash]?.createdAt } ?? core.loop.wallNow.nanoseconds
         return (token, secret)
@@ -37,7 +39,7 @@ extension Node {
         switch ManagementStateMachine.Refusal(rawValue: answer.code) {
         case nil: return true
         case .unknownToken: return false
-        default: throw NodeError(.refused, String(decoding: answer.body, as: UTF8.self))
+        default: throw NodeError(.refused, answer.refusalText)
         }
     }
 }

@@ -284,7 +284,7 @@ extension Node: NodeOperations, FeatureOperations {
     static func checkNamespace(_ namespace: String) throws {
         guard namespace == defaultNamespace else {
             throw NodeError(
-                .invalidConfiguration, "namespace '\(namespace)': there is only '\(defaultNamespace)' so far")
+                .invalidConfiguration, "namespace '\(namespace)': only '\(defaultNamespace)' exists")
         }
     }
 }

@@ -48,7 +48,8 @@ actor Rebalancer {
     private func carryOut(_ plan: LeaderPlan) async {
         await withDiscardingTaskGroup { [services] tasks in
             for transfer in plan.transfers {
-                logger.info("a cluster's leader moves", ["group": "\(transfer.group)", "to": "\(transfer.to)"])
+                logger.info(
+                    "transferring a cluster's leadership", ["group": "\(transfer.group)", "to": "\(transfer.to)"])
                 let request = TransferLeadership(group: transfer.group, to: transfer.to)
                 tasks.addTask { _ = try? await services.ask(request, of: transfer.from) }
             }
@@ -58,10 +59,10 @@ actor Rebalancer {
     private func carryOut(_ plan: RebalancePlanner) async throws {
         if let reason = plan.skipReason { logger.info("rebalancing is skipped", ["reason": reason]) }
         if let refusal = plan.refusal {
-            logger.error("a plan ends in a command that makes no sense", ["reason": refusal.message])
+            logger.error("the rebalancing plan contains an invalid command", ["reason": refusal.message])
         }
         for command in plan.commands {
-            logger.info("the fleet is rebalanced", ["command": "\(command)"])
+            logger.info("rebalancing the fleet", ["action": command.map(\.summary).joined(separator: "; ")])
             // One that is refused was planned for a state that is over: the next check sees the new one.
             try await services.manage(command)
         }

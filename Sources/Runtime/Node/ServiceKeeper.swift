@@ -209,7 +209,7 @@ final class ServiceKeeper: Sendable {
         await work(until: deadline) { await self.leave(until: deadline) }
         for instance in running {
             instance.task.cancel()
-            parts.logger.error("\(instance.run.title) does not end: the node goes without it")
+            parts.logger.error("\(instance.run.title) did not stop; the node shuts down without waiting for it")
         }
     }
 

@@ -64,7 +64,7 @@ final class ServiceLeases: Sendable {
     }
 
     private var notLeading: WorkflowError {
-        WorkflowError(.unavailable, "this node does not lead the management group; ask its leader")
+        WorkflowError(.unavailable, "this node does not lead the management group; use its leader")
     }
 
     // MARK: Giving up

@@ -54,7 +54,7 @@ final class ServiceManager: Sendable {
     /// What this node answers those that run single instances.
     var answer: NodeAnswer {
         NodeAnswer(to: RenewServices.self) { [weak self] request in
-            guard let self else { throw WorkflowError(.stopped, "the node has ended") }
+            guard let self else { throw WorkflowError(.stopped, "the node has shut down") }
             return try await leases.renew(NodeID(request.node), core)
         }
     }
@@ -79,7 +79,7 @@ final class ServiceManager: Sendable {
                 do {
                     try await look(group, ask)
                 } catch let error where !Task.isCancelled {
-                    logger.warning("could not keep the services; trying again", ["error": "\(error)"])
+                    logger.warning("could not reconcile the services; retrying", ["error": "\(error)"])
                     lookAgain(at: core.loop.now.advanced(by: Self.retryInterval))
                 } catch {}
             }
@@ -259,16 +259,19 @@ private struct ServiceWork {
 
     var counters: [NodeCounter] {
         [
-            NodeCounter(name: "service_plans", help: "Plans for services made as the leader.", value: plans),
             NodeCounter(
-                name: "service_plan_microseconds", help: "Time that these plans took.",
+                name: "service_plans", help: "Service reconciliation plans computed as the leader.", value: plans),
+            NodeCounter(
+                name: "service_plan_microseconds", help: "Time spent computing service reconciliation plans.",
                 value: UInt64(max(0, nanoseconds) / 1_000)),
-            NodeCounter(name: "service_instances_placed", help: "Instances that were placed.", value: placed),
-            NodeCounter(name: "service_instances_stopped", help: "Instances that were told to end.", value: stopped),
+            NodeCounter(name: "service_instances_placed", help: "Service instances placed on nodes.", value: placed),
             NodeCounter(
-                name: "service_instances_forgotten", help: "Instances of lost nodes, or that had failed.", value: lost),
+                name: "service_instances_stopped", help: "Service instances that were told to stop.", value: stopped),
             NodeCounter(
-                name: "service_releases_returned", help: "Releases that were taken back because of failures.",
+                name: "service_instances_forgotten",
+                help: "Service instances dropped because they failed or their node was lost.", value: lost),
+            NodeCounter(
+                name: "service_releases_returned", help: "Rollouts that were rolled back because of failures.",
                 value: returns),
         ]
     }

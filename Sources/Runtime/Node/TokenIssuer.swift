@@ -35,7 +35,7 @@ extension NodeConfiguration {
             guard certificates != nil else {
                 throw NodeError(
                     .invalidConfiguration,
-                    "tokens of \(tokenIssuer.name) are worth nothing without certificates: everybody may do everything")
+                    "tokens of \(tokenIssuer.name) require certificates: without them, the node authenticates nobody")
             }
             do {
                 _ = try OutsideIssuer.readKeys(tokenIssuer.keys)

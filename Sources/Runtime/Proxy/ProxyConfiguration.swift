@@ -30,8 +30,8 @@ package struct ProxyConfiguration: Sendable {
         guard let former else { return (now, nil) }
         if let gone = former.first(where: { member in !shards.contains { $0.name == member.name } }) {
             throw ProxyError(
-                "\(gone.name) had ids before, and no addresses now: name it as a shard too, as \(gone.name):0 if it "
-                    + "is to take no new ones")
+                "the previous shard \(gone.name) has no addresses: list it as a shard too, as \(gone.name):0 if it "
+                    + "must not take new IDs")
         }
         return (now, try ShardMap(former, by: rule))
     }

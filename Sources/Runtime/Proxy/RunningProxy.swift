@@ -21,10 +21,10 @@ package struct RunningProxy: Sendable {
         do throws(ProxyError) {
             guard let credentials = try configuration.credentials() else { return }
             tls.replace(with: credentials)
-            configuration.logger.info("the proxy's certificate was read again")
+            configuration.logger.info("reloaded the proxy's certificate")
         } catch {
             configuration.logger.error(
-                "the new certificate cannot be used; the old one stays", ["reason": error.message])
+                "the new certificate cannot be used; keeping the old one", ["reason": error.message])
         }
     }
 }

@@ -13,7 +13,7 @@ package struct Shard: Hashable, Sendable {
     package init(_ text: String) throws(ProxyError) {
         let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2 else {
-            throw ProxyError("\(text) has no addresses: write NAME=https://HOST:PORT,https://HOST:PORT")
+            throw ProxyError("\(text) has no addresses: expected NAME=https://HOST:PORT,https://HOST:PORT")
         }
         (name, weight) = try Self.member(String(parts[0]))
         nodes = []
@@ -28,11 +28,11 @@ package struct Shard: Hashable, Sendable {
         guard parts.count <= 2, (1...32).contains(parts[0].utf8.count), !parts[0].hasPrefix("-"),
             parts[0].allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") })
         else {
-            throw ProxyError("\"\(text)\" is no name of a shard: write up to 32 letters, digits and hyphens")
+            throw ProxyError("\"\(text)\" is not a valid shard name: use up to 32 letters, digits and hyphens")
         }
         let weight = parts.count == 1 ? 1 : Int(parts[1])
         guard let weight, (0...weightMax).contains(weight) else {
-            throw ProxyError("\(text): a weight is a number from 0 to \(weightMax)")
+            throw ProxyError("\(text): the weight must be from 0 to \(weightMax)")
         }
         return (String(parts[0]), weight)
     }
@@ -45,7 +45,7 @@ package struct Shard: Hashable, Sendable {
         guard scheme != nil, !host.isEmpty, host.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }),
             !host.contains(where: { "/?#@\\".contains($0) })
         else {
-            throw ProxyError("\"\(text)\" is no address of a node: write https://HOST:PORT, or http://HOST:PORT")
+            throw ProxyError("\"\(text)\" is not a node address: expected https://HOST:PORT, or http://HOST:PORT")
         }
         return String(origin)
     }

@@ -47,7 +47,7 @@ package final class ShardClient: Sendable {
         }
         guard let (nodes, isTrial) = begun else {
             throw ShardFailure(
-                message: "shard \(shard.name) has not answered for a while, and is tried again in a moment",
+                message: "shard \(shard.name) is down, and will be retried shortly",
                 mayHaveArrived: false)
         }
         let outcome = await ask(nodes, request)
@@ -74,7 +74,8 @@ package final class ShardClient: Sendable {
                 let answer = try await sender.send(request.outgoing(to: shard.nodes[node], within: left))
                 guard answer.body.count <= ShardRequest.answerBytesMax else {
                     failure = ShardFailure(
-                        message: "the answer is longer than \(ShardRequest.answerBytesMax) bytes", mayHaveArrived: true)
+                        message: "the response is longer than \(ShardRequest.answerBytesMax) bytes",
+                        mayHaveArrived: true)
                     break
                 }
                 // Another node may have caught up, or reach a majority.
@@ -120,7 +121,7 @@ package final class ShardClient: Sendable {
     private func note(_ node: Int, isGood: Bool) {
         guard state.withLock({ $0.nodes[node].note(isGood: isGood) }) else { return }
         let metadata: FlotillaLogger.Metadata = ["shard": shard.name, "node": shard.nodes[node]]
-        if isGood { logger.info("a node answers again", metadata) } else { logger.warning("a node is down", metadata) }
+        if isGood { logger.info("a node is up again", metadata) } else { logger.warning("a node is down", metadata) }
     }
 
     /// What is known of the shard now.

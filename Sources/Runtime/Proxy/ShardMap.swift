@@ -29,12 +29,12 @@ package struct ShardMap: Sendable {
     /// - Throws: if no shard takes new ids, a name stands there twice, or the rule knows no weights.
     package init(_ members: [Member], by rule: Rule) throws(ProxyError) {
         takers = members.filter { $0.weight > 0 }.map(\.name)
-        guard !takers.isEmpty else { throw ProxyError("no shard takes new ids: give one a weight above 0") }
+        guard !takers.isEmpty else { throw ProxyError("no shard takes new IDs: give one a weight above 0") }
         if let (twice, _) = members.first(where: { one in members.count { $0.name == one.name } > 1 }) {
-            throw ProxyError("\(twice) stands there twice")
+            throw ProxyError("\(twice) is listed twice")
         }
         if rule == .modulo, let heavy = members.first(where: { $0.weight > 1 }) {
-            throw ProxyError("\(heavy.name):\(heavy.weight): shards by modulo are equal; choose the ring for weights")
+            throw ProxyError("\(heavy.name):\(heavy.weight): --by modulo does not support weights; use --by ring")
         }
         (self.members, self.rule) = (members, rule)
         var points: [(hash: UInt64, taker: Int)] = []

@@ -23,10 +23,10 @@ package struct ShardMoves {
             }
         }
         guard let rule = description["by"]?.text.flatMap(ShardMap.Rule.init) else {
-            throw ProxyError("that is no proxy: --http names one")
+            throw ProxyError("--http must be the address of a proxy")
         }
         guard description["previous"] != nil else {
-            throw ProxyError("the proxy was started without --previous: it knows no shards from before")
+            throw ProxyError("the proxy was started without --previous, so it knows no previous shards")
         }
         map = try ShardMap(members("shards"), by: rule)
         former = members("previous").map(\.name)
@@ -45,7 +45,8 @@ package struct ShardMoves {
                     let answer = try page(shard, status, after)
                     guard answer["unavailable"] == nil else {
                         throw ProxyError(
-                            "not all clusters of shard \(shard) answer, and nobody knows what they have: ask again later"
+                            "some clusters of shard \(shard) do not respond, so their runs cannot be counted: try "
+                                + "again later"
                         )
                     }
                     // Children are where their parents are, and what a shard has named itself is found in any.

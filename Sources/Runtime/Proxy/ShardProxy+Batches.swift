@@ -21,7 +21,7 @@ extension ShardProxy {
         _ documents: [JSONText], _ request: ShardRequest, _ creation: ProxyRoute.Creation
     ) async throws(Problem) -> HTTPResponse {
         guard documents.count <= Self.batchMax else {
-            throw .badRequest("jobs is a list of 1 to \(Self.batchMax) jobs")
+            throw .badRequest("jobs must be a list of 1 to \(Self.batchMax) jobs")
         }
         var answers = [JSONText?](repeating: nil, count: documents.count)
         var items: [Item] = []

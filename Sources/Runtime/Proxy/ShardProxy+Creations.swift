@@ -52,7 +52,7 @@ extension ShardProxy {
                     throw creation.isRepeatable ? .mayBeThere(error.message, name) : .outcomeUnknown(error)
                 }
                 guard index + 1 < places.count else {
-                    throw .shardUnavailable(error, "'\(name)' belongs there: create it later, with the same name")
+                    throw .shardUnavailable(error, "'\(name)' belongs there: retry later, with the same name")
                 }
             }
         }
@@ -102,7 +102,7 @@ extension ShardProxy {
             return HTTPResponse(answer)
         }
         if shard != nil, let failure = failures.first {
-            throw .shardUnavailable(failure, "what it comes after is there: create it later")
+            throw .shardUnavailable(failure, "its dependencies are there: create it later")
         }
         throw .allShardsFailed(failures.map(\.message).joined(separator: "; "))
     }
@@ -132,14 +132,15 @@ enum NewName: Hashable {
         let before = members["after"]?.elements.compactMap { (try? $0.value)?.text } ?? []
         let shards = Set(before.map(map.home))
         guard shards.count < 2 else {
-            throw .unprocessable("\(before.joined(separator: ", ")) are in different shards: no job can come after all")
+            throw .unprocessable(
+                "\(before.joined(separator: ", ")) are in different shards: a job cannot depend on all of them")
         }
         switch members[creation.nameMember].flatMap({ try? $0.value }) ?? .null {
         case .string(let name) where !name.isEmpty:
             guard shards.isEmpty || shards == [map.home(of: name)] else {
                 throw .unprocessable(
-                    "'\(name)' belongs to another shard than \(before.joined(separator: ", ")): leave out its id, and "
-                        + "it gets one that belongs there")
+                    "'\(name)' belongs to another shard than \(before.joined(separator: ", ")): omit its ID to get "
+                        + "one in that shard")
             }
             self = .given(name)
         case .null where creation.makesNames: self = .open(shard: shards.first)
@@ -152,7 +153,7 @@ extension Problem {
     /// For what can be sent again under its name without being there twice.
     static func mayBeThere(_ reason: String, _ name: String) -> Problem {
         Problem(
-            "outcome-unknown", "Nobody knows whether it was created", status: 503,
-            "\(reason). It may be there: send the same again with the id '\(name)', which creates it once")
+            "outcome-unknown", "Outcome unknown", status: 503,
+            "\(reason). It may have been created: retry with the ID '\(name)', which creates it only once")
     }
 }

@@ -42,13 +42,13 @@ extension ShardProxy {
         var page = MetricsPage()
         let figures = shards.map { (labels: ["shard": $0.shard.name] as MetricsPage.Labels, figures: $0.figures) }
         page.gauges(
-            "flotilla_proxy_shard_up", "1 where a node of the shard can be asked.",
+            "flotilla_proxy_shard_up", "1 if a node of the shard is available, by shard.",
             figures.map { ($0.labels, $0.figures.isUp ? 1 : 0) })
         page.gauges(
-            "flotilla_proxy_nodes_up", "Nodes that say that they are ready.",
+            "flotilla_proxy_nodes_up", "Ready nodes, by shard.",
             figures.map { ($0.labels, UInt64($0.figures.nodesUp.count { $0 })) })
         page.family(
-            "flotilla_proxy_requests_total", .counter, "Requests to shards, by what came of them.",
+            "flotilla_proxy_requests_total", .counter, "Requests to shards, by shard and outcome.",
             figures.flatMap { labels, figures -> [MetricsPage.Sample] in
                 let name = labels[0].value
                 return [
@@ -59,10 +59,11 @@ extension ShardProxy {
         let counts = counts.withLock { $0 }
         page.counter(
             "flotilla_proxy_moved_creations_total",
-            "Creations that went to another shard, since theirs did not answer.",
+            "Creations that failed over to another shard.",
             counts.movedCreations)
         page.counter(
-            "flotilla_proxy_partial_answers_total", "Lists and counts that lacked a shard.", counts.partialAnswers)
+            "flotilla_proxy_partial_answers_total", "List and count responses that omitted a shard.",
+            counts.partialAnswers)
         return page.text
     }
 }

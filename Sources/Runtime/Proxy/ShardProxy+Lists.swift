@@ -10,7 +10,7 @@ extension ShardProxy {
         var place = MergedPlace(of: shards.map(\.shard.name))
         if isPaged, let text = request.text("after") {
             guard let known = MergedPlace(text, shards: shards.map(\.shard.name)) else {
-                throw .badRequest("after=\(text) is not where a page begins; take 'next' of the page before it")
+                throw .badRequest("after=\(text) is not a valid pagination cursor; use 'next' from the previous page")
             }
             place = known
         }

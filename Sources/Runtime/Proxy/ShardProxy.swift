@@ -39,7 +39,7 @@ package final class ShardProxy: Sendable {
             return try await answer(request)
         } catch {
             let problem: Problem =
-                Task.isCancelled ? .unavailable("this proxy is about to stop; ask another one") : error
+                Task.isCancelled ? .unavailable("this proxy is shutting down; use another one") : error
             if problem.retryAfter != nil, request.wantsEvents { return .retryingEvents(problem.detail) }
             return .problem(problem)
         }
@@ -48,7 +48,7 @@ package final class ShardProxy: Sendable {
     private func answer(_ request: HTTPRequest) async throws(Problem) -> HTTPResponse {
         guard request.list("via")?.contains(name) != true else {
             throw Problem(
-                "loop", "The request came back", status: 508, "a shard of this proxy has the proxy's own address")
+                "loop", "Proxy loop", status: 508, "a shard of this proxy has the proxy's own address")
         }
         let route = ProxyRoute(request.method, request.segments)
         switch route {
@@ -69,7 +69,7 @@ package final class ShardProxy: Sendable {
             return try await passOn(inner, to: shard)
         case .unknown:
             throw .notFound(
-                "this proxy has nothing at \(request.path): what a single deployment keeps, such as its nodes, is at "
+                "this proxy has no route \(request.path): resources of a single fleet are at paths such as "
                     + "/shards/NAME/v1/nodes")
         }
     }
@@ -133,7 +133,7 @@ package final class ShardProxy: Sendable {
     func isThere(_ look: ShardRequest, in place: String) async throws(Problem) -> Bool {
         let answer: OutgoingAnswer
         do throws(ShardFailure) { answer = try await client(place).send(look) } catch {
-            throw .shardUnavailable(error, "it may have what is asked for, from before shards were added")
+            throw .shardUnavailable(error, "it may have the resource from before shards were added")
         }
         if answer.status == 404 { return false }
         guard (200...299).contains(answer.status) else { throw Problem(answer, from: place) }
@@ -143,32 +143,32 @@ package final class ShardProxy: Sendable {
     func passOn(_ request: ShardRequest, to shard: ShardClient) async throws(Problem) -> HTTPResponse {
         do throws(ShardFailure) { return HTTPResponse(try await shard.send(request)) } catch {
             guard request.isRepeatable || !error.mayHaveArrived else { throw .outcomeUnknown(error) }
-            throw .shardUnavailable(error, "ask again later")
+            throw .shardUnavailable(error, "try again later")
         }
     }
 }
 
 extension Problem {
     static func shardUnavailable(_ failure: ShardFailure, _ remark: String) -> Problem {
-        Problem("shard-unavailable", "A shard does not answer", status: 503, "\(failure.message); \(remark)")
+        Problem("shard-unavailable", "A shard is unavailable", status: 503, "\(failure.message); \(remark)")
     }
 
     /// For what may not be sent again without a thought.
     static func outcomeUnknown(_ failure: ShardFailure) -> Problem {
         Problem(
-            "outcome-unknown", "Nobody knows whether it was done", status: 502,
-            "\(failure.message), and may have done what was asked: look before you ask again")
+            "outcome-unknown", "Outcome unknown", status: 502,
+            "\(failure.message), and may have executed the request: check before you retry")
     }
 
     static func allShardsFailed(_ detail: String) -> Problem {
-        Problem("all-shards-failed", "No shard answers", status: 503, detail)
+        Problem("all-shards-failed", "All shards are unavailable", status: 503, detail)
     }
 
     /// What a shard has said, where its answer cannot be passed on as it is.
     init(_ answer: OutgoingAnswer, from shard: String) {
         let value = try? JSONValue(parsing: answer.body)
         self.init(
-            "shard-refused", value?["title"]?.text ?? "A shard has refused it", status: answer.status,
+            "shard-refused", value?["title"]?.text ?? "A shard rejected the request", status: answer.status,
             "shard \(shard): " + (value?["detail"]?.text ?? "status \(answer.status)"))
         challenge = answer.header("www-authenticate")
     }

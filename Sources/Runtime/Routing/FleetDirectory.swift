@@ -75,7 +75,7 @@ package final class FleetDirectory: Sendable {
         while !read({ $0.slots.hasHomes }) {
             guard loop.now < deadline else {
                 throw WorkflowError(
-                    .unavailable, "this node has not heard yet where workflows run; ask another one, or again")
+                    .unavailable, "this node has not learned yet where workflows run; retry, or use another node")
             }
             try await loop.sleep(for: .milliseconds(50))
         }

@@ -25,7 +25,7 @@ extension WorkflowRouter {
         let group = try await perform(LocateRun(id: id), on: id).group
         let reserved = try await perform(ReserveRun(id: newID, runID: request.runID, group: group), on: newID)
         guard reserved.group == group else {
-            throw WorkflowError(.conflict, "workflow id '\(newID)' belongs to run \(reserved.runID); choose another id")
+            throw WorkflowError(.conflict, "workflow ID '\(newID)' belongs to run \(reserved.runID); choose another ID")
         }
         // It may be the same fork's, which was cut off.
         (request.runID, request.group) = (reserved.runID, group)

@@ -30,7 +30,7 @@ extension WorkflowRouter {
             }
         }
         guard unavailable.count < groups.count else {
-            throw WorkflowError(.unavailable, "none of the \(groups.count) clusters answers; ask again")
+            throw WorkflowError(.unavailable, "none of the \(groups.count) clusters responds; try again")
         }
         return WorkflowVersions(
             versions: known.sorted { $0.key < $1.key }.map(\.value), unavailable: unavailable)

@@ -15,7 +15,7 @@ extension NodeCore {
             throw NodeError(.stopped, error.message)
         }
         guard answer.code != 0 else { return }
-        let message = String(decoding: answer.body, as: UTF8.self)
+        let message = answer.refusalText
         switch ManagementStateMachine.Refusal(rawValue: answer.code) {
         case .unknownCluster: throw NodeError(.unknownCluster, message)
         case .unknownNode: throw NodeError(.unknownNode, message)

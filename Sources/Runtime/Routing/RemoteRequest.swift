@@ -145,7 +145,7 @@ package enum ReplyEnvelope: Hashable {
             default: try reader.skip()
             }
         }
-        throw WireError(.invalidValue, "a reply says nothing that this version knows; upgrade this node")
+        throw WireError(.invalidValue, "a reply is unknown to this version; upgrade this node")
     }
 }
 
@@ -161,7 +161,9 @@ extension ReplyEnvelope {
         }
         guard let code = WorkflowRefusal(rawValue: code) else {
             return .failed(
-                RemoteFailure(WorkflowError(.unexpectedAnswer, "refused for a reason of a newer version: \(reason)")))
+                RemoteFailure(
+                    WorkflowError(.unexpectedAnswer, "rejected for a reason that only a newer version knows: \(reason)")
+                ))
         }
         return .refused(code, reason)
     }

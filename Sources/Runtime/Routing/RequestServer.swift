@@ -62,8 +62,8 @@ package final class RequestServer: Sendable {
                     RemoteFailure(
                         WorkflowError(
                             .resultTooLarge,
-                            "the answer takes \(reply.count) bytes, of \(NodeCore.requestBytesMax) at most between nodes: "
-                                + "ask a node of the run's own cluster, or page by page"))
+                            "the response has \(reply.count) bytes, and the limit between nodes is "
+                                + "\(NodeCore.requestBytesMax): use a node of the run's own cluster, or paginate"))
                 ).encoded
         }
         question.answer(reply)

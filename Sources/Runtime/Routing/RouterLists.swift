@@ -20,7 +20,7 @@ extension WorkflowRouter {
         let limit = max(1, min(limit, WorkflowLimits.listLimitMax))
         guard var place = ListPlace(after) else {
             throw WorkflowError(
-                .invalidPage, "'\(after ?? "")' is not where a page begins; take 'next' of the page before it")
+                .invalidPage, "'\(after ?? "")' is not a valid pagination cursor; use 'next' from the previous page")
         }
         let groups = try await workflowGroups(for: filter)
         let start = place
@@ -47,7 +47,7 @@ extension WorkflowRouter {
             }
         }
         guard !parts.isEmpty else {
-            throw WorkflowError(.unavailable, "none of the \(groups.count) clusters answers; ask again")
+            throw WorkflowError(.unavailable, "none of the \(groups.count) clusters responds; try again")
         }
         page.asOf = parts.map(\.reply.asOf).min() ?? 0
         var taken = Array(repeating: 0, count: parts.count)
@@ -100,7 +100,7 @@ extension WorkflowRouter {
             }
         }
         guard count.unavailable.count < groups.count else {
-            throw WorkflowError(.unavailable, "none of the \(groups.count) clusters answers; ask again")
+            throw WorkflowError(.unavailable, "none of the \(groups.count) clusters responds; try again")
         }
         return count
     }

@@ -13,7 +13,7 @@ extension WorkflowRouter {
         of id: String, as type: Output.Type, timeout: Duration?
     ) async throws -> Output {
         guard let outcome = try await outcome(of: id, timeout: timeout) else {
-            throw WorkflowError(.timedOut, "workflow '\(id)' has not ended in time; it goes on")
+            throw WorkflowError(.timedOut, "timed out waiting for workflow '\(id)'; it is still running")
         }
         return try outcome.value(of: id, as: type)
     }

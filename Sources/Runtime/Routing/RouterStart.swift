@@ -228,7 +228,7 @@ extension WorkflowRouter {
                     hops += 1
                     group = other
                     guard hops < 3 else {
-                        try await pause(&placed.search, because: "workflow '\(id)' is on its way to \(other)")
+                        try await pause(&placed.search, because: "workflow '\(id)' is moving to \(other)")
                         break attempts
                     }
                 case .refused(let code, let reason):
@@ -287,7 +287,7 @@ extension WorkflowRouter {
                     try await pause(&placed.search, because: error.message)
                 } catch let error as GroupError {
                     // The management group has no leader for now, or more to do than it takes.
-                    try await pause(&placed.search, because: "no cluster can be made: \(error.message)")
+                    try await pause(&placed.search, because: "cannot create a cluster: \(error.message)")
                 }
                 placed.isStale = true
             case .nowhere(let reason):

@@ -25,7 +25,9 @@ extension WorkflowRouter {
         let outcome = try await self.update(id, name: update.name, input: bytes, updateID: updateID, timeout: timeout)
         switch outcome {
         case nil:
-            throw WorkflowError(.timedOut, "workflow '\(id)' has not answered '\(updateID)' in time; it goes on")
+            throw WorkflowError(
+                .timedOut,
+                "timed out waiting for workflow '\(id)' to reply to '\(updateID)'; the update is still pending")
         case .rejected(let failure)?:
             throw WorkflowError(.rejected, "workflow '\(id)' rejected '\(updateID)': \(failure)", failure: failure)
         case .replied(let output)?:

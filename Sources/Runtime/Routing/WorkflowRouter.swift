@@ -73,7 +73,7 @@ package struct WorkflowRouter: Sendable {
                     hops += 1
                     // Two that send to each other: it is on its way.
                     guard hops < 3 else {
-                        try await pause(&search, because: "workflow '\(id)' is on its way to \(other)")
+                        try await pause(&search, because: "workflow '\(id)' is moving to \(other)")
                         break visit
                     }
                 case .unknown(let reason):
@@ -130,7 +130,8 @@ package struct WorkflowRouter: Sendable {
             case .value(let reply): return reply
             case .failed(let error): throw error
             case .elsewhere, .unknown:
-                throw WorkflowError(.unexpectedAnswer, "\(group) speaks of a run, and was asked about all")
+                throw WorkflowError(
+                    .unexpectedAnswer, "\(group) sent a reply about one run to a request about all runs")
             case .refused(_, let reason): throw WorkflowError(.unavailable, reason)
             case .unknownOutcome(let reason):
                 guard type(of: request).isRepeatable else { throw WorkflowError(.unavailable, reason) }
@@ -174,7 +175,7 @@ package struct WorkflowRouter: Sendable {
         case .value(let reply): return Request.typed(reply)
         case .failed(let error): throw error
         case .elsewhere, .unknown, .refused:
-            throw WorkflowError(.unexpectedAnswer, "\(node) speaks of a run, and was asked about itself")
+            throw WorkflowError(.unexpectedAnswer, "\(node) sent a reply about a run to a request about the node")
         case .notHere(let reason), .unknownOutcome(let reason): throw WorkflowError(.unavailable, reason)
         }
     }
@@ -208,7 +209,7 @@ package struct WorkflowRouter: Sendable {
             case .refused(let code, let reason): return .refused(code, reason)
             }
         } catch {
-            return .failed(WorkflowError(.unexpectedAnswer, "the answer of \(node) makes no sense here: \(error)"))
+            return .failed(WorkflowError(.unexpectedAnswer, "cannot decode the response of \(node): \(error)"))
         }
     }
 

@@ -58,6 +58,8 @@ public enum WorkflowRefusal: UInt32, Sendable {
 }
 
 /// A refusal with its words. A refused command changed nothing.
+///
+/// Client sessions keep the message, so it is replicated state: see `StoredWording`.
 package struct Refused: Error, Hashable {
     package var code: WorkflowRefusal
     package var message: String

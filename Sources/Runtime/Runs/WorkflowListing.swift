@@ -57,7 +57,7 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
         owner = run.owner
         worker = run.worker
         parkedReason = run.parkedReason
-        reason = (run.intervention ?? run.cancellation)?.reason
+        reason = run.interventionReason ?? run.cancellation?.reason
         cancelRequestedAt = run.cancellation?.requestedAt
         attributes = run.attributes.texts
         execution = run.execution

@@ -55,18 +55,18 @@ public struct WorkflowWait: Hashable, Codable, Sendable {
 
 extension WorkflowWait: CustomStringConvertible {
     public var description: String {
-        let limit = until.map { ", until \(WallTime(nanoseconds: $0).rfc3339) at most" } ?? ""
+        let limit = until.map { ", at the latest until \(WallTime(nanoseconds: $0).rfc3339)" } ?? ""
         switch reason {
         case .retry:
-            let next = until.map { ", is tried again at \(WallTime(nanoseconds: $0).rfc3339)" } ?? ""
+            let next = until.map { ", next attempt at \(WallTime(nanoseconds: $0).rfc3339)" } ?? ""
             return "step '\(name)' has failed \(attempts ?? 0) times\(next): \(failure?.description ?? "")"
         case .sleep: return "sleeps until \(WallTime(nanoseconds: until ?? 0).rfc3339) ('\(name)')"
         case .signal: return "waits for signal '\(name)'\(limit)"
         case .update: return "waits for update '\(name)'\(limit)"
         case .awakeable: return "waits for awakeable '\(name)' to be completed\(limit)"
         case .condition: return "waits for condition '\(name)'\(limit)"
-        case .child: return "has child '\(name)', which has not ended"
-        case .delivery: return "what it told '\(name)' has not arrived there"
+        case .child: return "waits for child '\(name)'"
+        case .delivery: return "its message to '\(name)' has not been delivered"
         case .paused: return "is paused" + (name.isEmpty ? "" : ": \(name)")
         case .noNode: return "no live node has \(name); start a node that registers it"
         }
@@ -82,7 +82,7 @@ extension Run {
         guard !status.isFinished else { return [] }
         var waits: [WorkflowWait] = []
         if status == .paused {
-            waits.append(WorkflowWait(.paused, intervention?.reason ?? "", since: intervention?.requestedAt))
+            waits.append(WorkflowWait(.paused, interventionReason ?? "", since: intervention?.requestedAt))
         }
         if status == .parked { waits.append(WorkflowWait(.noNode, "\(type)")) }
         for (key, attempts) in attempts.sorted() {

@@ -30,7 +30,7 @@ package struct RemoteFailure: Hashable {
                 }
             (kind, self.code, message) = (.workflow, code.rawValue, error.message)
         case is CancellationError:
-            (kind, code, message) = (.workflow, WorkflowError.Code.stopped.rawValue, "the node stops")
+            (kind, code, message) = (.workflow, WorkflowError.Code.stopped.rawValue, "the node is shutting down")
         default:
             (kind, code) = (.workflow, WorkflowError.Code.unexpectedAnswer.rawValue)
             message = "\(error)"

@@ -160,6 +160,9 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
 }
 
 extension WorkflowFailure {
+    /// Whether it records a `WorkflowError`.
+    package var isOfFlotilla: Bool { type.hasPrefix("WorkflowError.") }
+
     /// What is recorded of an error: its type's name and its description, cut at
     /// `WorkflowLimits.failureMessageBytesMax`.
     package init(_ error: any Error) {

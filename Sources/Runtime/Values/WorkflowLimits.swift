@@ -109,15 +109,16 @@ extension WorkflowLimits {
     package static func checkID(_ id: String) throws {
         guard !id.isEmpty, id.utf8.count <= workflowIDBytesMax else {
             throw WorkflowError(
-                .invalidName, "a workflow id has 1 to \(workflowIDBytesMax) bytes, this one \(id.utf8.count)")
+                .invalidName, "a workflow ID must have 1 to \(workflowIDBytesMax) bytes, got \(id.utf8.count)")
         }
         guard id != ".", id != ".." else {
             throw WorkflowError(
-                .invalidName, "'\(id)' can be no part of a URL, so that nothing could ask for it; choose another id")
+                .invalidName, "'\(id)' cannot be part of a URL; choose another ID")
         }
         guard !ExecutionID.isFormer(id) else {
             throw WorkflowError(
-                .invalidName, "'\(id)' ends in '~' and a number, as the ids of former executions do; choose another id")
+                .invalidName,
+                "'\(id)' ends in '~' and a number, which is reserved for earlier executions; choose another ID")
         }
     }
 }

@@ -49,7 +49,7 @@ public struct Workflow<Input: Codable & Sendable, Output: Codable & Sendable>: R
             } catch {
                 throw WorkflowError(
                     .undecodableInput,
-                    "the input is not what \(type) takes (\(Input.self)): \(error)")
+                    "the input of \(type) cannot be decoded as \(Input.self): \(error)")
             }
             return try encodeValue(try await body(input, context), "the output of \(type)")
         }
@@ -105,6 +105,6 @@ package func encodeValue<Value: Encodable>(
     do {
         return isCompared ? try JSONCoding.encodeOrdered(value) : try JSONCoding.encode(value)
     } catch {
-        throw WorkflowError(.unencodable, "\(what()) cannot be written as JSON: \(error)")
+        throw WorkflowError(.unencodable, "\(what()) cannot be encoded as JSON: \(error)")
     }
 }

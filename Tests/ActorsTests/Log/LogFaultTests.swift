@@ -81,6 +81,6 @@ import Testing
         let store = DiskLogStore(directory: directory, fileSystem: PosixFileSystem())
         let error = try #require(throws: LogError.self) { try store.open() }
         #expect(error.code == .ioFailed && error.message.contains(directory), "\(error)")
-        #expect(error.message.contains("must be able to read and write there"), "\(error)")
+        #expect(error.message.contains("needs read and write permission"), "\(error)")
     }
 }

@@ -129,7 +129,7 @@ import Testing
         let stray = path(large("z"))
         for name in [stray, stray + ".tmp"] { try files.open(name, create: true).write([1, 2, 3], at: 0) }
         let report = try StorageVerification.run(on: "/data", files: files)
-        #expect(report.problems.isEmpty && report.notes.count == 1 && report.notes[0].contains("1 files of payloads"))
+        #expect(report.problems.isEmpty && report.notes.count == 1 && report.notes[0].contains("1 payload files"))
         _ = try open()
         #expect(payloadFiles == [path(large("k"))])
     }

@@ -123,7 +123,7 @@ import Testing
                 last += 1
             } catch let failure { error = failure }
         }
-        #expect(error?.code == .diskFull && error?.message.contains("make room on that disk") == true)
+        #expect(error?.code == .diskFull && error?.message.contains("free space on that disk") == true)
         #expect(error?.message.contains("/data/log/0000000") == true, "\(error!)")
         for _ in 0..<3 {
             #expect(throws: LogError.self) { try store.write(LogBatch(.of(1, [sampleEntry(last + 1)]))) }

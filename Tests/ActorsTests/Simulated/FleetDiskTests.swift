@@ -49,7 +49,7 @@ import Testing
             _ = try await group.propose([Journal.operation(1)], ownerEpoch: 0)
             Self.fill(fleet, node)
             let outcome = try await Self.proposeUntilRefused(fleet, on: node, from: 2)
-            #expect(outcome.error.message.contains("make room on that disk"), "\(outcome.error)")
+            #expect(outcome.error.message.contains("free space on that disk"), "\(outcome.error)")
             try await group.barrier()
             #expect(try await group.report().stopReason == nil)
             fleet.world.disk(of: node).capacity = nil

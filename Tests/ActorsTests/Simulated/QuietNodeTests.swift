@@ -116,7 +116,7 @@ import Testing
             }
             #expect(longest.withLock { $0 } < .seconds(1), "seed \(fleet.world.seed)")
             let own = Set(warnings.withLock { $0.filter { $0.hasPrefix("\(follower): ") } })
-            #expect(own == ["\(follower): this node's loop stood still"], "seed \(fleet.world.seed)")
+            #expect(own == ["\(follower): this node's event loop stalled"], "seed \(fleet.world.seed)")
         }
     }
 

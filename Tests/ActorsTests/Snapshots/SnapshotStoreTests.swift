@@ -137,7 +137,7 @@ import Testing
         _ = try store { try $0.open(for: RecoveredLog()) }
         files.state.withLock { $0.capacity = 40 }
         let error = #expect(throws: LogError.self) { try store { try $0.save(sampleState(65), as: sampleID(5)) } }
-        #expect(error?.code == .diskFull && error?.message.contains("make room on that disk") == true)
+        #expect(error?.code == .diskFull && error?.message.contains("free space on that disk") == true)
         #expect(files.contents.isEmpty)
         files.state.withLock { $0.capacity = nil }
         _ = try store { try $0.save(sampleState(65), as: sampleID(5)) }

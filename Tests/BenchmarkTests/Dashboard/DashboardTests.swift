@@ -41,13 +41,13 @@ struct DashboardTests {
             for width: Int64 in [360, 1_280] {
                 try await browser.show(width: width, isDark: width == 360)
                 for (page, text) in [
-                    ("", "'\(Self.markup)' is no word"), ("", "there is no place for it"),
+                    ("", "unknown word '\(Self.markup)'"), ("", "it cannot be placed"),
                     ("runs?type=sample_words", Self.markup),
-                    ("run/\(run)", "waits for signal 'word'"), ("run/fails", "'\(Self.markup)' is no word"),
+                    ("run/\(run)", "waits for signal 'word'"), ("run/fails", "unknown word '\(Self.markup)'"),
                     ("schedules", "30 2 * * *"), ("objects/counter/\(run)", "Latest keys of counter"),
-                    ("jobs", "There are none."), ("services", "not as wanted"),
-                    ("services/nowhere", "there is no place for it"),
-                    ("workers", "There are none."), ("versions", "order_processing"),
+                    ("jobs", "No jobs."), ("services", "degraded"),
+                    ("services/nowhere", "it cannot be placed"),
+                    ("workers", "No workers."), ("versions", "order_processing"),
                 ] {
                     try await browser.open("http://\(address)/#/\(page)")
                     try await browser.wait(says: text)
@@ -85,7 +85,7 @@ struct DashboardTests {
             try await desk.cluster.spawn(owner)
             try await desk.cluster.waitUntilReady(owner)
             await desk.cluster.kill(watched)
-            try await browser.wait(says: "Not up to date since")
+            try await browser.wait(says: "Not updated since")
             let links = try await browser.evaluate("document.querySelectorAll('#notice a').length")
             #expect(links == 2)
             try await desk.cluster.spawn(watched)
@@ -120,7 +120,7 @@ struct DashboardTests {
             try await desk.flotilla("workflow", "signal", "former", "word", "--value", "\"told\"")
             let address = await desk.cluster.api(2).address
             try await browser.open("http://\(address)/#/runs?type=sample_words")
-            try await browser.press("Start one")
+            try await browser.press("Start a run")
             // As the last run of the type has it.
             try await browser.wait(for: "document.querySelector('dialog [name=input]').value.includes('step:a')")
             try await browser.fill("input", "[\"step:a\"")
@@ -182,7 +182,7 @@ struct DashboardTests {
                 try await browser.wait(says: "waits for signal 'word'")
                 try await browser.wait(for: "document.querySelectorAll('main button').length > 3")
                 try await browser.evaluate("sessionStorage.setItem('token', 'flt_unknown'); location.reload()")
-                try await browser.wait(says: "Who are you?")
+                try await browser.wait(says: "Sign in with a token")
                 try await browser.fill("token", String(made.output.prefix { !$0.isWhitespace }))
                 try await browser.press("Sign in")
                 try await browser.wait(says: "ann (reader)")

@@ -84,7 +84,7 @@ import Testing
         let error = #expect(throws: CertificateError.self) {
             try authority.issue(.node(1), days: 365, now: time(days: 3_650))
         }
-        #expect(error?.description.contains("ended on 2036-12-29") == true, "\(error?.description ?? "")")
+        #expect(error?.description.contains("expired on 2036-12-29") == true, "\(error?.description ?? "")")
     }
 
     @Test("a certificate is to be renewed in its last thirty days")
@@ -103,7 +103,7 @@ import Testing
         #expect(throws: CertificateError("node-1 may not sign certificates")) {
             try CertificateAuthority(certificate: node.certificate, key: node.key)
         }
-        #expect(throws: CertificateError("the key is another one than that of Flotilla CA 1")) {
+        #expect(throws: CertificateError("the key does not match the certificate of Flotilla CA 1")) {
             try CertificateAuthority(certificate: authority.certificate, key: node.key)
         }
     }

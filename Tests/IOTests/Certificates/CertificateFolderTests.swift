@@ -38,7 +38,7 @@ import Testing
             let error = #expect(throws: CertificateError.self) {
                 try folder.write([.init("a", [2]), .init("b", [2])], overwrites: false)
             }
-            #expect(error?.description == "\(folder.path)/b is there already; --overwrite replaces it")
+            #expect(error?.description == "\(folder.path)/b already exists; pass --overwrite to replace it")
             #expect(try PosixFileSystem().list(folder.path) == ["b"])
             #expect(try folder.read("b") == [1])
             try folder.write([.init("a", [2]), .init("b", [2])], overwrites: true)
@@ -51,16 +51,16 @@ import Testing
     func authority() throws {
         try withFolder { folder in
             let missing = #expect(throws: CertificateError.self) { try folder.authority() }
-            #expect(missing?.description.hasPrefix("there is no \(folder.path)/ca.crt: ") == true)
+            #expect(missing?.description.hasPrefix("\(folder.path)/ca.crt does not exist: ") == true)
             let authority = try CertificateAuthority(cluster: 5, now: .now)
             try folder.write(try folder.files("ca", authority.certificate, authority.key), overwrites: false)
             #expect(try folder.authority().cluster == 5)
             try folder.write([.init("ca.key", Array("nonsense".utf8))], overwrites: true)
             let damaged = #expect(throws: CertificateError.self) { try folder.authority() }
-            #expect(damaged?.description.hasPrefix("\(folder.path)/ca.key: there is no private key") == true)
+            #expect(damaged?.description.hasPrefix("\(folder.path)/ca.key: no PEM private key") == true)
             unlink(folder.path(of: "ca.key"))
             let keyless = #expect(throws: CertificateError.self) { try folder.authority() }
-            #expect(keyless?.description.hasPrefix("there is no \(folder.path)/ca.key: ") == true)
+            #expect(keyless?.description.hasPrefix("\(folder.path)/ca.key does not exist: ") == true)
         }
     }
 

@@ -18,12 +18,12 @@ import Testing
     @Test(
         "what is more than a name is refused with the form that works",
         arguments: [
-            ("https://db1.example.com:8001/x", "write db1.example.com"),
-            ("db1.example.com:7001", "write db1.example.com"),
-            ("10.0.0.1:7001", "write 10.0.0.1"), ("[fd00::1]:7001", "write fd00::1"), ("[fd00::1]", "write fd00::1"),
-            ("fe80::1%eth0", "write fe80::1"), ("10.0.0.0/8", "write 10.0.0.0"),
-            ("db1.example.com.", "write db1.example.com"),
-            ("http://ann:secret@db1/", "write db1"),
+            ("https://db1.example.com:8001/x", "use db1.example.com"),
+            ("db1.example.com:7001", "use db1.example.com"),
+            ("10.0.0.1:7001", "use 10.0.0.1"), ("[fd00::1]:7001", "use fd00::1"), ("[fd00::1]", "use fd00::1"),
+            ("fe80::1%eth0", "use fe80::1"), ("10.0.0.0/8", "use 10.0.0.0"),
+            ("db1.example.com.", "use db1.example.com"),
+            ("http://ann:secret@db1/", "use db1"),
         ])
     func surrounded(text: String, form: String) {
         let error = #expect(throws: CertificateError.self) { try HostName(text) }
@@ -33,7 +33,7 @@ import Testing
     @Test(
         "what is neither a name nor an address is refused with the reason",
         arguments: [
-            ("*.example.com", "stands for many machines"), ("bücher.de", "xn--"), ("10.0.0.256", "neither"),
+            ("*.example.com", "matches many machines"), ("bücher.de", "xn--"), ("10.0.0.256", "neither"),
             ("10.0.1", "neither"),
             ("", "neither"), (".", "neither"), ("a..b", "neither"), ("-a", "neither"), ("a-", "neither"),
             ("a b", "neither"),

@@ -29,6 +29,8 @@ struct LineWriterTests {
         close(key)
         await writer.flush(within: .seconds(60))
         #expect(
-            texts.withLock { $0 } == ["first\n", half + half + "3 lines were left out: nobody took them\n"])
+            texts.withLock { $0 } == [
+                "first\n", half + half + "3 log lines were dropped because the reader was too slow\n",
+            ])
     }
 }

@@ -54,12 +54,12 @@ struct OptionFileTests {
     @Test(
         "what cannot be understood is named with its line",
         arguments: [
-            ("id = 1\nlistn = a", "f, line 2: there is no option 'listn'; the nearest is 'listen'"),
-            ("keep_finished = 1d", "f, line 1: there is no option 'keep_finished'; the nearest is 'keep-finished'"),
-            ("\r\n\r\nlisten a", "f, line 3: write NAME = VALUE"),
+            ("id = 1\nlistn = a", "f, line 2: unknown option 'listn'; did you mean 'listen'?"),
+            ("keep_finished = 1d", "f, line 1: unknown option 'keep_finished'; did you mean 'keep-finished'?"),
+            ("\r\n\r\nlisten a", "f, line 3: expected NAME = VALUE"),
             ("id =", "f, line 1: id needs a value: id = N"),
-            ("id = 1\nid = 2", "f, line 2: id stands already in f, line 1"),
-            ("memory = yes", "f, line 1: memory is true or false, not 'yes'"),
+            ("id = 1\nid = 2", "f, line 2: id is already set in f, line 1"),
+            ("memory = yes", "f, line 1: memory must be true or false, not 'yes'"),
         ])
     func errors(file: String, message: String) {
         #expect(throws: UsageError("tool run", message)) { try options(file: file) }

@@ -49,10 +49,13 @@ struct OptionParserTests {
             (["order", "--nonsense"], "unknown option --nonsense"),
             (["order", "--nonsense=3"], "unknown option --nonsense"),
             (["order", "-x"], "unknown option -x"),
+            (["order", "--inptu", "1"], "unknown option --inptu; did you mean --input?"),
+            (["order", "-wait"], "unknown option -wait; did you mean --wait?"),
+            (["order", "--inp=1"], "unknown option --inp; did you mean --input?"),
             (["order", "--id"], "--id needs a value: --id N"),
             (["order", "--id", "--wait"], "--id needs a value: --id N"),
             (["order", "--wait=1"], "--wait takes no value"),
-            (["order", "--id", "1", "--id", "2"], "--id stands there twice"),
+            (["order", "--id", "1", "--id", "2"], "--id is given twice"),
             ([], "TYPE is missing"),
             (["order", "more"], "unexpected argument more"),
         ])
@@ -93,6 +96,37 @@ struct OptionParserTests {
             try text.number("id", in: 1...9)
         }
         #expect(try parsed.number("input", in: 1...9) == nil)
+    }
+
+    @Test("an alias sets the same option, and a hidden option is accepted but neither listed nor suggested")
+    func aliasesAndHiddenOptions() throws {
+        let command = CommandDescription(
+            "tool", summary: "Runs.",
+            options: [.value("timeout", "N", "a limit").alias("time-limit"), .flag("secret", "unused").hidden])
+        let parsed = try #require(try command.parse(["--time-limit", "3", "--secret"]))
+        #expect(parsed.string("timeout") == "3" && parsed.has("secret"))
+        #expect(throws: UsageError("tool", "--time-limit is given twice")) {
+            try command.parse(["--timeout=1", "--time-limit=2"])
+        }
+        #expect(throws: UsageError("tool", "unknown option --secrt")) { try command.parse(["--secrt"]) }
+        #expect(command.help.contains("a limit (alias: --time-limit)") && !command.help.contains("secret"))
+    }
+
+    @Test("the help groups options under headings, wraps long text, and gives a long term a line of its own")
+    func helpLayout() {
+        let words = Array(repeating: "word", count: 20)
+        let command = CommandDescription(
+            "tool", summary: "Runs.",
+            options: [
+                .flag("a", words.joined(separator: " ")).under("Late"), .flag("b", "first"),
+                .value("c", String(repeating: "X", count: 30), "below").under("Late"),
+            ])
+        #expect(
+            command.help.split(separator: "\n").dropFirst(2).map(String.init) == [
+                "Options:", "  --b     first", "  --help  show this text", "Late:",
+                "  --a     " + words.prefix(18).joined(separator: " "), "          word word",
+                "  --c " + String(repeating: "X", count: 30), "          below",
+            ])
     }
 
     @Test("the help text has the usage and a line for each option")

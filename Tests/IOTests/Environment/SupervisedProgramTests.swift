@@ -81,7 +81,7 @@ import Testing
             try await SupervisedProgram.run(
                 ["/bin/sh", "-c", greedy], memory: 50_000_000, patience: { .zero }, output: { _ in })
         }
-        #expect(error.map { "\($0)".contains("50000000 bytes of memory") } == true)
+        #expect(error.map { "\($0)".contains("memory limit of 50000000 bytes") } == true)
     }
 
     @Test("what it has started ends with it, though it holds the output open")

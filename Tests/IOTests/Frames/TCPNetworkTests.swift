@@ -115,7 +115,7 @@ final class Recorder: FrameConnectionDelegate, Sendable {
                     _ = try await listen(network, loop, on: text, Recorder())
                 }
                 #expect(error?.code == .invalidAddress)
-                #expect(error?.message.contains("write host:port") == true)
+                #expect(error?.message.contains("expected host:port") == true)
             }
         }
     }

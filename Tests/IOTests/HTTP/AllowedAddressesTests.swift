@@ -53,9 +53,9 @@ import Testing
             "", "10", "10.0.0.0/", "10.0.0.0/33", "10.0.0.0/8/8", "10.0.0.0/-1", "::/129", "internal", "10.0.0.0/a",
         ] {
             let error = #expect(throws: NetworkError.self) { try AllowedAddresses([text]) }
-            #expect(error?.message.contains("write it as 10.0.0.0/8") == true, "\(text): \(error as Any)")
+            #expect(error?.message.contains("such as 10.0.0.0/8") == true, "\(text): \(error as Any)")
         }
         let error = #expect(throws: NetworkError.self) { try AllowedAddresses(["10.1.2.3/8"]) }
-        #expect(error?.message.contains("write the first address of the range") == true)
+        #expect(error?.message.contains("use the first address of the range") == true)
     }
 }

@@ -27,16 +27,16 @@ import Testing
         let cases: [(certificate: String, key: String, ca: String, code: TLSCredentialsError.Code, says: String)] = [
             ("none.crt", "node.key", "ca.crt", .unreadable, "none.crt cannot be read: No such file or directory"),
             (".", "node.key", "ca.crt", .unreadable, "is not a file of certificates or keys"),
-            ("empty.crt", "node.key", "ca.crt", .notPEM, "empty.crt has no certificate in PEM"),
-            ("node.key", "node.key", "ca.crt", .notPEM, "node.key has no certificate in PEM"),
+            ("empty.crt", "node.key", "ca.crt", .notPEM, "empty.crt contains no PEM certificate"),
+            ("node.key", "node.key", "ca.crt", .notPEM, "node.key contains no PEM certificate"),
             ("cut.crt", "node.key", "ca.crt", .notPEM, "certificate 1 in \(directory)/cut.crt is damaged"),
-            ("node.crt", "node.crt", "ca.crt", .notPEM, "node.crt has no sound key in PEM"),
+            ("node.crt", "node.crt", "ca.crt", .notPEM, "node.crt contains no valid PEM key"),
             ("node.crt", "none.key", "ca.crt", .unreadable, "none.key cannot be read"),
             ("node.crt", "open.key", "ca.crt", .exposedKey, "chmod 600 \(directory)/open.key"),
             ("node.crt", "locked.key", "ca.crt", .encryptedKey, "locked.key has a password"),
             ("node.crt", "rsa.key", "ca.crt", .foreignKey, "rsa.key does not belong to the certificate"),
-            ("node.crt", "node.key", "empty.crt", .notPEM, "empty.crt has no certificate in PEM"),
-            ("weak.crt", "weak.key", "ca.crt", .refused, "key too small; make a key of 2048 bits"),
+            ("node.crt", "node.key", "empty.crt", .notPEM, "empty.crt contains no PEM certificate"),
+            ("weak.crt", "weak.key", "ca.crt", .refused, "key too small; use a key of 2048 bits"),
         ]
         for (certificate, key, ca, code, says) in cases {
             let error = #expect(throws: TLSCredentialsError.self) { try load(directory, certificate, key, ca) }

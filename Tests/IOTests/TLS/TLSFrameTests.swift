@@ -50,7 +50,7 @@ private final class Peer: FrameConnectionDelegate, Sendable {
     func plainClient() async throws {
         try await meet(settings("node"), nil) { near, far in
             let nearError = try #require(await near.closed.wait(for: 1)[0])
-            #expect(nearError.message.contains("the other end speaks TLS, and this end does not"), "\(nearError)")
+            #expect(nearError.message.contains("the peer uses TLS, but this end does not"), "\(nearError)")
             let farError = try #require(await far.closed.wait(for: 1)[0])
             #expect(farError.message.contains("the client does not speak TLS"), "\(farError)")
         }
@@ -62,7 +62,7 @@ private final class Peer: FrameConnectionDelegate, Sendable {
             let nearError = try #require(await near.closed.wait(for: 1)[0])
             #expect(nearError.message.contains("it does not speak TLS, or is too busy"), "\(nearError)")
             let farError = try #require(await far.closed.wait(for: 1)[0])
-            #expect(farError.message.contains("the other end speaks TLS, and this port does not"), "\(farError)")
+            #expect(farError.message.contains("the peer uses TLS, but this port does not"), "\(farError)")
         }
     }
 }

@@ -33,12 +33,12 @@ import Testing
                 + "2021-01-01T00:00:00Z; renew it"),
         Failure(
             testDescription: "the server's certificate is not valid yet", server: "future",
-            clientSays: "is not valid yet; set the clocks",
-            serverSays: "it is not valid before 2098-01-01T00:00:00Z; set the clocks"),
+            clientSays: "is not valid yet; check the clocks",
+            serverSays: "it is not valid before 2098-01-01T00:00:00Z; check the clocks"),
         Failure(
             testDescription: "the client's certificate is not valid yet", client: "future",
-            clientSays: "it is not valid before 2098-01-01T00:00:00Z; set the clocks",
-            serverSays: "is not valid yet; set the clocks"),
+            clientSays: "it is not valid before 2098-01-01T00:00:00Z; check the clocks",
+            serverSays: "is not valid yet; check the clocks"),
         Failure(
             testDescription: "the client does not know the server's CA", server: "foreign",
             clientSays: "comes from a CA that is not trusted here",
@@ -51,16 +51,16 @@ import Testing
             testDescription: "the server has another IP address", server: "elsewhere",
             clientSays:
                 "the server's certificate is for elsewhere.test, 192.0.2.1, not for 127.0.0.1; connect to a name",
-            serverSays: "mostly the client connected to a name or an address that is not in it"),
+            serverSays: "the client probably connected to a name or an address that is not in it"),
         Failure(
             testDescription: "the server has another name", server: "elsewhere", address: "localhost",
             clientSays:
                 "the server's certificate is for elsewhere.test, 192.0.2.1, not for localhost; connect to a name",
-            serverSays: "mostly the client connected to a name or an address that is not in it"),
+            serverSays: "the client probably connected to a name or an address that is not in it"),
         Failure(
             testDescription: "the client has no certificate", client: nil,
             clientSays: "the server asks for a certificate, and this end has none",
-            serverSays: "the client has no certificate, and this port asks for one"),
+            serverSays: "the client has no certificate, and this port requires one"),
         Failure(
             testDescription: "the client's certificate is for servers", client: "server-only",
             clientSays: "the server refused this end's certificate",

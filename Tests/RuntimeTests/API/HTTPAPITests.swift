@@ -73,8 +73,8 @@ struct HTTPAPITests {
         arguments: [
             ("", "not JSON"), ("[]", "not a JSON object"), ("{}", "type is missing"),
             (#"{"type":3}"#, "type is not"),
-            (#"{"type":"t","version":0}"#, "version is not"),
-            (#"{"type":"t","version":1.5}"#, "version is not"),
+            (#"{"type":"t","version":0}"#, "version must be"),
+            (#"{"type":"t","version":1.5}"#, "version must be"),
             (#"{"type":"t","inputs":{}}"#, "unknown member inputs"),
         ])
     func badStart(body: String, words: String) async throws {

@@ -62,7 +62,7 @@ struct ListAPITests {
         #expect(node.calls.withLock { $0.lists.map(\.order) } == [.oldest, .oldest, .newest])
         let refused = try await ask(node, "GET", ["v1", "workflows"], [("order", "best")])
         #expect(
-            refused.status == 400 && refused.json["detail"] == "order=best: a list begins with the oldest or the newest"
+            refused.status == 400 && refused.json["detail"] == "order=best: expected oldest or newest"
         )
     }
 
@@ -79,6 +79,6 @@ struct ListAPITests {
         #expect(told["until"] == "1970-01-01T00:00:00.002000Z")
         let text = ClientTables.description(answer.json)
         #expect(
-            text.contains("step 'charge' has failed 3 times, is tried again at 1970-01-01T00:00:00.002000Z: Declined"))
+            text.contains("step 'charge' has failed 3 times, next attempt at 1970-01-01T00:00:00.002000Z: Declined"))
     }
 }

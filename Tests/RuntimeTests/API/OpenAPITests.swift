@@ -36,12 +36,12 @@ struct OpenAPITests {
 
     @Test("a route takes the parameters and members that its description has, and no others")
     func parameters() async throws {
-        /// Of "unknown member zz; there are id, input", or "the blueprint: there is no 'zz'; there are name, services".
+        /// Of "unknown member zz; valid members: id, input", or the same for parameters.
         func known(_ response: HTTPResponse) -> Set<String>? {
             guard response.status == 400,
                 let line = response.detail.split(separator: "\n").first(where: { $0.contains("zz") })
             else { return nil }
-            let list = line.split(separator: "there are ", maxSplits: 1).dropFirst().first ?? ""
+            let list = line.split(separator: #/valid (?:members|parameters): /#, maxSplits: 1).dropFirst().first ?? ""
             return Set(list.split(separator: ", ").map(String.init))
         }
         for rule in Self.rules {

@@ -44,7 +44,7 @@ struct AccessControlTests {
         directory.state.withLock { $0.now = WallTime(nanoseconds: $0.now.nanoseconds + 5_000_000_000) }
         let response = await HTTPAPI(node: node, access: access).respond(
             to: HTTPRequest("GET", "/v1/nodes", bearer: short))
-        #expect(response.status == 401 && response.detail.contains("has ended"), "\(response.detail)")
+        #expect(response.status == 401 && response.detail.contains("has expired"), "\(response.detail)")
         #expect(response.header("WWW-Authenticate") == #"Bearer error="invalid_token""#)
         #expect(await status(access, token: long) == 200)
         directory.state.withLock { $0.tokens = [:] }

@@ -77,13 +77,13 @@ struct ClusterStagesTests {
             #expect(try await node.describe("journey-1").info.status == .completed, "its run has moved")
 
             // The log's line comes after the replica has gone.
-            let removal = "group \(group) has no replica here any more"
+            let removal = "removed this node's replica of group \(group)"
             try await simulation.wait(until: "all three have said that they gave it up") {
                 (1...3).allSatisfy { simulation.eventLog.contains("node \($0): \(removal)") }
             }
             let lines = simulation.eventLog.split(separator: "\n").map(String.init)
             let stages = [
-                "group \(group) is founded", "the run is assigned", "the run has ended", "the cluster is drained",
+                "group \(group) was created", "the run is assigned", "the run has ended", "the cluster is drained",
                 removal,
             ]
             let places = stages.compactMap { stage in

@@ -120,21 +120,21 @@ import Testing
             try folder.write(files, overwrites: false)
             #expect(
                 try CertificateTable.text(of: folder, now: start) == """
-                    FILE              FOR                                            NAMES                        \
+                    FILE              FOR                                      NAMES                        \
                     UNTIL                 SIGNED BY
-                    ca.crt            authority of 7f3a                                                           \
+                    ca.crt            CA of 7f3a                                                            \
                     2036-12-29            itself
-                    client-alice.crt  alice, operator of 7f3a                                                     \
+                    client-alice.crt  alice, operator of 7f3a                                               \
                     2027-01-31, renew it  ca.crt
-                    node-1.crt        node 1 of 7f3a                                 db1 localhost 127.0.0.1 ::1  \
+                    node-1.crt        node 1 of 7f3a                           db1 localhost 127.0.0.1 ::1  \
                     2028-01-01            ca.crt
-                    node-2.crt        node 2 of b                                    localhost 127.0.0.1 ::1      \
+                    node-2.crt        node 2 of b                              localhost 127.0.0.1 ::1      \
                     2028-01-01            Flotilla CA b, not the ca.crt here
-                    x.crt             there is no certificate in PEM: no start line
+                    x.crt             no PEM certificate found: no start line
 
                     """)
             let later = WallTime(nanoseconds: start.nanoseconds + 31 * 86_400 * 1_000_000_000)
-            #expect(try CertificateTable.text(of: folder, now: later).contains("2027-01-31, ended"))
+            #expect(try CertificateTable.text(of: folder, now: later).contains("2027-01-31, expired"))
         }
     }
 }

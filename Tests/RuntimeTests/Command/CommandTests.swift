@@ -98,7 +98,8 @@ struct NodeRunCommandTests {
         #expect(jobs.atOnce == 7 && jobs.atOnceEach == 3 && jobs.perSecondEach == 0.5 && jobs.openMax == 9)
         #expect(jobs.allowed == ["10.0.0.0/8", "::1"])
         for wrong in [
-            "--jobs-at-once 0", "--jobs-at-once-each x", "--jobs-per-second-each 0", "--jobs-per-second-each nan",
+            "--jobs-concurrency 0", "--jobs-concurrency-per-destination x", "--jobs-rate-per-destination 0",
+            "--jobs-rate-per-destination nan",
             "--max-jobs 0", "--jobs-allow inside", "--jobs-allow 10.0.0.1/8",
         ] {
             let error = #expect(throws: UsageError.self) { try configuration(words + " " + wrong) }
@@ -135,16 +136,19 @@ struct NodeRunCommandTests {
             ("--listen a:1 --memory --bootstrap", "--id is missing"),
             ("--id 0 --listen a:1 --memory --bootstrap", "--id 0: not a number"),
             ("--id 1 --memory --bootstrap", "--listen is missing"),
-            ("--id 1 --listen a:1 --bootstrap", "--data DIR, or --memory"),
-            ("--id 1 --listen a:1 --bootstrap --memory --data d", "exclude each other"),
+            ("--id 1 --listen a:1 --bootstrap", "--data DIR or --memory"),
+            ("--id 1 --listen a:1 --bootstrap --memory --data d", "mutually exclusive"),
             ("--id 1 --listen a:1 --memory --bootstrap --log-level loud", "--log-level loud"),
-            ("--id 1 --listen a:1 --data d --storage paper", "paper is no format"),
+            ("--id 1 --listen a:1 --data d --storage paper", "unknown format paper"),
             ("--id 1 --listen a:1 --memory --keep-finished soon", "--keep-finished soon"),
             ("--id 1 --listen a:1 --memory --keep-finished 1d,2d", "--keep-finished 1d,2d"),
             ("--id 1 --listen a:1 --memory --keep-failed 5,", "--keep-failed 5,"),
             ("--id 1 --listen a:1 --memory --id-window 24", "--id-window 24"),
-            ("--id 1 --listen a:1 --memory --storage log", "exclude each other"),
-            ("--id 1 --listen a:1 --memory --executor-timeout 5ms", "--executor-timeout 5ms: write 300ms"),
+            ("--id 1 --listen a:1 --memory --storage log", "mutually exclusive"),
+            (
+                "--id 1 --listen a:1 --memory --executor-timeout 5ms",
+                "--executor-timeout 5ms: expected a duration such as 300ms"
+            ),
             ("--id 1 --listen a:1 --data d --payload-file-limit none", "--payload-file-limit none: not a number"),
         ])
     func usage(words: String, message: String) throws {
@@ -185,14 +189,14 @@ struct FlotillaCommandTests {
 
     @Test("every command and every group of commands has help, which ends with 0 and names its options")
     func helpOfAll() async {
-        let subcommands = FlotillaCommand.subcommands(workflows: [])
+        let subcommands = CommandTable(workflows: []).commands
         #expect(subcommands.count > 50)
         #expect(Set(subcommands.map(\.words)).count == subcommands.count)
         for subcommand in subcommands {
             for help in ["--help", "-h"] {
                 #expect(await FlotillaCommand.run(subcommand.words + [help], workflows: []) == 0, "\(subcommand.words)")
             }
-            for option in subcommand.description.options {
+            for option in subcommand.description.options where !option.isHidden {
                 #expect(subcommand.description.help.contains("  --\(option.name)"), "\(subcommand.words)")
                 #expect(!option.help.isEmpty, "\(subcommand.words) --\(option.name)")
             }

@@ -23,7 +23,7 @@ struct FleetTablesTests {
                    1  voter    ok                           2   3.3  a:1    a:2   zone=b
                   12  learner  silent 7 s, draining         0     0  b:1
 
-                Under way:
+                In progress:
                   node 12: is drained
 
                 """)
@@ -47,7 +47,7 @@ struct FleetTablesTests {
                 Stuck:
                   cluster 018bcfe5-6801: it has no quorum
 
-                Under way:
+                In progress:
                   cluster 018bcfe5-6801: drains
 
                 """)
@@ -119,10 +119,10 @@ struct PolicyOptionTests {
     @Test(
         "what does not fit is named with what would",
         arguments: [
-            ("--max-workflows many", "--max-workflows many: write N"),
-            ("--strategy best", "--strategy best: write roundRobin"),
-            ("--idle-ttl 300", "--idle-ttl 300: write DURATION"), ("--cluster-size 9", "1 to 7 members"),
-            ("--voters 4", "an odd number"), ("--voter-selection 1,x", "--voter-selection 1,x: write automatic"),
+            ("--max-workflows many", "--max-workflows many: expected N"),
+            ("--strategy best", "--strategy best: expected roundRobin"),
+            ("--idle-ttl 300", "--idle-ttl 300: expected DURATION"), ("--cluster-size 9", "1 to 7 members"),
+            ("--voters 4", "must be odd"), ("--voter-selection 1,x", "--voter-selection 1,x: expected automatic"),
         ])
     func refused(words: String, message: String) throws {
         let error = #expect(throws: UsageError.self) { try members(words) }

@@ -1,4 +1,5 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
@@ -36,6 +37,16 @@ struct NodeSettingsTests {
         #expect(configuration.executionClusterPolicy?.maximumWorkflowsPerCluster == 40)
     }
 
+    @Test("an option's former name works in a file and in a variable, and its current name overrides it")
+    func formerNames() throws {
+        let file = Array("id = 1\nlisten = a:1\nmemory = true\njobs-at-once = 7\nlabel = zone=b\n".utf8)
+        let former = try configuration([], file: file, environment: ["FLOTILLA_JOBS_AT_ONCE_EACH": "3"])
+        #expect(former.jobs.atOnce == 7 && former.jobs.atOnceEach == 3 && former.labels == ["zone": "b"])
+        let both = ["FLOTILLA_JOBS_AT_ONCE": "8", "FLOTILLA_JOBS_CONCURRENCY": "9"]
+        #expect(try configuration([], file: file, environment: both).jobs.atOnce == 9)
+        #expect(throws: UsageError.self) { try configuration([], file: file + Array("labels = a=b\n".utf8)) }
+    }
+
     @Test("a file is read as other systems save it, with a mark at its beginning or in UTF-16")
     func encodings() throws {
         let text = "id = 3\r\nlisten = a:1\r\nmemory = true\r\n"
@@ -57,7 +68,7 @@ struct NodeSettingsTests {
 
     @Test("each option has a variable of its own, and none has the one that says which node commands ask")
     func variables() {
-        let variables = NodeRunCommand.description.options.map { NodeSettings.variable(of: $0.name) }
+        let variables = NodeRunCommand.description.options.flatMap(\.names).map(NodeSettings.variable(of:))
         #expect(Set(variables).count == variables.count)
         #expect(!variables.contains(APIClient.environmentName))
         #expect(variables.contains("FLOTILLA_KEEP_FINISHED"))

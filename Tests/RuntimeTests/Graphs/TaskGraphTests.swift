@@ -46,9 +46,9 @@ import Testing
     func mistakes() {
         #expect(
             faults(#"{"tasks": {"a": {"inputs": 1, "queue": 5}, "b": 7}, "outputs": 1}"#) == [
-                "the graph: there is no 'outputs'; there are output, tasks, tenant",
-                "tasks.a: there is no 'inputs'; there are after, attempts, each, if, input, labels, optional, priority, queue, resources, task",
-                "tasks.a.queue: this is not a name", "tasks.b: this is no object",
+                "the graph: unknown member 'outputs'; valid members: output, tasks, tenant",
+                "tasks.a: unknown member 'inputs'; valid members: after, attempts, each, if, input, labels, optional, priority, queue, resources, task",
+                "tasks.a.queue: expected a name", "tasks.b: expected an object",
             ])
         #expect(
             faults(
@@ -58,17 +58,17 @@ import Testing
                     "b": {"input": {"$from": "input.photos"}}, "c": {"input": {"$from": "item"}}, "item": {}, "d.e": {}
                 }, "output": {"$from": "gone"}}
                 """#, input: ["photo": 1]) == [
-                    "tasks.a: the priority 7 is not from 0 to 3", "tasks.a.after: there is no task 'missing'",
+                    "tasks.a: priority must be from 0 to 3, got 7", "tasks.a.after: there is no task 'missing'",
                     "tasks.a.input.x[0]: there is no task 'nobody'",
                     "tasks.b.input: the graph's input has no 'photos'",
-                    "tasks.c.input: 'item' is there where a task has 'each'",
-                    "tasks.d.e: a name has up to 64 letters, digits, '-' and '_'",
-                    "tasks.item: the name stands for something else", "output: there is no task 'gone'",
+                    "tasks.c.input: 'item' is only available in a task with 'each'",
+                    "tasks.d.e: a name must have up to 64 letters, digits, '-' and '_'",
+                    "tasks.item: the name is reserved", "output: there is no task 'gone'",
                 ])
-        #expect(faults(#"{"tasks": {}}"#) == ["tasks: there is none"])
+        #expect(faults(#"{"tasks": {}}"#) == ["tasks: at least one task is required"])
         #expect(
             faults(#"{"tasks": {"a": {}, "b": {"after": ["a", "d"]}, "c": {"after": ["b"]}, "d": {"after": ["c"]}}}"#)
-                == ["tasks: b -> d -> c -> b depend on each other in a circle"])
+                == ["tasks: b -> d -> c -> b form a dependency cycle"])
     }
 
     @Test("a task begins when those before it are done, with their results in its input")
@@ -104,7 +104,7 @@ import Testing
             }}
             """#)
         var progress = GraphProgress(graph, input: ["check": false])
-        #expect(progress.decide("check") == .end(.leftOut("its condition does not hold")))
+        #expect(progress.decide("check") == .end(.leftOut("its condition is false")))
         #expect(progress.end("check", .leftOut("")) == ["behind", "other", "use"])
         #expect(progress.decide("use") == .end(.leftOut("check was left out")))
         #expect(progress.decide("other") == .run(input: "none"))

@@ -122,7 +122,7 @@ struct JobTests {
             try await jobs.create(Job(Self.url), id: "a")
             try await jobs.create(Job("http://10.0.0.1/inside"), id: "b")
             let dead = try await simulation.until("a", is: .dead)
-            #expect(dead.attempts.map(\.status) == [422] && dead.problem?.contains("answered 422") == true)
+            #expect(dead.attempts.map(\.status) == [422] && dead.problem?.contains("responded with 422") == true)
             #expect(
                 try await simulation.until("b", is: .dead).attempts.first?.error?.contains("refusedAddress") == true)
             #expect(try await jobs.list(JobFilter(status: .dead)).jobs.map(\.id) == ["a", "b"])
@@ -271,7 +271,7 @@ struct JobTests {
             _ = try await simulation.until("next", is: .delivered)
             #expect(receivers.arrivals.map(\.request.url).suffix(2) == [Self.url, "https://shop.example/next"])
             let dead = try await simulation.until("never", is: .dead)
-            #expect(dead.problem?.contains("job 'bad', which comes before this one, was not delivered") == true)
+            #expect(dead.problem?.contains("job 'bad', which this job depends on, was not delivered") == true)
             try await jobs.retry("bad")
             _ = try await simulation.until("bad", is: .delivered)
             try await jobs.retry("never")

@@ -69,7 +69,8 @@ struct JobTurnTests {
             #expect(receivers.arrivals.count == tried + 100)
             let known = try #require(try await simulation.node(1).jobs.destinations().first)
             #expect(known.destination == "https://down.example" && known.isDown && known.waiting > 50, "\(known)")
-            #expect(try await simulation.node(1).status().warnings.contains { $0.contains("jobs are down: 1,") })
+            #expect(
+                try await simulation.node(1).status().warnings.contains { $0.contains("destinations are down: 1,") })
             receivers.answer { _, _ in .status(200) }
             for number in 0..<200 { _ = try await simulation.until("\(number)", is: .delivered, within: .seconds(900)) }
             #expect(try await simulation.node(1).jobs.destinations().isEmpty)

@@ -73,7 +73,7 @@ struct ClusterDiagnosisTests {
         #expect(
             status.problem
                 == "it has no quorum: 1 of 3 voters answer; node 2 is silent for 12 s, node 3 does not answer; if they are "
-                + "lost for good: flotilla cluster recover")
+                + "permanently lost: flotilla cluster recover")
     }
 
     @Test("a cluster that nobody answers for names all of its voters")
@@ -101,8 +101,8 @@ struct ClusterDiagnosisTests {
         let status = try status(view, id)
         #expect(status.problem == nil)
         #expect(
-            status.waitsFor.contains("node 5 is to join; node 5 is silent for 3 s"), "\(status.waitsFor)")
-        #expect(status.waitsFor.contains("to leave: nodes 3"))
+            status.waitsFor.contains("node 5 is joining; node 5 is silent for 3 s"), "\(status.waitsFor)")
+        #expect(status.waitsFor.contains("leaving: nodes 3"))
     }
 
     @Test("a cluster that drains says what keeps it from being sealed, and where that could go")
@@ -120,7 +120,7 @@ struct ClusterDiagnosisTests {
         #expect(
             draining.waitsFor == [
                 "drains: not sealed yet because of 5 runs, 4096 slots",
-                "no cluster could take what it has: create one, or resume it",
+                "no cluster can take its runs: create one, or resume it",
             ])
         #expect(draining.workflows == 3)
     }
@@ -146,7 +146,7 @@ struct ClusterDiagnosisTests {
         _ = view.state.clusters.update(id) { ($0.incarnation, $0.survivor) = (2, NodeID(2)) }
         let group = try group(view)
         heard(&view, [1: answer(leader: nil, group: group), 2: answer(leader: nil, group: group)])
-        let begins = "it is to be founded anew with what node 2 has"
+        let begins = "it will be recovered from the replica on node 2"
         #expect(try status(view, id).problem == begins)
         heard(&view, [2: answer(leader: nil, stopReason: "its log is damaged", group: group)])
         let problem = try status(view, id).problem
@@ -170,8 +170,8 @@ struct ClusterDiagnosisTests {
     func drainingNode() throws {
         var view = try view(.drainNode(NodeID(2), isDraining: true), .drainNode(NodeID(5), isDraining: true))
         let nodes = view.fleet.nodes
-        #expect(nodes[1].waitsFor == ["drains: it is still wanted in 1 clusters"])
-        #expect(nodes[4].waitsFor == ["is drained: flotilla node remove 5 takes it out"])
+        #expect(nodes[1].waitsFor == ["drains: it is still a member of 1 clusters"])
+        #expect(nodes[4].waitsFor == ["is drained: remove it with flotilla node remove 5"])
         view.observation.silence = [NodeID(3): Self.second / 2]
         #expect(view.fleet.nodes[2].silentFor == nil, "a node that was just heard of is not silent")
     }

@@ -52,7 +52,7 @@ struct ClusterRecoveryPlanTests {
         let whole = try plan(view([4: damaged, 5: answer()], silent: silent))
         #expect(whole.survivor == 5 && whole.candidates.map(\.isDamaged) == [false, true])
         let last = try plan(view([4: damaged], silent: silent + [5]))
-        #expect(last.survivor == 4 && last.consequences.contains { $0.contains("no other is better") })
+        #expect(last.survivor == 4 && last.consequences.contains { $0.contains("no other log is better") })
     }
 
     @Test("the plan says who is given up, who takes their places, and how much nobody knows to be committed")
@@ -83,7 +83,7 @@ struct ClusterRecoveryPlanTests {
             return try plan(view)
         }
         let refusal = #expect(throws: NodeError.self) { try next(answer(last: 90)) }
-        #expect(refusal?.message.contains("is being founded anew") == true)
+        #expect(refusal?.message.contains("is being recovered") == true)
         let other = try next(answer(last: 90, stopReason: "a command that this version does not know"))
         #expect(other.survivor == 5 && other.incarnation == 3)
     }
@@ -92,7 +92,7 @@ struct ClusterRecoveryPlanTests {
     func quorum() throws {
         let three = [3: answer(), 4: answer(), 5: answer()] as [UInt64: GroupInspection]
         let refusal = #expect(throws: NodeError.self) { try plan(view(three, silent: [1, 2])) }
-        #expect(refusal?.code == .refused && refusal?.message.contains("goes on by itself") == true)
+        #expect(refusal?.code == .refused && refusal?.message.contains("it needs no recovery") == true)
         let joint = three.mapValues { _ in answer(voters: [3, 4, 5], outgoing: [1, 2, 3]) }
         #expect(try plan(view(joint, silent: [1, 2])).survivor == 3)
         let damaged = three.mapValues { _ in answer(isDamaged: true) }

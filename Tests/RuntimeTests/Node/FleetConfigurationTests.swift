@@ -72,7 +72,7 @@ struct FleetConfigurationTests {
                 (try? await simulation.node(1).status().ready) == true
             }
             try await simulation.wait(until: "it was told that its configuration does not count") {
-                simulation.eventLog.contains("another policy than this node's configuration")
+                simulation.eventLog.contains("policy differs from this node's configuration")
             }
             #expect(try await simulation.node(1).policy() == policy)
         }

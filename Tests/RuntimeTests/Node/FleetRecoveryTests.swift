@@ -52,7 +52,7 @@ struct FleetRecoveryTests {
             let refusal = await #expect(throws: NodeError.self) {
                 try await simulation.node(9).recoverCluster(Self.id.text, isForced: true)
             }
-            #expect(refusal?.code == .refused && refusal?.message.contains("goes on by itself") == true)
+            #expect(refusal?.code == .refused && refusal?.message.contains("it needs no recovery") == true)
             for node in 1...3 { simulation.crash(node) }
             await simulation.advance(by: .seconds(25))
             let problem = try await simulation.node(9).cluster(Self.id.text).problem
@@ -165,7 +165,7 @@ struct FleetRecoveryTests {
             simulation.heal()
             await simulation.advance(by: .seconds(3))
             let problem = try await simulation.node(9).cluster(Self.id.text).problem
-            #expect(problem?.contains("is to be founded anew with what node \(survivor) has") == true)
+            #expect(problem?.contains("will be recovered from the replica on node \(survivor)") == true)
             let second = try await simulation.node(9).recoverCluster(Self.id.text, isForced: true)
             #expect(second.survivor == UInt64(other) && second.incarnation == 3)
             #expect(second.givenUp == [UInt64(survivor)])
@@ -209,7 +209,7 @@ struct FleetRecoveryTests {
             let refusal = await #expect(throws: NodeError.self) {
                 try await simulation.node(9).recoverCluster(Self.id.text, isForced: true)
             }
-            #expect(refusal?.message.contains("has no majority now") == true)
+            #expect(refusal?.message.contains("has no majority (") == true)
             simulation.heal()
             await simulation.advance(by: .seconds(3))
             #expect(try await simulation.fleet(9).clusters[Self.id]?.incarnation == 1)

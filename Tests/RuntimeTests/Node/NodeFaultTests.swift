@@ -166,12 +166,12 @@ import Testing
             try await simulation.wait(until: "the founder warns") {
                 guard let status = try? await simulation.node(1).status() else { return false }
                 return status.warnings.contains {
-                    $0.contains("takes this node for a member") && $0.contains("--join sim-")
+                    $0.contains("considers this node a member") && $0.contains("--join sim-")
                 }
             }
             let clusters = try await [simulation.node(1).status().cluster, simulation.node(2).status().cluster]
             #expect(clusters[0] != clusters[1])
-            let warning = try await simulation.node(1).status().warnings.first { $0.contains("takes this node") }
+            let warning = try await simulation.node(1).status().warnings.first { $0.contains("considers this node") }
             #expect(warning?.contains(clusters[1]) == true, "\(warning ?? "")")
             let run = try await simulation.node(2).start(Self.waiting, id: "goes-on", input: 1)
             _ = try await run.result()

@@ -118,9 +118,9 @@ struct SecureNodeTests {
             try await withNode(configuration, workflows: []) { node async throws in
                 let address = try await node.addresses().peers
                 for (name, id, words) in [
-                    ("node-2", 3, "node 3 came with the certificate of node 2: give it its own"),
+                    ("node-2", 3, "node 3 presented the certificate of node 2: give it its own"),
                     ("stranger", 2, "the certificate of node 2 is for cluster beef, not for 7f3a"),
-                    ("client-ann", 2, "role/admin/ann, which is no node: give it one"),
+                    ("client-ann", 2, "role/admin/ann, which is not a node: create one"),
                 ] as [(String, UInt64, String)] {
                     let credentials = try TLSCredentials(
                         certificate: files.path(of: "\(name).crt"), key: files.path(of: "\(name).key"),
@@ -150,7 +150,7 @@ struct SecureNodeTests {
                 let warnings = try await node.status().warnings
                 #expect(
                     warnings.contains {
-                        $0.contains("the old one stays") && $0.contains("not the certificate of node 1")
+                        $0.contains("the old one") && $0.contains("not the certificate of node 1")
                     })
                 #expect(warnings.contains { $0.contains("expires on") })
             }

@@ -149,7 +149,7 @@ struct SpanExporterTests {
         }
         #expect(collector.batches.flatMap { $0 }.compactMap { $0["name"]?.text } == ["2"])
         #expect(said.count == 3 && said[0].contains("503") && said[1].contains("400: no such thing"), "\(said)")
-        #expect(said.last?.contains("takes spans again") == true)
+        #expect(said.last?.contains("accepts spans again") == true)
     }
 
     @Test("a span says why something failed, but not at any length, and does not end before it begins")
@@ -175,7 +175,7 @@ struct SpanExporterTests {
             for number in 1..<(SpanExporter.waitingMax + 5) { exporter.record(span(number)) }
         }
         #expect(collector.batches.flatMap { $0 }.count == SpanExporter.waitingMax)
-        #expect(said.contains { $0.contains("left out") && $0.contains("5") }, "\(said)")
+        #expect(said.contains { $0.contains("were dropped") && $0.contains("5") }, "\(said)")
     }
 }
 

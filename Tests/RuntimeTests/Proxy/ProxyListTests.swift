@@ -108,7 +108,7 @@ struct ProxyListTests {
         desk.shards.set(.mute, "b")
         desk.clock.advance(by: .seconds(60))
         let unknown = await desk.ask("POST", "/v1/jobs", batch([desk.name(in: "b")])).value["jobs"]?.elements.first
-        #expect(unknown?["status"] == 503 && unknown?["detail"]?.text?.contains("with the id") == true)
+        #expect(unknown?["status"] == 503 && unknown?["detail"]?.text?.contains("with the ID") == true)
     }
 
     @Test("a job that comes after another is in the same shard")

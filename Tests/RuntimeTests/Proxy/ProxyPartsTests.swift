@@ -67,13 +67,13 @@ struct ProxyPartsTests {
         "what is missing or does not go together is named",
         arguments: [
             ("--shard a=https://a1", "--listen is missing"), ("--listen a:1", "--shard is missing"),
-            ("--listen :1 --shard a=https://a1", "say --insecure"),
+            ("--listen :1 --shard a=https://a1", "pass --insecure"),
             ("--listen localhost:1 --shard a", "has no addresses"),
-            ("--listen localhost:1 --shard a=http://a --shard a=http://b", "a stands there twice"),
-            ("--listen localhost:1 --shard a=http://a --previous b", "b had ids before, and no addresses now"),
-            ("--listen localhost:1 --shard a=http://a --by luck", "there are ring, modulo, hint"),
-            ("--listen localhost:1 --shard a=http://a --probe-every 1", "write 500ms or 5s"),
-            ("--listen localhost:1 --shard a=http://a --log-level loud", "no such level"),
+            ("--listen localhost:1 --shard a=http://a --shard a=http://b", "a is listed twice"),
+            ("--listen localhost:1 --shard a=http://a --previous b", "the previous shard b has no addresses"),
+            ("--listen localhost:1 --shard a=http://a --by luck", "expected one of ring, modulo, hint"),
+            ("--listen localhost:1 --shard a=http://a --probe-every 1", "such as 500ms or 5s"),
+            ("--listen localhost:1 --shard a=http://a --log-level loud", "expected trace, debug"),
             ("--listen localhost:1 --shard a=http://a --certs /nowhere", "neither ca.crt nor proxy.crt"),
         ])
     func usage(words: String, message: String) throws {

@@ -108,11 +108,12 @@ struct ShardMapTests {
     @Test(
         "shards that cannot be are refused, with what to write",
         arguments: [
-            ("a", "has no addresses"), ("a=", "is no address of a node"), ("a=a1:8001", "write https://HOST:PORT"),
-            ("a=https://a1,https://", "\"https://\" is no address"), ("a=https://me@a1", "is no address"),
-            ("a=https://a1/v1", "is no address"), ("a b=https://a1", "is no name of a shard"),
-            ("=https://a1", "is no name of a shard"), ("a:x=https://a1", "a weight is a number"),
-            ("a:101=https://a1", "a weight is a number"),
+            ("a", "has no addresses"), ("a=", "is not a node address"), ("a=a1:8001", "expected https://HOST:PORT"),
+            ("a=https://a1,https://", "\"https://\" is not a node address"),
+            ("a=https://me@a1", "is not a node address"),
+            ("a=https://a1/v1", "is not a node address"), ("a b=https://a1", "is not a valid shard name"),
+            ("=https://a1", "is not a valid shard name"), ("a:x=https://a1", "the weight must be from 0"),
+            ("a:101=https://a1", "the weight must be from 0"),
         ])
     func wrongShards(text: String, words: String) {
         let error = #expect(throws: ProxyError.self) { try Shard(text) }

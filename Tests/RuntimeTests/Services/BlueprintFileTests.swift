@@ -69,7 +69,7 @@ import Testing
     @Test("the health of a program is one of four kinds")
     func health() throws {
         #expect(
-            try faults(#"{"services": {"a": {"command": ["a", "80"], "health": "/"}}}"#)[0].contains("write {port}"))
+            try faults(#"{"services": {"a": {"command": ["a", "80"], "health": "/"}}}"#)[0].contains("put {port}"))
         for (text, health): (String, ServiceProgram.HealthCheck) in [
             (#""running""#, .running), (#""port""#, .port), (#""/a""#, .http(path: "/a")),
             (#"["./check", "{port}"]"#, .command(["./check", "{port}"])),
@@ -91,13 +91,14 @@ import Testing
             }}
             """#)
         for (place, words) in [
-            ("the blueprint: ", "there is no 'colour'; there are atomic, name, revision, services"),
-            ("revision: ", "a whole number from 0 on"), ("services: ", "'e' stands there twice"),
+            ("the blueprint: ", "unknown member 'colour'; valid members: atomic, name, revision, services"),
+            ("revision: ", "a non-negative integer"), ("services: ", "'e' appears twice"),
             ("services.a.instances: ", "a range such as"), ("services.a.version: ", "from 1"),
-            ("services.a.memory: ", "a whole number"), ("services.a: ", "there is no 'sped'; there are after, apart"),
-            ("services.b.health: ", "for programs"), ("services.b.timeouts.start: ", "a duration"),
+            ("services.a.memory: ", "an integer"),
+            ("services.a: ", "unknown member 'sped'; valid members: after, apart"),
+            ("services.b.health: ", "only to a service with a program"), ("services.b.timeouts.start: ", "a duration"),
             ("services.c.command: ", "a program and its arguments"), ("services.c.variables.A: ", "a text"),
-            ("services.d: ", "this is no object"),
+            ("services.d: ", "expected an object"),
         ] {
             #expect(faults.contains { $0.hasPrefix(place) && $0.contains(words) }, "\(place)\(words): \(faults)")
         }

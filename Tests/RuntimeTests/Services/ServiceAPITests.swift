@@ -29,7 +29,7 @@ struct ServiceAPITests {
         #expect(instances.map { $0["phase"] } == ["ready", "starting"] && instances[0]["address"] == "10.0.0.1:8080")
         let table = ServiceCommands.text(of: json)
         #expect(table.contains("web 3") && table.contains("10.0.0.1:8080") && table.contains("it exited with 3"))
-        #expect(ServiceCommands.text(of: ["services": []]).contains("No services are wanted"))
+        #expect(ServiceCommands.text(of: ["services": []]).contains("No services."))
     }
 
     @Test("a blueprint replaces the revision that it names, by a member or by If-Match")
@@ -59,7 +59,7 @@ struct ServiceAPITests {
         #expect(none["steps"]?.elements.compactMap(\.text).count { $0.hasPrefix("end web") } == 2, "\(none)")
         let (_, other) = try await ask(
             "POST", "/v1/services/plan", #"{"name": "more", "services": {"mailer": {}}}"#)
-        #expect(other["steps"]?.elements.first?.text?.hasPrefix("mailer waits: there is no place") == true, "\(other)")
+        #expect(other["steps"]?.elements.first?.text?.hasPrefix("mailer waits: it cannot be placed") == true, "\(other)")
         let taken = try await ask("POST", "/v1/services/plan", #"{"name": "more", "services": {"web": {}}}"#)
         #expect(taken.response.status == 409)
     }

@@ -91,7 +91,7 @@ import Testing
         pass()
         let error = await #expect(throws: WorkflowError.self) { try await gate.admit(1) {} }
         #expect(error?.code == .overloaded && error?.retryAfter == .seconds(1))
-        #expect(error?.message.contains("takes 600 MiB of memory, and takes on nothing more above 512 MiB") == true)
+        #expect(error?.message.contains("uses 600 MiB of memory, and rejects new work above 512 MiB") == true)
         used.withLock { $0 = 500 << 20 }
         pass()
         try await gate.admit(1) {}

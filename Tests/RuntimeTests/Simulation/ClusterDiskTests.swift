@@ -94,7 +94,7 @@ import Testing
             async let waiting = Self.refusal(simulation, 3, "waits")
             await simulation.advance(by: .seconds(5))
             let refusal = try await Self.refusal(simulation, 3, "comes late")
-            #expect(refusal?.code == .diskFull && refusal?.message.contains("make room") == true, "\(refusal!)")
+            #expect(refusal?.code == .diskFull && refusal?.message.contains("free space") == true, "\(refusal!)")
             for number in [1, 2] { try simulation.disk(number).capacity = nil }
             try await simulation.wait(until: "it takes what is new", within: .seconds(30)) {
                 try await Self.refusal(simulation, 3, "last") == nil
@@ -213,7 +213,7 @@ import Testing
                 return true
             }
             guard let status = try? await simulation.node(3).status() else { return false }
-            let signs = ["recovers from damage", "holds damaged entries"]
+            let signs = ["is recovering from damage", "holds damaged entries"]
             if status.warnings.contains(where: { line in signs.contains { line.contains($0) } }) {
                 wasRecovering = true
             }

@@ -118,7 +118,7 @@ import Testing
         try await simulation.untilConverged()
         #expect(try await simulation.node(3).result(of: "a", as: Int.self) == 5, note)
         try await simulation.wait(until: "node 3 recovers") {
-            try await !simulation.node(3).status().warnings.contains { $0.contains("recovers from damage") }
+            try await !simulation.node(3).status().warnings.contains { $0.contains("is recovering from damage") }
         }
     }
 }

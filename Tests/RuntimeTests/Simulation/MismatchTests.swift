@@ -94,7 +94,7 @@ import Testing
                 try await simulation.node(2).describe("order-1").info.status == .paused
             }
             let wait = try await simulation.node(3).describe("order-1").waits.first
-            #expect(wait?.name.contains("the input is not what 'order' version 1 takes") == true, "\(wait as Any)")
+            #expect(wait?.name.contains("the input of 'order' version 1 cannot be decoded") == true, "\(wait as Any)")
             #expect(wait?.name.hasSuffix("\n- step reserve#0\n- step price#0\n- sleep cool down#0") == true)
             let other = try await simulation.submit(Self.original, id: "order-2", input: 0)
             let error = await #expect(throws: WorkflowError.self) { try await other.result() }

@@ -136,7 +136,7 @@ struct PayloadStoreTests {
                 await bucket.change { isLost ? nil : $0 + [0] }
                 let error = await #expect(throws: WorkflowError.self) { try await run.result() }
                 let failure = try #require(error?.failure)
-                #expect(failure.message.contains(isLost ? "the payload store has no" : "gives other bytes"))
+                #expect(failure.message.contains(isLost ? "the payload store has no" : "returned different bytes"))
             }
         }
     }

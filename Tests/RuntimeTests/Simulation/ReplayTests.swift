@@ -66,6 +66,21 @@ import Testing
         #expect(bodies.total == 0)
     }
 
+    @Test("an error of Flotilla is compared by its code, so that a history survives a change of its wording")
+    func rewordedError() async throws {
+        func failing(_ code: WorkflowError.Code) -> Workflow<Int, Int> {
+            Workflow("order", version: 1) { (_: Int, _: WorkflowContext) async throws -> Int in
+                throw WorkflowError(code, "new words")
+            }
+        }
+        var failed = try await history(amount: -3)
+        failed.events = []
+        failed.failure = WorkflowFailure(WorkflowError(.invalidInput, "old words"))
+        let recorded = failed
+        try await replay(history: recorded, against: failing(.invalidInput))
+        await #expect(throws: ReplayMismatch.self) { try await replay(history: recorded, against: failing(.rejected)) }
+    }
+
     @Test("code that asks for other steps is told which, recorded and asked for")
     func otherSteps() async throws {
         let history = try await history()

@@ -101,7 +101,7 @@ import Testing
                     return bad?.info.status == .paused
                 }
                 let paused = try await simulation.ask { try await $0.describe("bad") }
-                #expect((paused.info.reason ?? "").contains("ended without a word"), "\(paused.info.reason ?? "-")")
+                #expect((paused.info.reason ?? "").contains("died"), "\(paused.info.reason ?? "-")")
                 #expect(try await simulation.ask { try await $0.count(WorkflowFilter(status: .paused)) }.total == 1)
                 for number in 0..<others {
                     let result = try await simulation.result(
@@ -198,7 +198,7 @@ import Testing
                     } catch {}
                     return !reason.isEmpty
                 }
-                #expect(reason.contains("ended without a word while it was asked something"), "\(reason)")
+                #expect(reason.contains("died while it was serving a query"), "\(reason)")
                 for number in 0..<10 {
                     let result = try await simulation.result(
                         of: "good-\(number)", as: Int.self, timeout: .seconds(400))

@@ -63,7 +63,7 @@ struct WaitReasonTests {
                     #expect(Set(waits.map(\.reason)) == Self.all, "seed \(seed)")
                     let retry = try #require(waits.first { $0.reason == .retry })
                     #expect(retry.name == "charge" && retry.attempts == 1 && retry.failure?.type == "Broken")
-                    #expect(retry.description.contains("is tried again at 2"))
+                    #expect(retry.description.contains("next attempt at 2"))
                     for wait in waits {
                         let since = try #require(wait.since)
                         let endsByItself = ["charge", "nap", "soon"].contains(wait.name)

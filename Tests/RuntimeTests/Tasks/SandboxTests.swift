@@ -57,7 +57,7 @@ struct SandboxTests {
     func keysInTheFolder() async throws {
         let sandbox = Sandbox(folder: "/srv/worker", hiddenFolder: "./ca.crt/..")
         let error = await #expect(throws: CommandError.self) { try await sandbox.check() }
-        #expect(error?.description.contains("/srv/worker has its keys") == true)
+        #expect(error?.description.contains("/srv/worker contains its keys") == true)
     }
 }
 

@@ -64,7 +64,7 @@ import Testing
             (#"{"tasks":["a"]}"#, "queue or tasks is missing"),
             (#"{"queue":"q","tasks":[]}"#, "queue or tasks is missing"),
             (#"{"queue":"q","tasks":"a"}"#, "tasks is not a list"),
-            (#"{"queue":"q","tasks":["a"],"slots":-1}"#, "slots is not a whole number"),
+            (#"{"queue":"q","tasks":["a"],"slots":-1}"#, "slots must be a non-negative integer"),
             (#"{"queue":"q","tasks":["a"],"resources":{"gpu":"one"}}"#, "gpu in resources"),
         ] {
             let answer = try await ask(node, "/v1/workers", body)

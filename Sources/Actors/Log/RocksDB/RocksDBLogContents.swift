@@ -48,12 +48,12 @@ struct RocksDBLogContents {
             case _ where key.starts(with: RocksKey.replicaPrefix):
                 let replica = try replica(value)
                 guard key == RocksKey.replica(replica.key) else {
-                    throw damaged("\(replica.key) stands under another's key")
+                    throw damaged("\(replica.key) is stored under the wrong key")
                 }
                 replicas.append((replica.key, replica))
             case _ where key.starts(with: RocksKey.basePrefix):
                 guard let numbers = RocksKey.numbers(key.dropFirst(RocksKey.basePrefix.count), count: 2) else {
-                    throw damaged("node_metadata has a member of unknown meaning")
+                    throw damaged("node_metadata has an unknown entry")
                 }
                 var reader = ProtobufReader(value)
                 do {
@@ -63,7 +63,7 @@ struct RocksDBLogContents {
                 }
             case _ where key.starts(with: RocksKey.removedPrefix):
                 table.removed.append(try replica(value))
-            default: throw damaged("node_metadata has a member of unknown meaning")
+            default: throw damaged("node_metadata has an unknown entry")
             }
         }
     }
@@ -130,7 +130,7 @@ struct RocksDBLogContents {
                 let cursor = database.cursor(in: family.rawValue, from: start)
                 guard let (name, _) = try next(cursor) else { break }
                 guard let numbers = RocksKey.numbers(name.prefix(16), count: 2) else {
-                    throw damaged("\(family.name) has a member of unknown meaning")
+                    throw damaged("\(family.name) has an unknown entry")
                 }
                 let key = LogKey(group: GroupID(numbers[0]), incarnation: numbers[1])
                 guard table.replicas[key] != nil else {

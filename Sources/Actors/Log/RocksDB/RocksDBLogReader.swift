@@ -38,7 +38,7 @@ extension Entry {
             throw .damagedDatabase(path, "an entry of \(key) cannot be decoded (\(error))")
         }
         guard name == RocksKey.entry(key, index) else {
-            throw .damagedDatabase(path, "entry \(index) of \(key) stands under another's key")
+            throw .damagedDatabase(path, "entry \(index) of \(key) is stored under the wrong key")
         }
     }
 }

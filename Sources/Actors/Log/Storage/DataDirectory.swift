@@ -62,7 +62,7 @@ public enum DataDirectory {
 
     static func existingFormat(of directory: String, files: any FileSystem) throws(LogError) -> StorageFormat {
         guard let format = format(of: directory, files: files) else {
-            throw LogError(.missing, "\(directory) holds no node's data: name a directory that a node was run with")
+            throw LogError(.missing, "\(directory) contains no node data: specify a node's data directory")
         }
         return format
     }
@@ -78,8 +78,8 @@ public enum DataDirectory {
             for other in StorageFormat.allCases where other != format && files.exists("\(directory)/\(other.mark)") {
                 throw LogError(
                     .otherFormat,
-                    "\(directory) holds data in the format \(other), not \(format): run the node with that one, or "
-                        + "convert it by 'flotilla storage migrate --from \(directory) --to DIR --format \(format)'")
+                    "\(directory) holds data in the format \(other), not \(format): run the node with that format, or "
+                        + "convert it with 'flotilla storage migrate --from \(directory) --to DIR --format \(format)'")
             }
         } catch {
             lock.unlock()
@@ -96,7 +96,7 @@ public enum DataDirectory {
             guard error.isLockConflict else { throw .io(error) }
             throw LogError(
                 .inUse,
-                "\(directory) is in use by a running node: stop that one first, or name a directory of its own"
+                "\(directory) is in use by a running node: stop that node first, or use a different directory"
             )
         }
     }
@@ -105,8 +105,8 @@ public enum DataDirectory {
         guard let place = try movedTo(directory, files: files) else { return }
         throw LogError(
             .moved,
-            "the data of \(directory) was moved to \(place): use that, and delete this. A node that ran on both would "
-                + "break promises that it made from the other")
+            "the data of \(directory) was moved to \(place): use that directory, and delete this one. A node that ran "
+                + "on both could lose acknowledged writes")
     }
 
     /// Where the data went; nil if it is here.

@@ -43,9 +43,9 @@ public struct StorageMigration {
         let sourceFormat = try DataDirectory.existingFormat(of: source, files: files)
         if let result = try finishEarlierRun() { return result }
         try checkEmpty(
-            target + Self.asideSuffix, "an earlier migration did not come to its end: delete it, then try again")
+            target + Self.asideSuffix, "an earlier migration did not finish: delete it, then try again")
         try checkEmpty(
-            "\(target)/\(Self.asideName)", "an earlier migration did not come to its end: delete it, then try again")
+            "\(target)/\(Self.asideName)", "an earlier migration did not finish: delete it, then try again")
         try checkEmpty(target, "choose another directory, or empty this one")
         let store = sourceFormat.store(in: source, files: files)
         let recovered = try store.open()
@@ -68,11 +68,12 @@ public struct StorageMigration {
     private func finishEarlierRun() throws(LogError) -> Result? {
         guard let place = try DataDirectory.movedTo(source, files: files) else { return nil }
         guard files.exists(place + Self.asideSuffix) || files.exists("\(place)/\(Self.asideName)") else {
-            throw LogError(.moved, "the data of \(source) was moved to \(place) before: use that, and delete this")
+            throw LogError(
+                .moved, "the data of \(source) was already moved to \(place): use that directory, and delete this one")
         }
         guard place == target else {
             throw LogError(
-                .moved, "the data of \(source) is on its way to \(place): end that first, by --to \(place)")
+                .moved, "a migration of \(source) to \(place) is unfinished: finish it first, with --to \(place)")
         }
         let lock = try DataDirectory.lockExisting(source, files: files)
         defer { lock.unlock() }
@@ -239,8 +240,7 @@ public struct StorageMigration {
     private var differs: LogError {
         LogError(
             .damaged,
-            "\(aside) was written and does not read as \(source): the disk is not to be trusted; \(source) "
-                + "is as it was")
+            "the copy in \(aside) does not match \(source), so the disk may be faulty; \(source) is unchanged")
     }
 
     /// Opens the copy as a start would, and checks all of it.

@@ -18,9 +18,9 @@ public enum StorageRepair {
         guard format == .log else {
             throw LogError(
                 .otherFormat,
-                "\(directory) holds data in the format \(format), which has no record of whose entries are damaged: "
-                    + "remove this node from the cluster (flotilla node remove ID), empty the directory and start it "
-                    + "with --join")
+                "\(directory) holds data in the format \(format), which cannot be repaired because it does not record "
+                    + "whose entries are damaged: remove this node from the fleet (flotilla node remove ID), empty "
+                    + "the directory and start it with --join")
         }
         let store = DiskLogStore(directory: directory, fileSystem: files, acceptsLoss: acceptsLoss)
         let recovered = try store.open()

@@ -67,8 +67,8 @@ public enum StorageRescue {
         guard group.recoveringUntil == nil else {
             throw LogError(
                 .recovering,
-                "\(group.replica.group) has lost the end of its log on this node: rescue another survivor, or give that end "
-                    + "up first by 'flotilla storage repair DIR --accept-loss'")
+                "\(group.replica.group) has lost the end of its log on this node: rescue another survivor, or first "
+                    + "discard that end with 'flotilla storage repair DIR --accept-loss'")
         }
         let configuration = try configuration(at: group.outline.last, of: group, in: store)
         let others = configuration.members.filter { $0.replica != me }

@@ -79,24 +79,25 @@ public enum StorageVerification {
         for damage in recovery.damages {
             let outcome =
                 damage.isNeeded
-                ? "the next start gives them up, and \(damage.group) has no vote here until a leader has given them back"
-                : "they are needed no more"
+                ? "the next start discards them, and \(damage.group) has no vote here until a leader has restored "
+                    + "them"
+                : "they are no longer needed"
             report.notes.append("\(damage); \(outcome)")
         }
         if recovery.isAmbiguous {
             report.notes.append(
-                "the log ends in a batch of \(recovery.tornBytes) bytes that does not match its checksum: a write that "
-                    + "never completed, or one that was acknowledged and rotted. The node starts without a vote in "
-                    + "\(groups.joined(separator: ", ")) until a leader has brought it past")
+                "the log ends in a batch of \(recovery.tornBytes) bytes that does not match its checksum: either an "
+                    + "incomplete write, or an acknowledged write that was corrupted. The node starts without a vote "
+                    + "in \(groups.joined(separator: ", ")) until it has caught up with a leader")
         } else if recovery.tornBytes > 0 {
             report.notes.append(
                 "the log ends in \(recovery.tornBytes) bytes of a write that never completed and was never "
                     + "acknowledged; the next start cuts them off")
         }
-        if marker == nil, !report.groups.isEmpty { report.notes.append("the node did not end in order") }
+        if marker == nil, !report.groups.isEmpty { report.notes.append("the node did not shut down cleanly") }
         let unnamed = try log.io { () throws(FileError) in try log.unnamedPayloads() }
         if !unnamed.isEmpty {
-            report.notes.append("\(unnamed.count) files of payloads belong to no entry; the next start removes them")
+            report.notes.append("\(unnamed.count) payload files belong to no entry; the next start removes them")
         }
     }
 

@@ -100,32 +100,33 @@ package struct AccessControl: Sendable {
         {
             guard identity.cluster == directory.cluster else {
                 throw .unauthenticated(
-                    "the certificate of \(name) is of cluster \(ClusterName.text(identity.cluster)), and this one is "
+                    "the certificate of \(name) is for cluster \(ClusterName.text(identity.cluster)), but this is "
+                        + "cluster "
                         + ClusterName.text(directory.cluster))
             }
             return Caller(name: "certificate:\(name)", role: role)
         }
         if trustsUnnamed { return .anybody }
         throw .unauthenticated(
-            "say who you are: by a token, as 'flotilla token create' makes them, or by a client's certificate")
+            "authentication is required: send a token from 'flotilla token create', or use a client certificate")
     }
 
     private func caller(_ token: String, _ directory: any AccessDirectory) throws(Problem) -> Caller {
         guard token.hasPrefix(AccessSecret.prefix) else {
             guard let issuer else {
                 throw .unauthenticated(
-                    "this is no token of the fleet, which begin with \(AccessSecret.prefix)", isInvalid: true)
+                    "this is not a Flotilla token; those begin with \(AccessSecret.prefix)", isInvalid: true)
             }
             return try issuer.caller(token, now: directory.now)
         }
         guard let known = try directory.token(AccessSecret.hash(of: token)) else {
             throw .unauthenticated(
-                "this fleet does not know the token, or not any more: 'flotilla token create' makes another",
+                "the token is unknown or was revoked: create a new one with 'flotilla token create'",
                 isInvalid: true)
         }
         guard !known.hasEnded(at: directory.now.nanoseconds) else {
             throw .unauthenticated(
-                "token \(known.idText) has ended: 'flotilla token create' makes another", isInvalid: true)
+                "token \(known.idText) has expired: create a new one with 'flotilla token create'", isInvalid: true)
         }
         return Caller(name: known.principal, role: known.role, queues: known.queues)
     }

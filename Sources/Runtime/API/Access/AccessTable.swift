@@ -22,7 +22,7 @@ package enum AccessNeed: Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .nothing: "anybody"
-        case .itsOwnToken: "whoever has the token in the path"
+        case .itsOwnToken: "anybody with the token in the path"
         case .metrics: "`reader`, or anybody with `--open-metrics`"
         case .role(let role): "`\(role.rawValue)`"
         }

@@ -35,7 +35,7 @@ package struct Credentials: Sendable, CustomStringConvertible, CustomReflectable
         guard let header = request.header("authorization") else { return }
         let words = header.split(separator: " ", omittingEmptySubsequences: true)
         guard words.count == 2, words[0].lowercased() == "bearer" else {
-            throw .unauthenticated("the Authorization header holds no token: write 'Authorization: Bearer TOKEN'")
+            throw .unauthenticated("the Authorization header contains no token: expected 'Authorization: Bearer TOKEN'")
         }
         token = String(words[1])
     }
@@ -47,11 +47,11 @@ package struct Credentials: Sendable, CustomStringConvertible, CustomReflectable
 
 extension Problem {
     package static func unauthenticated(_ detail: String, isInvalid: Bool = false) -> Problem {
-        var problem = Problem("unauthenticated", "Nobody is named", status: 401, detail)
+        var problem = Problem("unauthenticated", "Not authenticated", status: 401, detail)
         problem.challenge = isInvalid ? "Bearer error=\"invalid_token\"" : "Bearer"
         return problem
     }
     package static func forbidden(_ detail: String) -> Problem {
-        Problem("forbidden", "The role does not allow it", status: 403, detail)
+        Problem("forbidden", "Permission denied", status: 403, detail)
     }
 }

@@ -43,7 +43,7 @@ package final class OutsideIssuer: Sendable {
         let roles: [CertificateRole] = [.admin, .operator, .writer, .reader]
         guard let role = roles.first(where: { names.contains($0.rawValue) }) else {
             throw .forbidden(
-                "the token of \(subject) names no role: its claim '\(roleClaim)' must hold reader, writer, operator or "
+                "the token of \(subject) has no role: its claim '\(roleClaim)' must be reader, writer, operator or "
                     + "admin")
         }
         return Caller(name: "issuer:\(subject.prefix(200))", role: role)

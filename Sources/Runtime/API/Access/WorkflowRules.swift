@@ -9,7 +9,7 @@ extension AccessTable {
 
     private static let lists: [AccessRule] = [
         AccessRule("GET", "/v1/workflow-versions", .reader).says(
-            "listVersions", "Versions of workflows, which live nodes have them, and how many runs need them.",
+            "listVersions", "Lists workflow versions, the live nodes that have them, and how many runs need them.",
             [
                 "versions": .list([
                     "type": .text, "version": .whole, "nodes": .list(.whole), "running": .whole, "parked": .whole,
@@ -17,7 +17,7 @@ extension AccessTable {
                 ]), "unavailable": .list(.text),
             ]),
         AccessRule("GET", "/v1/workflow-count", .reader).says(
-            "countRuns", "How many runs there are, by status.", query: filter,
+            "countRuns", "Counts runs by status.", query: filter,
             ["count": .whole, "byStatus": .map(.whole), "asOf": .moment, "unavailable?": .list(.text)]),
         AccessRule(clientMethod, "start", .writer), AccessRule(clientMethod, "result", .reader),
     ]
@@ -31,35 +31,35 @@ extension AccessTable {
 
     private static let runs: [AccessRule] = [
         AccessRule("GET", "/v1/workflows", .reader).says(
-            "listRuns", "Runs, page by page: 'next' is the 'after' of the next one.",
+            "listRuns", "Lists runs. Pass 'next' as 'after' to get the next page.",
             query: filter.merging(limit) { $1 }.merging(["after?": .text, "order?": .choice(["oldest", "newest"])]) {
                 $1
             }, .runPage),
         AccessRule("POST", "/v1/workflows", .writer).says(
-            "startRun", "Starts a run; 200 names the one that has this id and input already.",
+            "startRun", "Starts a run. Returns 200 if a run with this ID and input already exists.",
             body: [
                 "type": .text, "version?": .count(Int(UInt32.max)), "id?": .text, "input?": .any,
                 "attributes?": .map(.text),
                 "namespace?": .text,
             ], answers: [200: .json(.run), 201: .json(.run)]),
         AccessRule("DELETE", "/v1/workflows", .operator).says(
-            "removeEndedRuns", "Removes runs that have ended, 10,000 at most.",
+            "removeEndedRuns", "Deletes up to 10,000 finished runs.",
             query: ["finished": .choice(["1"]), "olderThan?": .duration, "keep?": .whole, "namespace?": .text],
             ["pruned": .whole, "hasMore": .flag]),
         AccessRule("GET", "/v1/workflows/{id}", .reader).says(
-            "describeRun", "The run, what it waits for, and its latest steps.", query: namespace,
+            "describeRun", "Returns a run, what it waits for, and its latest steps.", query: namespace,
             .runDescription),
         AccessRule("DELETE", "/v1/workflows/{id}", .operator).says(
-            "removeRun", "Removes a run that has ended.", query: namespace, answers: [204: .nothing]),
+            "removeRun", "Deletes a finished run.", query: namespace, answers: [204: .nothing]),
         AccessRule("GET", "/v1/workflows/{id}/result", .reader).says(
-            "awaitResult", "How a run has ended; 202 while it has not.",
+            "awaitResult", "Returns a run's outcome, or 202 while it is still running.",
             query: ["wait?": .duration, "namespace?": .text],
             answers: [200: .json(.runResult), 202: .json(.runResult)]),
         AccessRule("GET", "/v1/workflows/{id}/history", .reader).says(
-            "readHistory", "What a run recorded, in the order of time.",
+            "readHistory", "Returns a run's history in chronological order.",
             query: limit.merging(["after?": .text, "values?": .bit]) { $1 }, .history),
         AccessRule("GET", "/v1/workflows/{id}/stream", .reader).says(
-            "followStream", "What a run emits; as server-sent events for who accepts those.",
+            "followStream", "Returns the events that a run emits, as server-sent events if the client accepts them.",
             query: limit.merging(["stream?": .text, "after?": .text, "wait?": .duration]) { $1 },
             answers: [
                 200: .jsonOrEvents([
@@ -68,14 +68,14 @@ extension AccessTable {
                 ]), 204: .nothing,
             ]),
         AccessRule("GET", "/v1/workflows/{id}/checkpoints/{key}", .reader).says(
-            "listCheckpoints", "The values recorded under a key, in their order.",
+            "listCheckpoints", "Returns the values recorded under a key, in order.",
             query: limit.merging(["from?": .whole]) { $1 },
             [
                 "checkpoints": .list(["number": .whole, "recordedAt": .moment, "value": .any]),
                 "next": .orNull(.whole),
             ]),
         AccessRule("POST", "/v1/workflows/{id}/fork", .operator).says(
-            "forkRun", "Starts another run with what this one had recorded before a step.",
+            "forkRun", "Forks a run: starts a new run from this one's history before a step.",
             body: ["from": .text, "id?": .text, "namespace?": .text],
             answers: [200: .json(.run), 201: .json(.run)]),
     ]
@@ -87,32 +87,32 @@ extension AccessTable {
 
     private static func summary(of action: WorkflowAction) -> String {
         switch action {
-        case .cancel: "Asks a run to end, which its code hears of"
-        case .terminate: "Ends a run at once"
-        case .pause: "Takes a run from its node until it is resumed"
-        case .resume: "Lets a paused run go on"
-        case .retry: "Runs a failed run again from the step that failed"
+        case .cancel: "Requests cancellation, which the workflow can handle"
+        case .terminate: "Terminates a run immediately"
+        case .pause: "Pauses a run"
+        case .resume: "Resumes a paused run"
+        case .retry: "Retries a failed run from the step that failed"
         }
     }
 
     private static let messages: [AccessRule] = [
         AccessRule("POST", "/v1/workflows/{id}/signals/{name}", .writer).says(
-            "signalRun", "Tells a run something, durably; a sender that numbers its signals may repeat them.",
+            "signalRun", "Sends a durable signal. With a sender and a sequence number, duplicates are dropped.",
             body: ["value": .any, "sender?": .text, "number?": .count(Int.max), "namespace?": .text],
             answers: [204: .nothing]),
         AccessRule("POST", "/v1/workflows/{id}/updates/{name}", .writer).says(
-            "updateRun", "Asks a run's code to do something; 202 while it has not answered.",
+            "updateRun", "Sends an update. Returns 202 until the workflow has replied.",
             query: ["wait?": .duration], body: ["input": .any, "id?": .text, "namespace?": .text],
             answers: [200: .json(update), 202: .json(update)]),
         AccessRule("POST", "/v1/workflows/{id}/queries/{name}", .writer).says(
-            "queryRun", "Asks a run's code something that changes nothing.",
+            "queryRun", "Runs a read-only query.",
             body: ["input?": .any, "namespace?": .text], ["output": .any]),
         AccessRule("POST", "/v1/awakeables/{token}", .itsOwnToken).says(
-            "completeAwakeable", "Completes what a run waits for with a value, or refuses it with a reason.",
+            "completeAwakeable", "Resolves an awakeable with a value, or rejects it with a reason.",
             body: ["value?": .any, "reject?": .any], answers: [204: .nothing]
         ).needsBody(),
         AccessRule("POST", "/v1/awakeables/{token}/heartbeat", .itsOwnToken).says(
-            "heartbeatAwakeable", "Says that it is still worked on.", body: [:], answers: [204: .nothing]),
+            "heartbeatAwakeable", "Records a heartbeat for an awakeable.", body: [:], answers: [204: .nothing]),
     ]
 
     private static let update: Schema = [

@@ -5,18 +5,21 @@ package import FlotillaValues
 package struct APIClient {
     package static let defaultAddress = "127.0.0.1:8001"
     package static let environmentName = "FLOTILLA_HTTP"
+    /// Of the connection options in the help.
+    package static let heading = "Connection"
     package static let option = CommandDescription.Option.value(
         "http", "HOST:PORT",
-        "a node's HTTP interface (default: \(environmentName), or \(defaultAddress))")
+        "HTTP address of a node (default: $\(environmentName), or \(defaultAddress))"
+    ).under(heading)
 
     /// What every command takes that asks a node.
     package static let connectionOptions = [
         CommandDescription.Option.value(
             "certs", "DIR",
-            "the folder with ca.crt and a client's certificate, where nodes have TLS (default: \(certificatesName), or "
+            "directory with ca.crt and a client certificate, if the nodes use TLS (default: $\(certificatesName), or "
                 + "./\(certificatesDefault))"),
         CallerToken.option,
-    ]
+    ].under(heading)
     private static let certificatesName = "FLOTILLA_CERTS"
     private static let certificatesDefault = "certs"
 
@@ -71,7 +74,7 @@ package struct APIClient {
                 timeout: Self.timeLimit + wait)
         } catch {
             throw CommandError(
-                "\(error.message) (another address: --http, or \(Self.environmentName))")
+                "\(error.message) (set the address with --http or \(Self.environmentName))")
         }
         guard (200...299).contains(answer.status) else { throw Self.problem(answer) }
         return answer
@@ -88,7 +91,7 @@ package struct APIClient {
         do {
             return try JSONValue(parsing: body)
         } catch {
-            throw CommandError("the answer is not JSON: \(error.message)")
+            throw CommandError("the response is not JSON: \(error.message)")
         }
     }
 
@@ -97,7 +100,7 @@ package struct APIClient {
         do {
             return try JSONText(parsing: body)
         } catch {
-            throw CommandError("the answer is not JSON: \(error.message)")
+            throw CommandError("the response is not JSON: \(error.message)")
         }
     }
 

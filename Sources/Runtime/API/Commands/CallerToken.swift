@@ -4,7 +4,7 @@ package import FlotillaIO
 package struct CallerToken: Sendable {
     package static let environmentName = "FLOTILLA_TOKEN"
     package static let option = CommandDescription.Option.value(
-        "token", "TOKEN|@FILE", "who asks, as 'flotilla token create' has shown it (default: \(environmentName))")
+        "token", "TOKEN|@FILE", "access token from 'flotilla token create' (default: $\(environmentName))")
 
     /// The token, or "@" and the path of a file that has it; nil where nothing is said.
     private let text: String?
@@ -27,8 +27,8 @@ package struct CallerToken: Sendable {
         let words = text.split(whereSeparator: \.isWhitespace)
         guard words.count == 1, words[0].utf8.allSatisfy({ (0x21...0x7E).contains($0) }) else {
             throw CommandError(
-                "what --token or \(Self.environmentName) names is no token: it is one word, as 'flotilla token create' "
-                    + "has shown it")
+                "the value of --token or \(Self.environmentName) is not a token: expected one word, as printed by "
+                    + "'flotilla token create'")
         }
         return [("Authorization", "Bearer \(words[0])")]
     }

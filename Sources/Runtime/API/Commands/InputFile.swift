@@ -9,7 +9,7 @@ package enum InputFile {
     /// - Throws: where it says by its first bytes that it is UTF-16, and is not.
     package static func readText(_ path: String) throws(CommandError) -> [UInt8] {
         guard let text = text(of: try read(path)) else {
-            throw CommandError("\(path) begins as UTF-16 and is damaged; save it as UTF-8")
+            throw CommandError("\(path) is invalid UTF-16; save it as UTF-8")
         }
         return text
     }

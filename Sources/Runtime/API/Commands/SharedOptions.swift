@@ -3,8 +3,10 @@ package import FlotillaValues
 
 /// Options that several commands have, and what is read from them.
 package enum SharedOptions {
-    package static let json = CommandDescription.Option.flag("json", "write what the node answered, as JSON")
-    package static let namespace = CommandDescription.Option.value("namespace", "NAME", "(default: default)")
+    package static let json = CommandDescription.Option.flag("json", "print the response as JSON")
+    package static let namespace = CommandDescription.Option.value(
+        "namespace", "NAME", "the namespace; only 'default' exists"
+    ).hidden
 
     package static func attributes(_ help: String) -> CommandDescription.Option {
         .value("attributes", "NAME=VALUE,...", help)
@@ -14,7 +16,7 @@ package enum SharedOptions {
     package static func attributes(_ options: ParsedOptions) throws -> [AttributeText] {
         try (options.string("attributes") ?? "").split(separator: ",").map { text in
             guard let attribute = AttributeText(text) else {
-                throw options.fail("--attributes \(text): write NAME=VALUE, and a comma before the next")
+                throw options.fail("--attributes \(text): expected comma-separated NAME=VALUE pairs")
             }
             return attribute
         }

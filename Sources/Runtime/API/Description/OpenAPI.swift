@@ -15,7 +15,7 @@ package enum OpenAPI {
             "openapi": "3.1.0",
             "info": [
                 "title": "Flotilla", "version": .string(FlotillaVersion.current),
-                "description": "Any node answers for all of them.",
+                "description": "Any node can serve any request.",
             ],
             "paths": .object(paths.mapValues(JSONValue.object)),
             "components": [
@@ -30,7 +30,10 @@ package enum OpenAPI {
     }
 
     private static func problem(_ type: String, _ schema: Schema) -> JSONValue {
-        ["description": "What was wrong, and what to do.", "content": .object([type: ["schema": schema.json()]])]
+        [
+            "description": "The cause of the error, and its remedy.",
+            "content": .object([type: ["schema": schema.json()]]),
+        ]
     }
 
     private static func operation(_ rule: AccessRule, _ description: RouteDescription) -> JSONValue {
@@ -39,8 +42,8 @@ package enum OpenAPI {
         if rule.need.isGuarded {
             // The same for all routes: they are not asked yet.
             let refused: JSONValue = "#/components/responses/Problem"
-            responses["401"] = ["$ref": refused, "description": "It needs a token or a certificate."]
-            responses["403"] = ["$ref": refused, "description": "The role does not allow it."]
+            responses["401"] = ["$ref": refused, "description": "A token or a client certificate is required."]
+            responses["403"] = ["$ref": refused, "description": "The caller's role does not allow the request."]
         }
         for (status, answer) in description.answers { responses["\(status)"] = response(answer) }
         var operation: [String: JSONValue] = [
@@ -65,8 +68,10 @@ package enum OpenAPI {
 
     /// What may be wrong, by status.
     private static func errors(of rule: AccessRule) -> [String: String] {
-        var errors = ["400": "The request makes no sense.", "default": "Anything else; it says whether to try again."]
-        if !rule.parameters.isEmpty { errors["404"] = "There is nothing of this name." }
+        var errors = [
+            "400": "The request is invalid.", "default": "Any other error. The response says whether to retry.",
+        ]
+        if !rule.parameters.isEmpty { errors["404"] = "The resource does not exist." }
         return errors
     }
 
@@ -81,17 +86,17 @@ package enum OpenAPI {
         switch answer {
         case .nothing: ["description": "Done."]
         case .json(let schema):
-            ["description": "The answer.", "content": ["application/json": ["schema": schema.json()]]]
+            ["description": "The response.", "content": ["application/json": ["schema": schema.json()]]]
         case .jsonOrEvents(let schema):
             [
-                "description": "The answer.",
+                "description": "The response.",
                 "content": [
                     "application/json": ["schema": schema.json()], "text/event-stream": ["schema": ["type": "string"]],
                 ],
             ]
         case .text(let types):
             [
-                "description": "The answer.",
+                "description": "The response.",
                 "content": .object(
                     Dictionary(uniqueKeysWithValues: types.map { ($0, ["schema": ["type": "string"]]) })),
             ]

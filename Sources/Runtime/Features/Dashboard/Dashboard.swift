@@ -11,7 +11,7 @@ extension Feature {
             AccessRule("GET", "/", .nothing).says(
                 "readDashboard", "The dashboard.", answers: [200: .text(["text/html"])]),
             AccessRule("GET", "/dashboard/{file}", .nothing).says(
-                "readDashboardFile", "What the dashboard loads.", answers: [200: .text(DashboardRoutes.kinds)]),
+                "readDashboardFile", "A file of the dashboard.", answers: [200: .text(DashboardRoutes.kinds)]),
         ], commands: [])
 }
 

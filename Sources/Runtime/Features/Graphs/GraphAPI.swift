@@ -10,13 +10,13 @@ extension Feature {
         workflows: { _ in [GraphWorkflow.workflow] }, routes: { GraphRoutes(node: $0).routes(for: $1) },
         access: [
             AccessRule("POST", "/v1/graphs", .writer).says(
-                "runGraph", "Starts a graph of tasks; 200 names the run that has this id and graph already.",
+                "runGraph", "Starts a task graph (DAG). Returns 200 if a run with this ID and graph already exists.",
                 body: [
                     "graph": TaskGraph.schema, "input?": .any, "id?": .text, "attributes?": .map(.text),
                     "namespace?": .text,
                 ], answers: [200: .json(.run), 201: .json(.run)]),
             AccessRule("GET", "/v1/graphs/{id}", .reader).says(
-                "showGraph", "How far the tasks of a graph are.", query: ["namespace?": .text],
+                "showGraph", "Returns the progress of a graph's tasks.", query: ["namespace?": .text],
                 [
                     "id": .text,
                     "tasks": .list([

@@ -15,18 +15,18 @@ extension TaskGraph {
     /// - Throws: `WorkflowError` with `invalidInput` and a line for each mistake, with its place.
     package func check(input: JSONValue) throws(WorkflowError) {
         var faults: [String] = []
-        if tasks.isEmpty { faults.append("tasks: there is none") }
+        if tasks.isEmpty { faults.append("tasks: at least one task is required") }
         if tenant.utf8.count > TaskOffer.nameBytesMax {
-            faults.append("tenant: a name has \(TaskOffer.nameBytesMax) bytes at most")
+            faults.append("tenant: the name exceeds \(TaskOffer.nameBytesMax) bytes")
         }
         if tasks.count > Self.tasksMax {
-            faults.append("tasks: there are \(tasks.count), and \(Self.tasksMax) at most")
+            faults.append("tasks: there are \(tasks.count); the limit is \(Self.tasksMax)")
         }
         for (name, task) in tasks.sorted(by: { $0.key < $1.key }) {
             let place = "tasks.\(name)"
-            if !Self.isName(name) { faults.append("\(place): a name has up to 64 letters, digits, '-' and '_'") }
+            if !Self.isName(name) { faults.append("\(place): a name must have up to 64 letters, digits, '-' and '_'") }
             if [Self.inputName, Self.itemName].contains(name) {
-                faults.append("\(place): the name stands for something else")
+                faults.append("\(place): the name is reserved")
             }
             faults += task.faults(named: name, at: place)
             for after in task.after where tasks[after] == nil {
@@ -40,7 +40,7 @@ extension TaskGraph {
         for (place, reference) in output?.references(at: "output") ?? [] {
             fault(reference, input, isItemKnown: false).map { faults.append("\(place): \($0)") }
         }
-        if let cycle { faults.append("tasks: \(cycle.joined(separator: " -> ")) depend on each other in a circle") }
+        if let cycle { faults.append("tasks: \(cycle.joined(separator: " -> ")) form a dependency cycle") }
         guard !faults.isEmpty else { return }
         throw WorkflowError(.invalidInput, "the graph cannot run:\n" + faults.joined(separator: "\n"))
     }
@@ -60,7 +60,7 @@ extension TaskGraph {
         case Self.inputName:
             guard reference.fallback == nil, reference.found(in: input) == nil else { return nil }
             return "the graph's input has no '\(reference.path.joined(separator: "."))'"
-        case Self.itemName: return isItemKnown ? nil : "'item' is there where a task has 'each'"
+        case Self.itemName: return isItemKnown ? nil : "'item' is only available in a task with 'each'"
         default: return tasks[reference.source] == nil ? "there is no task '\(reference.source)'" : nil
         }
     }
@@ -105,7 +105,9 @@ extension GraphTask {
         } catch {
             faults.append("\(place): \(error.message)")
         }
-        if !(1...1_000).contains(attempts) { faults.append("\(place).attempts: write 1 to 1000, not \(attempts)") }
+        if !(1...1_000).contains(attempts) {
+            faults.append("\(place).attempts: must be from 1 to 1000, got \(attempts)")
+        }
         return faults
     }
 }

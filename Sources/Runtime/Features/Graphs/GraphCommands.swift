@@ -9,13 +9,13 @@ enum GraphCommands {
     private static let run = Subcommand(
         description: CommandDescription(
             "flotilla graph run",
-            summary: "Has workers do tasks that depend on each other, and writes what comes of them.",
+            summary: "Runs a task graph (DAG) on workers and prints its output.",
             arguments: ["FILE"],
             options: [
                 .value("input", "JSON|@FILE|-", "the graph's input (default: null)"),
-                .value("id", "ID", "the workflow's id, which makes the start safe to repeat (default: a new one)"),
-                .flag("detach", "write the id and do not wait"),
-                SharedOptions.attributes("what lists find it by"),
+                .value("id", "ID", "workflow ID, which makes the start idempotent (default: generated)"),
+                .flag("detach", "print the ID and do not wait"),
+                SharedOptions.attributes("search attributes"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -49,9 +49,9 @@ enum GraphCommands {
 
     private static let show = Subcommand(
         description: CommandDescription(
-            "flotilla graph show", summary: "Shows how far the tasks of a graph are.", arguments: ["ID"],
+            "flotilla graph describe", summary: "Shows the progress of a graph's tasks.", arguments: ["ID"],
             options: [
-                .flag("dot", "write it for Graphviz: flotilla graph show ID --dot | dot -Tsvg"),
+                .flag("dot", "print Graphviz format: flotilla graph describe ID --dot | dot -Tsvg"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in

@@ -71,12 +71,13 @@ private struct GraphReader {
         JSONValue]
     {
         guard case .object(let members) = value else {
-            faults.append("\(place): this is no object")
+            faults.append("\(place): expected an object")
             return [:]
         }
         guard let names else { return members }
         for name in members.keys.sorted() where !names.contains(name) {
-            faults.append("\(place): there is no '\(name)'; there are \(names.sorted().joined(separator: ", "))")
+            faults.append(
+                "\(place): unknown member '\(name)'; valid members: \(names.sorted().joined(separator: ", "))")
         }
         return members
     }
@@ -97,12 +98,12 @@ private struct GraphReader {
                 if case .array(let names) = value { all(names, string) } else { string(value).map { [$0] } }
             } ?? []
         (task.condition, task.each) = (members["if"], members["each"])
-        task.attempts = read(members["attempts"], "\(place).attempts", "a whole number", whole) ?? task.attempts
-        task.priority = read(members["priority"], "\(place).priority", "a whole number", whole) ?? 0
+        task.attempts = read(members["attempts"], "\(place).attempts", "an integer", whole) ?? task.attempts
+        task.priority = read(members["priority"], "\(place).priority", "an integer", whole) ?? 0
         task.needs.labels =
-            read(members["labels"], "\(place).labels", "an object of texts") { table($0, string) } ?? [:]
+            read(members["labels"], "\(place).labels", "an object of strings") { table($0, string) } ?? [:]
         task.needs.resources =
-            read(members["resources"], "\(place).resources", "an object of whole numbers") { table($0, whole) } ?? [:]
+            read(members["resources"], "\(place).resources", "an object of integers") { table($0, whole) } ?? [:]
         task.isOptional =
             read(members["optional"], "\(place).optional", "true or false") { value in
                 if case .bool(let flag) = value { flag } else { nil }
@@ -115,7 +116,7 @@ private struct GraphReader {
     ) -> Value? {
         guard let value else { return nil }
         let converted = convert(value)
-        if converted == nil { faults.append("\(place): this is not \(what)") }
+        if converted == nil { faults.append("\(place): expected \(what)") }
         return converted
     }
 }

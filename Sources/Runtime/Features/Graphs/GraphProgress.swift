@@ -67,13 +67,13 @@ struct GraphProgress: Sendable {
         do throws(Missing) {
             if let condition = task.condition {
                 let value = try value(condition)
-                guard case .bool(let holds) = value else { throw .wrong("'if' became neither true nor false") }
-                guard holds else { return .end(.leftOut("its condition does not hold")) }
+                guard case .bool(let holds) = value else { throw .wrong("'if' did not evaluate to true or false") }
+                guard holds else { return .end(.leftOut("its condition is false")) }
             }
             guard let each = task.each else { return .run(input: try value(task.input)) }
-            guard case .array(let items) = try value(each) else { throw .wrong("'each' became no list") }
+            guard case .array(let items) = try value(each) else { throw .wrong("'each' did not evaluate to a list") }
             guard items.count <= TaskGraph.tasksMax else {
-                throw .wrong("'each' became \(items.count) elements, and \(TaskGraph.tasksMax) is the most")
+                throw .wrong("'each' has \(items.count) elements; the limit is \(TaskGraph.tasksMax)")
             }
             var inputs: [JSONValue] = []
             for item in items { inputs.append(try value(task.input, item: item)) }

@@ -58,10 +58,10 @@ package struct FormerJobRoutes: Sendable {
         let given = (try? JSONText(parsing: request.body))?.members ?? [:]
         let body = try request.object(allowing: Set(given.keys))
         guard let kind = try body.string("type").flatMap(JobOrder.Envelope.init) else {
-            throw Problem.badRequest("type is unico or recurrente")
+            throw Problem.badRequest("type must be unico or recurrente")
         }
         guard let url = try body.string("webhook_url"), !url.isEmpty else {
-            throw Problem.badRequest("webhook_url is missing: the job would call nobody")
+            throw Problem.badRequest("webhook_url is required")
         }
         var job = Job(url, body: body.documents["payload"]?.bytes ?? [])
         job.envelope = kind

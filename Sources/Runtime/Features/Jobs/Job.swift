@@ -80,36 +80,38 @@ extension Job {
         }
         _ = try JobAddress(url)
         try require(
-            Self.methods.contains(method), "method '\(method)': there are \(Self.methods.joined(separator: ", "))")
-        try require(method != "GET" || body.isEmpty, "a GET has no body; send a POST")
-        try require(headers.count <= Self.headersMax, "\(headers.count) headers, and there may be \(Self.headersMax)")
+            Self.methods.contains(method), "method '\(method)': expected one of \(Self.methods.joined(separator: ", "))"
+        )
+        try require(method != "GET" || body.isEmpty, "a GET request cannot have a body; use POST")
+        try require(headers.count <= Self.headersMax, "\(headers.count) headers exceed the limit of \(Self.headersMax)")
         for (name, value) in headers {
             try require(
-                !name.isEmpty && name.utf8.allSatisfy(Self.isTokenByte), "'\(name)' is no name of a header")
+                !name.isEmpty && name.utf8.allSatisfy(Self.isTokenByte), "'\(name)' is not a valid header name")
             try require(
-                !Self.ownHeaders.contains(name.lowercased()), "header \(name) is set by the delivery; leave it out")
+                !Self.ownHeaders.contains(name.lowercased()), "header \(name) is set automatically; remove it")
             try require(
                 value.utf8.count <= Self.headerBytesMax
                     && value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F || $0 == 9 },
                 "the value of header \(name) has line breaks or other control characters, or is longer than "
                     + "\(Self.headerBytesMax) bytes")
         }
-        try require(Set(headers.keys.map { $0.lowercased() }).count == headers.count, "a header stands there twice")
-        try require(secrets.count <= 2, "\(secrets.count) secrets; there are two while one is replaced")
+        try require(Set(headers.keys.map { $0.lowercased() }).count == headers.count, "a header appears twice")
+        try require(secrets.count <= 2, "\(secrets.count) secrets exceed the limit of two, which allows for rotation")
         try require(
             secrets.allSatisfy { WebhookSecret($0) != nil },
-            "a secret is 'whsec_' and base64 of 24 to 64 bytes, as 'echo whsec_$(openssl rand -base64 32)' makes it")
-        try require((0...3).contains(priority), "priority \(priority) is not from 0 to 3")
-        try require(tenant.utf8.count <= 128, "a tenant's name has 128 bytes at most")
-        try require((1...100).contains(attempts), "\(attempts) attempts are not from 1 to 100")
+            "a secret must be 'whsec_' and base64 of 24 to 64 bytes; create one with 'echo whsec_$(openssl rand "
+                + "-base64 32)'")
+        try require((0...3).contains(priority), "priority must be from 0 to 3, got \(priority)")
+        try require(tenant.utf8.count <= 128, "a tenant's name must not exceed 128 bytes")
+        try require((1...100).contains(attempts), "attempts must be from 1 to 100, got \(attempts)")
         try require(
-            timeout >= .milliseconds(100) && timeout <= Self.timeoutMax, "a timeout is between 100ms and 10m")
-        try require((0...10).contains(redirects), "\(redirects) redirects are not from 0 to 10")
-        try require(after.count <= Self.afterMax, "a job comes after \(Self.afterMax) others at most")
-        try require(until == nil || isRecurring, "only a job that is due again and again has a last moment")
-        try require(after.isEmpty || !isRecurring, "a job that is due again and again comes after no others")
+            timeout >= .milliseconds(100) && timeout <= Self.timeoutMax, "timeout must be between 100ms and 10m")
+        try require((0...10).contains(redirects), "redirects must be from 0 to 10, got \(redirects)")
+        try require(after.count <= Self.afterMax, "a job can depend on at most \(Self.afterMax) others")
+        try require(until == nil || isRecurring, "only a recurring job can have an end time")
+        try require(after.isEmpty || !isRecurring, "a recurring job cannot depend on other jobs")
         if case .after(let delay) = time {
-            try require(delay >= .zero && delay <= DurationText.ageLimit, "a delay is ten years at most")
+            try require(delay >= .zero && delay <= DurationText.ageLimit, "delay must not exceed ten years")
         }
     }
 
@@ -144,13 +146,15 @@ package struct JobAddress: Hashable, Sendable {
         else {
             throw WorkflowError(
                 .invalidInput,
-                "'\(url.cut(200))' is no URL to call: write https://host/path, in ASCII, \(Self.bytesMax) bytes at most"
+                "'\(url.cut(200))' is not a valid URL: expected https://host/path, in ASCII, of at most "
+                    + "\(Self.bytesMax) bytes"
             )
         }
         let authority = rest.dropFirst().drop { $0 == UInt8(ascii: "/") }.prefix { !"/?#".utf8.contains($0) }
         guard !authority.contains(UInt8(ascii: "@")) else {
             throw WorkflowError(
-                .invalidInput, "a URL is shown to whoever lists jobs: send name and password as an Authorization header"
+                .invalidInput,
+                "the URL must not contain credentials, because job listings show it: use an Authorization header"
             )
         }
         do throws(OutgoingError) {

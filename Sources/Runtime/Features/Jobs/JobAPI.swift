@@ -60,10 +60,10 @@ package struct JobRoutes: Sendable {
             response.headers.append((name: "Location", value: "/v1/jobs/" + PercentEncoding.encode(job.id)))
             return response
         }
-        guard body.documents.count == 1 else { throw Problem.badRequest("beside jobs there is nothing in a batch") }
+        guard body.documents.count == 1 else { throw Problem.badRequest("a batch must have no member other than jobs") }
         let documents = batch.elements
         guard (1...Self.batchMax).contains(documents.count) else {
-            throw Problem.badRequest("jobs is a list of 1 to \(Self.batchMax) jobs")
+            throw Problem.badRequest("jobs must be a list of 1 to \(Self.batchMax) jobs")
         }
         return .json(.object(["jobs": .array(await create(documents, trace: request.trace))]))
     }
@@ -127,7 +127,7 @@ package struct JobRoutes: Sendable {
         try request.allowQuery(Self.filterNames + ["after"])
         let filter = try filter(request)
         guard filter.status == nil || filter.status == .dead else {
-            throw Problem.badRequest("only dead jobs can be retried; leave status out")
+            throw Problem.badRequest("only dead-lettered jobs can be retried; omit status")
         }
         let (count, next) = try await node.retryJobs(filter, after: request.text("after"), limit: Self.retryLimit)
         return .json(.object(["retried": .integer(Int64(count)), "next": next.map(JSONValue.string) ?? .null]))

@@ -27,7 +27,7 @@ extension WorkflowRouter {
         if let schedule = try schedule(of: job, order) { return try await createRecurring(id, order, schedule, job) }
         if given != nil, try await exists(ScheduleWorkflow.id(of: JobID.workflow(id))) { throw Self.taken(id) }
         for other in job.after where try await !exists(JobID.workflow(other)) {
-            throw WorkflowError(.invalidInput, "there is no job '\(other)' that this one could come after")
+            throw WorkflowError(.invalidInput, "there is no job '\(other)' for this one to depend on")
         }
         let start = WorkflowStart(
             JobWorkflow.typeName, version: JobWorkflow.version, input: try encodeValue(order, "job '\(id)'"),
@@ -47,12 +47,13 @@ extension WorkflowRouter {
             return (try JobDescription(known), false)
         } catch let error as WorkflowError where error.code == .tooManyWorkflows {
             throw WorkflowError(
-                .tooManyWorkflows, "so many jobs have not ended that this node takes no more: \(error.message)")
+                .tooManyWorkflows, "too many unfinished jobs: \(error.message)")
         }
     }
 
     private static func taken(_ id: String) -> WorkflowError {
-        WorkflowError(.conflict, "there is a job '\(id)' that says something else; delete it, or choose another id")
+        WorkflowError(
+            .conflict, "job '\(id)' already exists with different parameters; delete it, or choose another ID")
     }
 
     private func exists(_ id: String) async throws -> Bool {
@@ -67,7 +68,7 @@ extension WorkflowRouter {
     private func attributes(of job: Job, madeBy id: String? = nil) throws -> [String: String] {
         guard !job.attributes.keys.contains(where: { $0.hasPrefix(JobAttribute.prefix) }) else {
             throw WorkflowError(
-                .invalidAttribute, "attributes that begin with '\(JobAttribute.prefix)' are the job's own")
+                .invalidAttribute, "attributes that begin with '\(JobAttribute.prefix)' are reserved")
         }
         var attributes = job.attributes
         attributes[JobAttribute.destination] = try JobAddress(job.url).destination.cut(
@@ -207,7 +208,7 @@ extension WorkflowRouter {
         } catch let error as WorkflowError where error.code == .wrongState {
             let job = try await job(id)
             guard job.recurrence == nil else { throw error }
-            throw WorkflowError(.wrongState, "job '\(id)' is \(job.status), and '\(action)' is not for those")
+            throw WorkflowError(.wrongState, "job '\(id)' is \(job.status), which does not allow '\(action)'")
         }
         return try await job(id)
     }
@@ -235,7 +236,7 @@ extension WorkflowRouter {
             case .retry:
                 _ = try await recurringJob(id)
                 throw WorkflowError(
-                    .wrongState, "job '\(id)' is due again and again: retry one of those that it has made")
+                    .wrongState, "job '\(id)' is recurring: retry one of its occurrences instead")
             }
         }
     }
@@ -265,7 +266,7 @@ extension WorkflowRouter {
         func remove(_ runID: String) async throws {
             do {
                 _ = try await perform(
-                    ControlRun(id: runID, action: .terminate, reason: "the job is deleted"), on: runID)
+                    ControlRun(id: runID, action: .terminate, reason: "the job was deleted"), on: runID)
             } catch let error as WorkflowError where error.code == .wrongState {
                 // It has ended.
             }

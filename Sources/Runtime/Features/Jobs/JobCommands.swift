@@ -7,43 +7,51 @@ package enum JobCommands {
     package static let all =
         [create, list, describe, retry, delete, destinations]
         + [
-            ("cancel", "Ends a job before it is delivered."), ("pause", "Lets a job send nothing until it is resumed."),
-            ("resume", "Lets a paused job go on."),
+            ("cancel", "Cancels a job that has not been delivered."), ("pause", "Pauses a job until it is resumed."),
+            ("resume", "Resumes a paused job."),
         ].map(change)
 
     private static let create = Subcommand(
         description: CommandDescription(
             "flotilla job create",
-            summary: "Sends a request at a certain time, or again and again, until it is answered.",
+            summary: "Schedules a one-time or recurring HTTP request, with retries.",
             options: [
-                .value("url", "URL", "where it goes (required)"),
-                .value("id", "ID", "its name; created twice it is one job (default: a new one)"),
-                .value("method", "METHOD", "(default: POST)"),
-                .value("body", "TEXT|@FILE|-", "sent as it is; JSON as UTF-8, however it was saved"),
-                .value("headers", "JSON|@FILE|-", "an object of strings; their values are not shown again"),
+                .value("url", "URL", "the URL to call (required)"),
+                .value("id", "ID", "job ID, which makes the creation idempotent (default: generated)"),
+                .value("method", "METHOD", "HTTP method (default: POST)").under("Request"),
+                .value("body", "TEXT|@FILE|-", "request body, sent unchanged, except that JSON is converted to UTF-8")
+                    .under("Request"),
                 .value(
-                    "secrets", "WHSEC,...|@FILE", "sign the requests by Standard Webhooks; two while one is replaced"),
-                .value("at", "TIME", "when it is due, such as 2026-12-24T18:00:00+01:00 (default: now)"),
-                .value("delay", "DURATION", "instead: so long from now, such as 90s or 12h"),
+                    "headers", "JSON|@FILE|-",
+                    "request headers as an object of strings; their values are never shown again"
+                ).under("Request"),
                 .value(
-                    "cron", "EXPRESSION", "again and again: minute hour day month weekday, such as '0 9 * * mon-fri'"),
-                .value("timezone", "NAME", "whose clock cron goes by, such as Europe/Berlin (default: UTC)"),
-                .value("every", "DURATION", "instead of --cron: the time between two"),
-                .value("until", "TIME", "with --cron or --every: not due any more behind this moment"),
-                .value("after", "ID,...", "only once these jobs are delivered"),
-                .value("priority", "0-3", "which goes first where there is no room for all (default: 1)"),
-                .value("tenant", "NAME", "tenants take turns where there is no room for all"),
-                .value("attempts", "N", "how often it is tried (default: 12, in about a day)"),
-                .value("timeout", "DURATION", "for one request (default: 30s)"),
-                .value("redirects", "N", "how many redirects a request follows (default: 0)"),
-                SharedOptions.attributes("what lists find it by"), APIClient.option, SharedOptions.json,
+                    "secrets", "WHSEC,...|@FILE", "Standard Webhooks signing secret, or two during a rotation"
+                ).under("Request"),
+                .value("at", "TIME", "due time, such as 2026-12-24T18:00:00+01:00 (default: now)").under("Timing"),
+                .value("delay", "DURATION", "instead of --at: delay from now, such as 90s or 12h").under("Timing"),
+                .value(
+                    "cron", "EXPRESSION",
+                    "recur by a cron expression (minute hour day month weekday), such as '0 9 * * mon-fri'"
+                ).under("Timing"),
+                .value("time-zone", "NAME", "time zone of --cron, such as Europe/Berlin (default: UTC)").under("Timing")
+                    .alias("timezone"),
+                .value("every", "DURATION", "instead of --cron: recur at this interval").under("Timing"),
+                .value("until", "TIME", "with --cron or --every: stop recurring after this time").under("Timing"),
+                .value("after", "ID,...", "wait until these jobs are delivered").under("Timing"),
+                .value("priority", "0-3", "delivery priority when there is a backlog (default: 1)").under("Delivery"),
+                .value("tenant", "NAME", "tenant; a backlog is delivered round-robin across tenants").under("Delivery"),
+                .value("attempts", "N", "maximum number of attempts (default: 12, over about a day)").under("Delivery"),
+                .value("timeout", "DURATION", "timeout of each request (default: 30s)").under("Delivery"),
+                .value("redirects", "N", "maximum number of redirects to follow (default: 0)").under("Delivery"),
+                SharedOptions.attributes("search attributes"), APIClient.option, SharedOptions.json,
             ])
     ) { options in
         guard let url = options.string("url") else { throw options.fail("--url is missing") }
         var body: [String: JSONValue] = ["url": .string(url)]
         for (option, member) in [
             ("id", "id"), ("method", "method"), ("at", "at"), ("delay", "delay"), ("cron", "cron"),
-            ("timezone", "timeZone"), ("every", "every"), ("until", "until"), ("tenant", "tenant"),
+            ("time-zone", "timeZone"), ("every", "every"), ("until", "until"), ("tenant", "tenant"),
             ("timeout", "timeout"),
         ] {
             body[member] = options.string(option).map(JSONValue.string)
@@ -85,9 +93,9 @@ package enum JobCommands {
     }
 
     private static let filter: [CommandDescription.Option] = [
-        .value("destination", "URL", "only those that go there: scheme, host and port, such as https://shop.example"),
-        .value("made-by", "ID", "only those that a job which is due again and again has made"),
-        .value("tenant", "NAME", "only those of a tenant"),
+        .value("destination", "URL", "only jobs for this scheme, host and port, such as https://shop.example"),
+        .value("made-by", "ID", "only the occurrences of this recurring job"),
+        .value("tenant", "NAME", "only jobs of this tenant"),
         SharedOptions.attributes("only those with all of these attributes"),
     ]
 
@@ -100,13 +108,13 @@ package enum JobCommands {
 
     private static let list = Subcommand(
         description: CommandDescription(
-            "flotilla job list", summary: "Lists jobs in the order of their creation.",
+            "flotilla job list", summary: "Lists jobs, oldest first.",
             options: [
                 .value(
                     "status", "STATUS", "only " + JobStatus.allCases.map(\.rawValue).joined(separator: ", ") + " ones"),
-                .flag("recurring", "those that are due again and again, instead of those that they make"),
-                .value("limit", "N", "so many at most (default: \(HTTPAPI.listLimitDefault))"),
-                .value("after", "PLACE", "go on where the page before ended"),
+                .flag("recurring", "list recurring jobs instead of their occurrences"),
+                .value("limit", "N", "maximum number of results (default: \(HTTPAPI.listLimitDefault))"),
+                .value("after", "PLACE", "pagination cursor from the previous page"),
             ] + filter + [APIClient.option, SharedOptions.json])
     ) { options in
         _ = try options.number("limit", in: 1...HTTPAPI.listLimitMax)
@@ -121,7 +129,7 @@ package enum JobCommands {
 
     private static let describe = Subcommand(
         description: CommandDescription(
-            "flotilla job describe", summary: "Shows a job with its attempts.", arguments: ["ID"],
+            "flotilla job describe", summary: "Shows a job and its attempts.", arguments: ["ID"],
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         show(try APIClient(options).get(path(options)), options)
@@ -130,13 +138,13 @@ package enum JobCommands {
     private static let retry = Subcommand(
         description: CommandDescription(
             "flotilla job retry",
-            summary: "Gives a dead job its attempts anew, or with --all each that a filter finds.",
+            summary: "Retries a dead-lettered job. With --all, it retries every one that matches the filter.",
             arguments: ["[ID]"],
-            options: [.flag("all", "all dead jobs, but for what is named")] + filter
+            options: [.flag("all", "retry all dead-lettered jobs that match the filter")] + filter
                 + [APIClient.option, SharedOptions.json])
     ) { options in
         guard options.arguments.isEmpty == options.has("all") else {
-            throw options.fail("name a job, or say --all")
+            throw options.fail("specify either a job ID or --all")
         }
         let client = APIClient(options)
         guard options.has("all") else {
@@ -151,23 +159,26 @@ package enum JobCommands {
             after = answer["next"]?.text
         } while after != nil
         if options.has("json") { return Terminal.writeJSON(JSONValue.object(["retried": .integer(count)])) }
-        Terminal.writeLine("\(count) jobs are tried again.")
+        Terminal.writeLine("Retrying \(count) jobs.")
     }
 
     private static let delete = Subcommand(
         description: CommandDescription(
-            "flotilla job delete", summary: "Ends a job where it has not ended, and forgets it.", arguments: ["ID"],
+            "flotilla job delete", summary: "Deletes a job, and cancels it if it is unfinished.", arguments: ["ID"],
             options: [APIClient.option])
     ) { options in
         _ = try APIClient(options).send("DELETE", path(options))
-        Terminal.writeLine("\(options.arguments[0]) is deleted.")
+        Terminal.writeLine("Deleted \(options.arguments[0]).")
     }
 
     private static func change(_ verb: String, _ summary: String) -> Subcommand {
         Subcommand(
             description: CommandDescription(
                 "flotilla job \(verb)", summary: summary, arguments: ["ID"],
-                options: [.value("reason", "TEXT", "why; kept with the job"), APIClient.option, SharedOptions.json])
+                options: [
+                    .value("reason", "TEXT", "a reason, which is stored with the job"), APIClient.option,
+                    SharedOptions.json,
+                ])
         ) { options in
             let body = options.string("reason").map { ["reason": JSONValue.string($0)] } ?? [:]
             let answer = try APIClient(options).send("POST", path(options) + "/\(verb)", body: JSONText(.object(body)))
@@ -177,7 +188,7 @@ package enum JobCommands {
 
     private static let destinations = Subcommand(
         description: CommandDescription(
-            "flotilla job destinations", summary: "Shows how the destinations of jobs stand with a node.",
+            "flotilla job destinations", summary: "Shows the state of each job destination on one node.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/job-destinations")
@@ -187,7 +198,7 @@ package enum JobCommands {
             let isDown = destination["down"] == .bool(true)
             table.add([
                 destination["destination"]?.cell ?? "",
-                isDown ? "down, tried in \(destination["triesInSeconds"]?.cell ?? "0") s" : "up",
+                isDown ? "down, retry in \(destination["triesInSeconds"]?.cell ?? "0") s" : "up",
                 destination["failures"]?.cell ?? "", destination["running"]?.cell ?? "",
                 destination["waiting"]?.cell ?? "",
             ])
@@ -206,11 +217,11 @@ package enum JobCommands {
     }
 
     package static func table(_ page: JSONValue) -> String {
-        var table = TextTable(["ID", "STATUS", "DUE", "GOES TO"])
+        var table = TextTable(["ID", "STATUS", "DUE", "URL"])
         for job in page["jobs"]?.elements ?? [] {
             table.add(["id", "status", "due", "url"].map { job[$0]?.cell ?? "" })
         }
-        return table.text + (page["next"]?.text.map { "There are more: --after \($0)\n" } ?? "")
+        return table.text + (page["next"]?.text.map { "More: --after \($0)\n" } ?? "")
     }
 
     package static func text(of job: JSONValue) -> String {
@@ -218,7 +229,7 @@ package enum JobCommands {
         for (label, name) in [
             ("id", "id"), ("status", "status"), ("url", "url"), ("cron", "cron"), ("time zone", "timeZone"),
             ("every", "every"), ("until", "until"), ("due", "due"), ("created", "createdAt"), ("ended", "finishedAt"),
-            ("tried again", "nextAttemptAt"), ("problem", "problem"), ("made", "made"),
+            ("next attempt", "nextAttemptAt"), ("problem", "problem"), ("made", "made"),
         ] where job[name] != nil {
             facts.add([label, job[name]?.cell ?? ""])
         }

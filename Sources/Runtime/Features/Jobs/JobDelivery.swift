@@ -96,7 +96,7 @@ struct JobDelivery {
             throw failure("\(delivery.destination) answered \(answer.status)", &log, asked: asked, step)
         case .success(let answer):
             throw dead(
-                "\(delivery.destination) answered \(answer.status), which another attempt would not change", log, step)
+                "\(delivery.destination) responded with \(answer.status), which is not retryable", log, step)
         case .failure(let error):
             let reason = "\(secrets.hiding(error.message, isCut: false)) (\(error.code.rawValue))"
             guard error.code != .invalidRequest, error.code != .refusedAddress else { throw dead(reason, log, step) }
@@ -141,12 +141,12 @@ struct JobDelivery {
         if log.since == 0 { log.since = now }
         let waited = Duration.nanoseconds(max(0, now - log.since))
         guard waited < JobRetries.patience else {
-            return dead("there was no turn for it in two days: \(destination) is down, or too slow", log, step)
+            return dead("no delivery slot was available for two days: \(destination) is down, or too slow", log, step)
         }
         note(log, step)
         desk.note { $0.putOff += 1 }
         return JobFailure(
-            "waits for its turn: \(destination) is down, or too many jobs are due",
+            "waits for a delivery slot: \(destination) is down, or too many jobs are due",
             pause: JobRetries.putOff(waited: waited, chance: desk.chance))
     }
 
@@ -154,7 +154,7 @@ struct JobDelivery {
         do {
             try step.noteProgress(log)
         } catch {
-            context.execution.environment.logger.warning("the attempts at a job are not kept", ["error": "\(error)"])
+            context.execution.environment.logger.warning("cannot record a job's attempts", ["error": "\(error)"])
         }
     }
 }

@@ -15,7 +15,7 @@ package enum JobJSON {
     package static let members = Set(schema.keys.map(Schema.name))
 
     package static func job(_ body: JSONObject) throws -> Job {
-        guard let url = try body.string("url") else { throw Problem.badRequest("url is missing: where the job goes") }
+        guard let url = try body.string("url") else { throw Problem.badRequest("url is missing") }
         var job = Job(url)
         job.method = try body.string("method")?.uppercased() ?? job.method
         job.body = try content(body)
@@ -37,12 +37,12 @@ package enum JobJSON {
     private static func content(_ body: JSONObject) throws -> [UInt8] {
         let given = ["body", "text", "base64"].filter { body.documents[$0] != nil }
         guard given.count < 2 else {
-            throw Problem.badRequest("\(given.joined(separator: " and ")) exclude each other: a job has one body")
+            throw Problem.badRequest("\(given.joined(separator: " and ")) are mutually exclusive: a job has one body")
         }
         if let document = body.documents["body"] { return document.bytes }
         if let text = try body.string("text") { return Array(text.utf8) }
         guard let text = try body.string("base64") else { return [] }
-        guard let bytes = Base64Text.decode(text) else { throw Problem.badRequest("base64 is no base64") }
+        guard let bytes = Base64Text.decode(text) else { throw Problem.badRequest("base64 is not valid base64") }
         return bytes
     }
 
@@ -50,16 +50,18 @@ package enum JobJSON {
         let given = ["at", "delay", "cron", "every"].filter { body[$0] ?? .null != .null }
         guard given.count < 2 else {
             throw Problem.badRequest(
-                "\(given.joined(separator: " and ")) exclude each other: say once when the job is due")
+                "\(given.joined(separator: " and ")) are mutually exclusive: a job has one due time")
         }
         guard body["timeZone"] ?? .null == .null || given == ["cron"] else {
-            throw Problem.badRequest("timeZone goes with cron")
+            throw Problem.badRequest("timeZone requires cron")
         }
         if let at = try body.moment(orNil: "at") { return .at(at) }
         if let delay = try body.duration("delay") { return .after(delay) }
         if let cron = try body.string("cron") { return .cron(cron, timeZone: try body.string("timeZone") ?? "UTC") }
         guard let every = try body.duration("every") else { return .now }
-        guard every.components.attoseconds == 0 else { throw Problem.badRequest("every is no whole number of seconds") }
+        guard every.components.attoseconds == 0 else {
+            throw Problem.badRequest("every must be a whole number of seconds")
+        }
         return .every(seconds: Int(every.components.seconds))
     }
 
@@ -76,7 +78,7 @@ package enum JobJSON {
     package static func status(_ name: String) throws -> JobStatus {
         guard let status = JobStatus(rawValue: name) else {
             throw Problem.badRequest(
-                "status=\(name): there are \(JobStatus.allCases.map(\.rawValue).joined(separator: ", "))")
+                "status=\(name): expected one of \(JobStatus.allCases.map(\.rawValue).joined(separator: ", "))")
         }
         return status
     }
@@ -156,7 +158,7 @@ extension JSONObject {
     package func duration(_ name: String) throws(Problem) -> Duration? {
         guard let text = try string(name) else { return nil }
         guard let duration = DurationText.parse(text, limit: DurationText.ageLimit) else {
-            throw .badRequest("\(name) is no duration; write 30s, 15m or 12h")
+            throw .badRequest("\(name) is not a duration such as 30s, 15m or 12h")
         }
         return duration
     }
@@ -166,7 +168,7 @@ extension JSONObject {
         switch self[name] {
         case nil, .null?: return nil
         case .integer(let number)?: return Int(number)
-        case _?: throw .badRequest("\(name) is not a whole number")
+        case _?: throw .badRequest("\(name) must be an integer")
         }
     }
 }

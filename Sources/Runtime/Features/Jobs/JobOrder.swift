@@ -56,7 +56,7 @@ package struct JobOrder: Codable, Hashable, Sendable {
             let what = job.secrets.isEmpty ? "the value of header \(hidden.keys.min() ?? "")" : "a secret"
             throw WorkflowError(
                 .invalidInput,
-                "\(what) would stand readable on the disks: start all nodes with --payload-keys, and send this again")
+                "\(what) would be stored unencrypted: start all nodes with --payload-keys, and try again")
         }
         let secrets = JobSecrets(headers: hidden, secrets: job.secrets, binding: binding(id))
         sealed = Base64Text.encode(try codec.encode(try JSONCoding.encode(secrets)))
@@ -92,7 +92,7 @@ package struct JobOrder: Codable, Hashable, Sendable {
         }
         let secrets = try JSONCoding.decode(JobSecrets.self, from: try codec.decode(bytes))
         guard PayloadCoding.isEncoded(bytes), secrets.binding == binding(id) else {
-            throw WorkflowError(.damagedPayload, "the secrets of job '\(id)' are those of another one")
+            throw WorkflowError(.damagedPayload, "the secrets of job '\(id)' belong to another job")
         }
         return secrets
     }

@@ -7,13 +7,13 @@ extension JobRoutes {
     package static let access: [AccessRule] =
         [
             AccessRule("GET", "/v1/jobs", .reader).says(
-                "listJobs", "Jobs, page by page; with recurring=1 those that are due again and again.",
+                "listJobs", "Lists jobs, or recurring jobs with recurring=1.",
                 query: filter.merging(["recurring?": .bit, "limit?": .count(HTTPAPI.listLimitMax)]) { $1 },
                 ["jobs": .list(description), "next": .orNull(.text)]),
             AccessRule("POST", "/v1/jobs", .writer).says(
                 "createJob",
-                "Makes a job, or each of a list 'jobs'. 200 names the one that has this id and content already, or tells "
-                    + "what came of the list.",
+                "Creates a job, or each job in the list 'jobs'. Returns 200 if a job with this ID and content already "
+                    + "exists, or with the results of the list.",
                 body: JobJSON.schema.merging(["url?": .text, "jobs?": .list(.members(JobJSON.schema))]) { $1 }
                     .filter { $0.key != "url" },
                 answers: [
@@ -24,18 +24,19 @@ extension JobRoutes {
             ).needsBody(),
             AccessRule("POST", "/v1/jobs/retry", .operator).says(
                 "retryJobs",
-                "Gives dead jobs their attempts anew, 1,000 at most; 'next' is the 'after' of the next ones.",
+                "Retries up to 1,000 dead-lettered jobs. Pass 'next' as 'after' to continue.",
                 query: filter, ["retried": .whole, "next": .orNull(.text)]),
-            AccessRule("GET", "/v1/jobs/{id}", .reader).says("describeJob", "A job, with its attempts.", description),
+            AccessRule("GET", "/v1/jobs/{id}", .reader).says(
+                "describeJob", "Returns a job and its attempts.", description),
             AccessRule("DELETE", "/v1/jobs/{id}", .writer).says(
-                "deleteJob", "Ends a job and forgets it.", answers: [204: .nothing]),
+                "deleteJob", "Cancels and deletes a job.", answers: [204: .nothing]),
         ]
         + JobAction.allCases.map { action in
             AccessRule("POST", "/v1/jobs/{id}/\(action)", action == .cancel ? .writer : .operator).says(
                 "\(action)Job", summary(of: action), body: ["reason?": .text], description)
         } + [
             AccessRule("GET", "/v1/job-destinations", .reader).says(
-                "listJobDestinations", "How receivers stand with this node.",
+                "listJobDestinations", "Returns the state of each destination on this node.",
                 [
                     "destinations": .list([
                         "destination": .text, "down": .flag, "failures": .whole, "running": .whole, "waiting": .whole,
@@ -46,10 +47,10 @@ extension JobRoutes {
 
     private static func summary(of action: JobAction) -> String {
         switch action {
-        case .cancel: "Ends a job that was not delivered."
-        case .pause: "Sends nothing until the job is resumed."
-        case .resume: "Lets a paused job go on."
-        case .retry: "Gives a dead job its attempts anew."
+        case .cancel: "Cancels a job that has not been delivered."
+        case .pause: "Pauses a job."
+        case .resume: "Resumes a paused job."
+        case .retry: "Retries a dead-lettered job."
         }
     }
 
@@ -76,23 +77,23 @@ extension JobRoutes {
 extension FormerJobRoutes {
     package static let access: [AccessRule] = [
         AccessRule("GET", "/jobs", .reader).says(
-            "listFormerJobs", "Jobs that stand so.", query: ["status": .choice(FormerJobJSON.statuses.keys.sorted())],
+            "listFormerJobs", "Lists jobs by status.", query: ["status": .choice(FormerJobJSON.statuses.keys.sorted())],
             ["jobs": .list(state), "total": .whole]),
         AccessRule("POST", "/jobs", .writer).says(
-            "createFormerJob", "Makes a job as scheduled-db did.",
+            "createFormerJob", "Creates a job in the format of scheduled-db.",
             body: [
                 "type": .choice(["unico", "recurrente"]), "webhook_url": .text, "id?": .text, "payload?": .any,
                 "timestamp?": .any, "cron_expression?": .text, "last_date?": .any,
             ], job),
-        AccessRule("GET", "/jobs/{id}", .reader).says("describeFormerJob", "One job.", job),
+        AccessRule("GET", "/jobs/{id}", .reader).says("describeFormerJob", "Returns a job.", job),
         AccessRule("DELETE", "/jobs/{id}", .writer).says(
-            "deleteFormerJob", "Ends a job and forgets it.", answers: [204: .nothing]),
+            "deleteFormerJob", "Cancels and deletes a job.", answers: [204: .nothing]),
         AccessRule("GET", "/jobs/{id}/status", .reader).says(
-            "readFormerJobStatus", "How a job stands, with its attempts.", state),
+            "readFormerJobStatus", "Returns a job's status and attempts.", state),
         AccessRule("GET", "/jobs/{id}/executions", .reader).says(
-            "listFormerJobExecutions", "The attempts of a job.", ["job_id": .text, "attempts": attempts]),
+            "listFormerJobExecutions", "Returns a job's attempts.", ["job_id": .text, "attempts": attempts]),
         AccessRule("POST", "/jobs/{id}/cancel", .writer).says(
-            "cancelFormerJob", "Ends a job that was not delivered.", body: ["reason?": .text],
+            "cancelFormerJob", "Cancels a job that has not been delivered.", body: ["reason?": .text],
             ["job_id": .text, "status": .text, "cancelled_at": .orNull(.whole)]),
     ].map { $0.isFormer() }
 

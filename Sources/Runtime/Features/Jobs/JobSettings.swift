@@ -31,10 +31,10 @@ public struct JobSettings: Hashable, Sendable {
     /// What is wrong with it; nil where nothing is.
     package var problem: String? {
         for (name, number) in [("atOnce", atOnce), ("atOnceEach", atOnceEach), ("openMax", openMax)] where number < 1 {
-            return "jobs.\(name) is \(number); choose a number from 1 on"
+            return "jobs.\(name) is \(number); it must be at least 1"
         }
         if let rate = perSecondEach, !(0.001...100_000).contains(rate) {
-            return "jobs.perSecondEach is \(rate); choose a number from 0.001 to 100000"
+            return "jobs.perSecondEach is \(rate); it must be from 0.001 to 100000"
         }
         do throws(NetworkError) {
             _ = try AllowedAddresses(allowed)

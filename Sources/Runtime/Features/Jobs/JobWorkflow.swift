@@ -74,11 +74,11 @@ package enum JobWorkflow {
                 do {
                     outcome = try await caller.outcome(of: JobID.workflow(id))
                 } catch let error as WorkflowError where error.code == .notFound {
-                    throw JobFailure("job '\(id)', which comes before this one, was removed", pause: nil)
+                    throw JobFailure("job '\(id)', which this job depends on, was removed", pause: nil)
                 }
                 guard case .completed = outcome else {
                     throw JobFailure(
-                        "job '\(id)', which comes before this one, was not delivered; retry that one, then this one",
+                        "job '\(id)', which this job depends on, was not delivered; retry that one, then this one",
                         pause: nil)
                 }
             }
@@ -114,7 +114,7 @@ package enum JobID {
             id.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F })
         else {
             throw WorkflowError(
-                .invalidName, "the id of a job has 1 to \(bytesMax) bytes, without '@' and control characters")
+                .invalidName, "a job ID must have 1 to \(bytesMax) bytes, without '@' and control characters")
         }
         try WorkflowLimits.checkID(id)
     }

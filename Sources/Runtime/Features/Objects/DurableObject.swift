@@ -127,7 +127,7 @@ package struct ObjectCall: Codable, Sendable {
         do {
             return try JSONCoding.decode(type, from: value.canonicalBytes)
         } catch {
-            throw WorkflowError(.undecodableInput, "\(what) has to do with a \(type): \(error)")
+            throw WorkflowError(.undecodableInput, "\(what) cannot be decoded as \(type): \(error)")
         }
     }
 

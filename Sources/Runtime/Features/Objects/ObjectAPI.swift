@@ -8,9 +8,9 @@ extension Feature {
         routes: { ObjectRoutes(node: $0).routes(for: $1) },
         access: [
             AccessRule("GET", "/v1/objects/{object}/{key}", .reader).says(
-                "readObject", "The state of a durable object.", ["state": .any]),
+                "readObject", "Returns the state of a durable object.", ["state": .any]),
             AccessRule("POST", "/v1/objects/{object}/{key}/{method}", .writer).says(
-                "callObject", "Calls a method of a durable object; 202 while it has not answered.",
+                "callObject", "Calls a method of a durable object. Returns 202 until it has replied.",
                 query: ["wait?": .duration], body: ["input?": .any, "id?": .text],
                 answers: [200: .json(["id": .text, "output": .any]), 202: .json(["id": .text])]),
         ], commands: ObjectCommands.all)

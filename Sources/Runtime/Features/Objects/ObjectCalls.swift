@@ -42,7 +42,7 @@ extension WorkflowRouter {
             object.name, version: object.type.version, key, call, callID: callID ?? randomName(), timeout: timeout)
         guard let answer else {
             throw WorkflowError(
-                .timedOut, "object '\(object.name)' of key '\(key)' has not answered in time; the call goes on")
+                .timedOut, "timed out waiting for object '\(object.name)' of key '\(key)'; the call is still running")
         }
         return try answer.value(of: method.name, as: Output.self)
     }

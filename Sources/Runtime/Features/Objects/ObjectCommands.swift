@@ -2,17 +2,17 @@ package import FlotillaAPI
 import FlotillaIO
 import FlotillaValues
 
-/// `flotilla object call` and `show`.
+/// `flotilla object call` and `describe`.
 package enum ObjectCommands {
     package static let all = [call, show]
 
     private static let call = Subcommand(
         description: CommandDescription(
-            "flotilla object call", summary: "Calls a method of a durable object, and writes its answer, as JSON.",
+            "flotilla object call", summary: "Calls a method of a durable object and prints the result as JSON.",
             arguments: ["OBJECT", "KEY", "METHOD"],
             options: [
-                .value("input", "JSON|@FILE|-", "the input, from a file, or from standard input (default: null)"),
-                .value("id", "ID", "the call's id, which makes it safe to repeat (default: a new one)"),
+                .value("input", "JSON|@FILE|-", "input as JSON, from a file, or from standard input (default: null)"),
+                .value("id", "ID", "call ID, which makes the call idempotent (default: generated)"),
                 APIClient.option,
             ])
     ) { options in
@@ -22,14 +22,14 @@ package enum ObjectCommands {
             "POST", path(options) + "/" + PercentEncoding.encode(options.arguments[2]), body: JSONText(.object(body)))
         guard answer.status == 200 else {
             let id = try APIClient.parse(answer.body)["id"]?.text ?? ""
-            throw CommandError("the object has not answered in time; ask again with --id \(id)")
+            throw CommandError("timed out waiting for the object; retry with --id \(id)")
         }
         Terminal.writeJSON(try APIClient.parse(answer.body)["output"] ?? .null)
     }
 
     private static let show = Subcommand(
         description: CommandDescription(
-            "flotilla object show", summary: "Writes the state of a durable object, as JSON.",
+            "flotilla object describe", summary: "Prints the state of a durable object as JSON.",
             arguments: ["OBJECT", "KEY"], options: [APIClient.option])
     ) { options in
         Terminal.writeJSON(try APIClient(options).get(path(options))["state"] ?? .null)

@@ -28,7 +28,7 @@ package struct CronExpression: Hashable, Sendable {
         guard fields.count == 5 else {
             throw WorkflowError(
                 .invalidInput,
-                "'\(text)' is no cron expression: minute, hour, day of the month, month, day of the week")
+                "'\(text)' is not a cron expression: expected minute, hour, day of the month, month, day of the week")
         }
         minutes = try Self.bits(fields[0], 0...59, "minute")
         hours = try Self.bits(fields[1], 0...23, "hour")
@@ -59,7 +59,8 @@ package struct CronExpression: Hashable, Sendable {
         let example = names.first.map { ", or names such as \($0)" } ?? ""
         let wrong = WorkflowError(
             .invalidInput,
-            "'\(field)' is no \(name) of a cron expression: numbers from \(range.lowerBound) to \(range.upperBound)"
+            "'\(field)' is not a valid \(name) in a cron expression: expected numbers from \(range.lowerBound) to "
+                + "\(range.upperBound)"
                 + example)
         func number(_ text: Substring) -> Int? {
             Int(text) ?? names.firstIndex(of: text.lowercased()).map { $0 + 1 }

@@ -68,7 +68,7 @@ extension Schedule {
     /// - Throws: `WorkflowError` with `invalidInput`, naming what is wrong.
     package func check(at time: Int64) throws {
         guard !workflow.isEmpty, !workflow.hasPrefix("$") else {
-            throw WorkflowError(.invalidInput, "'\(workflow)' is no workflow that a schedule can start")
+            throw WorkflowError(.invalidInput, "a schedule cannot start the workflow '\(workflow)'")
         }
         try checkTimes(at: time)
     }
@@ -76,31 +76,34 @@ extension Schedule {
     /// The same for what other features start.
     package func checkTimes(at time: Int64) throws {
         guard (cron == nil) != (everySeconds == nil) else {
-            throw WorkflowError(.invalidInput, "a schedule has either a cron expression or an interval")
+            throw WorkflowError(.invalidInput, "a schedule needs either a cron expression or an interval")
         }
         if let everySeconds, !(1...10 * 366 * 86_400).contains(everySeconds) {
-            throw WorkflowError(.invalidInput, "an interval of \(everySeconds) s is not between a second and ten years")
+            throw WorkflowError(
+                .invalidInput, "the interval must be between a second and ten years, got \(everySeconds) s")
         }
         guard (0...86_400).contains(jitterSeconds), (0...366 * 86_400).contains(catchUpSeconds) else {
-            throw WorkflowError(.invalidInput, "jitter is a day at most, and the time to catch up a year")
+            throw WorkflowError(
+                .invalidInput, "jitter must not exceed a day, and the catch-up window must not exceed a year")
         }
         guard LocalClock.named(timeZone) != nil else {
             throw WorkflowError(
                 .invalidInput,
-                "there is no time zone '\(timeZone)'; write it like Europe/Berlin, and see that tzdata is installed")
+                "there is no time zone '\(timeZone)'; use a name such as Europe/Berlin, and check that tzdata is "
+                    + "installed")
         }
         _ = try RunAttributes(checking: attributes)
         if let field = try cron.flatMap({ try CronExpression($0).longStep }) {
             throw WorkflowError(
                 .invalidInput,
-                "the step of '\(field)' is longer than its field, so that it names one time only; write that time, or give "
-                    + "the schedule an interval instead")
+                "the step of '\(field)' exceeds the field's range, so it matches only one value; use that value, or "
+                    + "an interval instead")
         }
         guard try endlessNext(after: time, anchor: time) != nil else {
-            throw WorkflowError(.invalidInput, "'\(cron ?? "")' names no time within five years")
+            throw WorkflowError(.invalidInput, "'\(cron ?? "")' matches no time within five years")
         }
         guard try next(after: time, anchor: time) != nil else {
-            throw WorkflowError(.invalidInput, "the last moment of a schedule lies before its first firing")
+            throw WorkflowError(.invalidInput, "the schedule ends before its first firing")
         }
     }
 
@@ -119,7 +122,7 @@ extension Schedule {
             return isTooFar ? nil : next
         }
         guard let clock = LocalClock.named(timeZone) else {
-            throw WorkflowError(.invalidInput, "there is no time zone '\(timeZone)'; see that tzdata is installed")
+            throw WorkflowError(.invalidInput, "there is no time zone '\(timeZone)'; check that tzdata is installed")
         }
         let next = try CronExpression(cron ?? "").next(after: time / Self.second, offset: clock.offset(at:))
         let (time, isTooFar) = (next ?? 0).multipliedReportingOverflow(by: Self.second)

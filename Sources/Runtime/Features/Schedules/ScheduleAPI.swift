@@ -26,20 +26,22 @@ package struct ScheduleRoutes: Sendable {
     fileprivate static let rules: [AccessRule] =
         [
             AccessRule("GET", "/v1/schedules", .reader).says(
-                "listSchedules", "All schedules, with their next times.", ["schedules": .list(description)]),
+                "listSchedules", "Lists schedules and their next firing times.", ["schedules": .list(description)]),
             AccessRule("POST", "/v1/schedules", .operator).says(
-                "createSchedule", "Makes a schedule, by 'cron' or by 'everySeconds'.",
+                "createSchedule", "Creates a schedule with 'cron' or 'everySeconds'.",
                 body: schedule.merging(["name": .text, "paused?": .flag]) { $1 }, answers: [201: .json(description)]),
-            AccessRule("GET", "/v1/schedules/{name}", .reader).says("describeSchedule", "One schedule.", description),
+            AccessRule("GET", "/v1/schedules/{name}", .reader).says(
+                "describeSchedule", "Returns a schedule.", description),
             AccessRule("PUT", "/v1/schedules/{name}", .operator).says(
-                "replaceSchedule", "Gives a schedule other times, or another workflow.", body: schedule, description),
+                "replaceSchedule", "Replaces a schedule's timing and workflow.", body: schedule, description),
             AccessRule("DELETE", "/v1/schedules/{name}", .operator).says(
-                "deleteSchedule", "Removes a schedule; what it has started goes on.", answers: [204: .nothing]),
+                "deleteSchedule", "Deletes a schedule. Workflows that it started keep running.",
+                answers: [204: .nothing]),
         ] + verbRules
 
     private static let verbRules: [AccessRule] = verbs.map { verb in
         AccessRule("POST", "/v1/schedules/{name}/\(verb)", .operator).says(
-            "\(verb)Schedule", "What is done to one.",
+            "\(verb)Schedule", "Applies an action to a schedule.",
             body: verb == "pause" ? ["note?": .text] : verb == "backfill" ? ["from": .moment, "to": .moment] : [:],
             description)
     }
@@ -130,7 +132,7 @@ package enum ScheduleJSON {
 
     package static func schedule(_ body: JSONObject) throws(Problem) -> Schedule {
         guard let workflow = try body.string("workflow") else {
-            throw .badRequest("workflow is missing: the type of the workflow that is started")
+            throw .badRequest("workflow is missing: the type of the workflow to start")
         }
         var schedule = Schedule(workflow, everySeconds: 1)
         schedule.everySeconds = try whole("everySeconds", body)
@@ -144,7 +146,7 @@ package enum ScheduleJSON {
         if let name = try body.string("overlap") {
             guard let overlap = ScheduleOverlap(rawValue: name) else {
                 let known = ScheduleOverlap.allCases.map(\.rawValue).joined(separator: ", ")
-                throw .badRequest("overlap \(name): there are \(known)")
+                throw .badRequest("overlap \(name): expected one of \(known)")
             }
             schedule.overlap = overlap
         }

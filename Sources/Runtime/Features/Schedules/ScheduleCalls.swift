@@ -14,7 +14,7 @@ extension WorkflowRouter {
         let now = Schedule.wholeSeconds(core.loop.wallNow)
         try ScheduleWorkflow.checkName(name)
         guard JobID.job(name) == nil else {
-            throw WorkflowError(.invalidName, "'\(name)' is the name of a job's schedule; choose another one")
+            throw WorkflowError(.invalidName, "'\(name)' is reserved for the schedule of a job; choose another name")
         }
         try schedule.check(at: now)
         try await checkWorkflow(of: schedule)
@@ -35,7 +35,7 @@ extension WorkflowRouter {
             _ = try await perform(PruneRun(id: id), on: id)
             if try await begin(id, state, attributes) { return state }
         }
-        throw WorkflowError(.conflict, "there is a schedule '\(name)'; replace or delete it")
+        throw WorkflowError(.conflict, "schedule '\(name)' already exists; replace or delete it")
     }
 
     /// - Returns: false where the id is taken.
@@ -90,7 +90,7 @@ extension WorkflowRouter {
         try await naming(name) { id in
             do {
                 _ = try await perform(
-                    ControlRun(id: id, action: .terminate, reason: "the schedule is deleted"), on: id)
+                    ControlRun(id: id, action: .terminate, reason: "the schedule was deleted"), on: id)
                 _ = try await perform(PruneRun(id: id), on: id)
             } catch let error as WorkflowError where error.code == .wrongState {
                 // It had ended before, or still has to start what fired last; then it is removed some time later.

@@ -7,27 +7,27 @@ package enum ScheduleCommands {
     package static let all =
         [create, replace, list, describe, delete, backfill]
         + [
-            ("pause", "Lets a schedule fire no more, until it is resumed."),
-            ("resume", "Lets a paused schedule fire again; what was missed is left out."),
-            ("trigger", "Lets a schedule fire now."),
+            ("pause", "Pauses a schedule until it is resumed."),
+            ("resume", "Resumes a paused schedule. Missed firings are skipped."),
+            ("trigger", "Fires a schedule now."),
         ].map(change)
 
     private static let timing: [CommandDescription.Option] = [
-        .value("cron", "EXPRESSION", "minute hour day month weekday, such as '30 6 * * 1-5'"),
-        .value("time-zone", "NAME", "whose clock cron goes by, such as Europe/Berlin (default: UTC)"),
-        .value("every", "DURATION", "instead of --cron: the time between two firings, such as 90s or 12h"),
-        .value("version", "N", "of the workflow (default: the newest at each firing)"),
+        .value("cron", "EXPRESSION", "cron expression (minute hour day month weekday), such as '30 6 * * 1-5'"),
+        .value("time-zone", "NAME", "time zone of --cron, such as Europe/Berlin (default: UTC)").alias("timezone"),
+        .value("every", "DURATION", "instead of --cron: the interval between firings, such as 90s or 12h"),
+        .value("version", "N", "workflow version (default: the newest at each firing)"),
         .value("input", "JSON|@FILE|-", "the input of each workflow (default: null)"),
-        SharedOptions.attributes("of each workflow"),
+        SharedOptions.attributes("search attributes of each workflow"),
         .value(
-            "overlap", "POLICY", "what a firing does while the last one's workflow runs: skip, queue, cancel or allow"),
-        .value("jitter", "DURATION", "puts each firing off by a part of this"),
-        .value("catch-up", "DURATION", "firings that come later are left out (default: 1h)"),
+            "overlap", "POLICY", "what to do if the previous workflow is still running: skip, queue, cancel or allow"),
+        .value("jitter", "DURATION", "delay each firing by a random time up to this"),
+        .value("catch-up", "DURATION", "skip firings that are later than this (default: 1h)"),
     ]
 
     private static let create = command(
-        "create", "Starts a workflow at certain times.", ["NAME", "TYPE"],
-        timing + [.flag("paused", "it fires only once it is resumed")]
+        "create", "Creates a schedule that starts a workflow by cron or at an interval.", ["NAME", "TYPE"],
+        timing + [.flag("paused", "create the schedule in the paused state")]
     ) { options in
         var body = try schedule(options)
         body["name"] = .string(options.arguments[0])
@@ -37,27 +37,27 @@ package enum ScheduleCommands {
     }
 
     private static let replace = command(
-        "replace", "Gives a schedule other times, or another workflow.", ["NAME", "TYPE"], timing
+        "replace", "Replaces a schedule's timing and workflow.", ["NAME", "TYPE"], timing
     ) { options in
         try APIClient.parse(
             try APIClient(options).send("PUT", path(options), body: JSONText(.object(try schedule(options)))).body)
     }
 
-    private static let describe = command("describe", "Shows a schedule, and what came of it.", ["NAME"], []) {
+    private static let describe = command("describe", "Shows a schedule and its recent firings.", ["NAME"], []) {
         options in
         try APIClient(options).get(path(options))
     }
 
     private static let backfill = command(
-        "backfill", "Fires for a time that is over.", ["NAME"],
+        "backfill", "Fires a schedule for a time range in the past.", ["NAME"],
         [
-            .value("from", "TIME", "such as 2026-11-22T08:00:00Z (required)"),
-            .value("to", "TIME", "before this moment (required)"),
+            .value("from", "TIME", "start of the range, such as 2026-11-22T08:00:00Z (required)"),
+            .value("to", "TIME", "end of the range, exclusive (required)"),
         ]
     ) { options in
         var body: [String: JSONValue] = [:]
         for name in ["from", "to"] {
-            guard let moment = options.string(name) else { throw options.fail("--\(name) is missing: a moment") }
+            guard let moment = options.string(name) else { throw options.fail("--\(name) is missing: a timestamp") }
             body[name] = .string(moment)
         }
         return try APIClient.parse(
@@ -83,17 +83,19 @@ package enum ScheduleCommands {
 
     private static let delete = Subcommand(
         description: CommandDescription(
-            "flotilla schedule delete", summary: "Ends a schedule; what it has started goes on.", arguments: ["NAME"],
+            "flotilla schedule delete", summary: "Deletes a schedule. Workflows that it started keep running.",
+            arguments: ["NAME"],
             options: [APIClient.option])
     ) { options in
         _ = try APIClient(options).send("DELETE", path(options))
-        Terminal.writeLine("\(options.arguments[0]) is deleted.")
+        Terminal.writeLine("Deleted \(options.arguments[0]).")
     }
 
     private static func change(_ verb: String, _ summary: String) -> Subcommand {
-        let note = CommandDescription.Option.value("note", "TEXT", "why; kept with the schedule")
+        let note = CommandDescription.Option.value("reason", "TEXT", "a reason, which is stored with the schedule")
+            .alias("note")
         return command(verb, summary, ["NAME"], verb == "pause" ? [note] : []) { options in
-            let body = options.string("note").map { ["note": JSONValue.string($0)] } ?? [:]
+            let body = options.string("reason").map { ["note": JSONValue.string($0)] } ?? [:]
             return try APIClient.parse(
                 try APIClient(options).send("POST", path(options) + "/\(verb)", body: JSONText(.object(body))).body)
         }
@@ -136,7 +138,7 @@ package enum ScheduleCommands {
         ] {
             guard let text = options.string(name) else { continue }
             guard let seconds = DurationText.wholeSeconds(text) else {
-                throw options.fail("--\(name) \(text): write whole seconds, such as 90, 90s, 15m or 12h")
+                throw options.fail("--\(name) \(text): expected whole seconds, such as 90, 90s, 15m or 12h")
             }
             body[member] = .integer(seconds)
         }

@@ -37,7 +37,7 @@ package enum ScheduleWorkflow {
 
     package static func checkName(_ name: String) throws {
         guard !name.isEmpty, name.utf8.count <= 200 else {
-            throw WorkflowError(.invalidName, "the name of a schedule has 1 to 200 bytes, this one \(name.utf8.count)")
+            throw WorkflowError(.invalidName, "a schedule's name must have 1 to 200 bytes, got \(name.utf8.count)")
         }
         try WorkflowLimits.checkID(name)
         try WorkflowLimits.checkID(id(of: name))
@@ -181,7 +181,7 @@ package struct ScheduleKeeper {
         guard firings.count <= ScheduleState.queueMax else {
             throw WorkflowError(
                 .invalidInput,
-                "there are more than \(ScheduleState.queueMax) firings in that time; backfill a part of it")
+                "the range has more than \(ScheduleState.queueMax) firings; backfill a shorter range")
         }
         if state.schedule.overlap == .allow {
             for firing in firings { try await self.start(firing) }

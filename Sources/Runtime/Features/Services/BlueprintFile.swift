@@ -28,7 +28,7 @@ package struct BlueprintFile: Hashable, Sendable {
         let members = reader.members(
             of: document, at: "the blueprint", allowing: ["name", "revision", "atomic", "services"])
         name = reader.read(members["name"], "name", "a text", \.text) ?? Blueprint.defaultName
-        revision = reader.read(members["revision"], "revision", "a whole number from 0 on") { value in
+        revision = reader.read(members["revision"], "revision", "a non-negative integer") { value in
             if case .integer(let number) = value.scalar, number >= 0 { UInt64(number) } else { nil }
         }
         isAtomic =
@@ -38,7 +38,7 @@ package struct BlueprintFile: Hashable, Sendable {
         if members["services"] == nil { reader.faults.append(#"services: there are none; an empty list is {}"#) }
         services = reader.members(of: members["services"] ?? .object([]), at: "services")
             .sorted { $0.key < $1.key }.map { reader.service($0.key, $0.value) }
-        reader.faults += blueprint.problems.map(\.description)
+        reader.faults += blueprint.problems.map { StoredWording.services.display($0.description) }
         guard reader.faults.isEmpty else {
             throw WorkflowError(
                 .invalidInput, "the blueprint cannot be used:\n" + reader.faults.joined(separator: "\n"))

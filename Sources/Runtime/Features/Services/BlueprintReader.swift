@@ -17,15 +17,16 @@ struct BlueprintReader {
         of document: BlueprintDocument, at place: String, allowing names: Set<String>? = nil
     ) -> [String: BlueprintDocument] {
         guard case .object(let pairs) = document else {
-            faults.append("\(place): this is no object")
+            faults.append("\(place): expected an object")
             return [:]
         }
         var members: [String: BlueprintDocument] = [:]
         for (name, value) in pairs {
             if let names, !names.contains(name) {
-                faults.append("\(place): there is no '\(name)'; there are \(names.sorted().joined(separator: ", "))")
+                faults.append(
+                    "\(place): unknown member '\(name)'; valid members: \(names.sorted().joined(separator: ", "))")
             } else if members.updateValue(value, forKey: name) != nil {
-                faults.append("\(place): '\(name)' stands there twice")
+                faults.append("\(place): '\(name)' appears twice")
             }
         }
         return members
@@ -49,7 +50,8 @@ struct BlueprintReader {
         if let policy = members["release"] { spec.release = release(policy, "\(place).release") }
         spec.program = program(members, place)
         if spec.program != nil, spec.instancesMost != nil {
-            faults.append("\(place).instances: a program does not say how busy it is; write one number")
+            faults.append(
+                "\(place).instances: a program cannot autoscale, because it reports no load; use a single number")
         }
         return spec
     }
@@ -117,7 +119,7 @@ struct BlueprintReader {
     private mutating func program(_ members: [String: BlueprintDocument], _ place: String) -> ServiceProgram? {
         guard let command = members["command"] else {
             for name in Self.programFields where members[name] != nil {
-                faults.append("\(place).\(name): this is for programs, and there is none")
+                faults.append("\(place).\(name): this applies only to a service with a program")
             }
             return nil
         }
@@ -152,12 +154,12 @@ struct BlueprintReader {
     ) -> Value? {
         guard let value else { return nil }
         let converted = convert(value)
-        if converted == nil { faults.append("\(place): this is not \(what)") }
+        if converted == nil { faults.append("\(place): expected \(what)") }
         return converted
     }
 
     private mutating func whole(_ value: BlueprintDocument?, _ place: String, in range: ClosedRange<Int>) -> Int? {
-        read(value, place, "a whole number from \(range.lowerBound) to \(range.upperBound)") { value in
+        read(value, place, "an integer from \(range.lowerBound) to \(range.upperBound)") { value in
             if case .integer(let number)? = value.scalar, range.contains(Int(number)) { Int(number) } else { nil }
         }
     }
@@ -173,7 +175,7 @@ struct BlueprintReader {
     }
 
     private mutating func duration(_ value: BlueprintDocument?, _ place: String) -> Duration? {
-        read(value, place, "a duration; write 500ms, 30s or 2m, a day at most") {
+        read(value, place, "a duration such as 500ms, 30s or 2m (at most 1d)") {
             $0.text.flatMap { DurationText.parse($0) }
         }
     }

@@ -34,7 +34,8 @@ package struct ProgramBody: Sendable {
                     memory: memory == 0 ? nil : Int(clamping: memory), patience: { service.start.graceNow },
                     started: { hasStarted.fulfill(()) }, output: { line in service.logger.info(line) })
                 try Task.checkCancellation()
-                throw ServiceFailure(end.signal.map { "signal \($0) ended it" } ?? "it exited with \(end.status ?? 0)")
+                throw ServiceFailure(
+                    end.signal.map { "it was killed by signal \($0)" } ?? "it exited with \(end.status ?? 0)")
             }
             group.addTask {
                 try await hasStarted.wait()
@@ -67,7 +68,7 @@ package struct ProgramBody: Sendable {
         while true {
             try await service.clock.sleep(for: Self.checkInterval)
             failures = try await isHealthy(service, port) ? 0 : failures + 1
-            if failures == Self.failuresMax { throw ServiceFailure("it answers no more") }
+            if failures == Self.failuresMax { throw ServiceFailure("it stopped responding") }
         }
     }
 

@@ -73,16 +73,17 @@ package struct ServiceRoutes: Sendable {
         // Such as that of a page whose name leads here.
         guard request.header("origin") == nil || Caller.current != .anybody else {
             throw Problem.forbidden(
-                "without certificates no browser applies blueprints, since they may name programs: use flotilla service apply"
+                "without certificates, a browser cannot apply blueprints, because they can run programs: use flotilla "
+                    + "service apply"
             )
         }
         var file = try BlueprintFile(parsing: request.body)
         if let text = request.header("if-match") {
             guard let revision = UInt64(text.filter { $0 != "\"" }) else {
-                throw Problem.badRequest("If-Match: \(text) is no revision of a blueprint, such as \"7\"")
+                throw Problem.badRequest("If-Match: \(text) is not a blueprint revision, such as \"7\"")
             }
             guard file.revision ?? revision == revision else {
-                throw Problem.badRequest("If-Match and the blueprint name two revisions")
+                throw Problem.badRequest("If-Match and the blueprint specify different revisions")
             }
             file.revision = revision
         }
@@ -176,13 +177,13 @@ package struct ServiceFigures: Sendable {
         page.gauge("flotilla_service_instances_here", "Instances of services that this node runs.", UInt64(running))
         let shown = statuses.prefix(Self.servicesMax)
         page.gauges(
-            "flotilla_service_instances_wanted", "Instances that are wanted of a service.",
+            "flotilla_service_instances_wanted", "Desired instances, by service.",
             shown.map { (["service": $0.name], UInt64($0.wanted)) })
         page.gauges(
-            "flotilla_service_instances_ready", "Instances of the wanted version that are ready.",
+            "flotilla_service_instances_ready", "Ready instances of the desired version, by service.",
             shown.map { (["service": $0.name], UInt64($0.ready)) })
         page.gauge(
-            "flotilla_services_omitted", "Services that the figures above leave out.",
+            "flotilla_services_omitted", "Services omitted from the per-service metrics.",
             UInt64(statuses.count - shown.count))
     }
 }

@@ -7,16 +7,18 @@ enum ServiceCommands {
     static let all = [apply, plan, validate, status, endpoints] + steps.map(steer)
 
     private static let steps: [(ServiceAction, String)] = [
-        (.pause, "Lets the change of a service wait."), (.resume, "Lets a paused change go on."),
-        (.undo, "Goes back to what the service ran before."),
+        (.pause, "Pauses a service's rollout."), (.resume, "Resumes a paused rollout."),
+        (.undo, "Rolls a service back to its previous version."),
     ]
 
     private static let apply = Subcommand(
         description: CommandDescription(
-            "flotilla service apply", summary: "Has the fleet run what a file describes, and nothing else of it.",
+            "flotilla service apply",
+            summary:
+                "Applies a blueprint (manifest) of services. Its services that the file no longer lists are stopped.",
             arguments: ["FILE"],
             options: [
-                .value("revision", "N", "only in the place of this revision (default: of the newest)"),
+                .value("revision", "N", "apply only if this is the current revision (default: always apply)"),
                 APIClient.option, SharedOptions.json,
             ])
     ) { options in
@@ -30,26 +32,26 @@ enum ServiceCommands {
         let (name, number) = (blueprint["name"]?.cell ?? "", blueprint["revision"]?.cell ?? "")
         Terminal.writeLine(
             file.services == 0
-                ? "\(name) is removed, and its services end."
-                : "\(name) has revision \(number): \(file.services) services are wanted.")
+                ? "Removed \(name). Its services are stopping."
+                : "Applied revision \(number) of \(name), with \(file.services) services.")
     }
 
     private static let plan = Subcommand(
         description: CommandDescription(
-            "flotilla service plan", summary: "Shows what the fleet would do about a file, and changes nothing.",
+            "flotilla service plan", summary: "Shows what applying a blueprint would change (dry run).",
             arguments: ["FILE"], options: [APIClient.option, SharedOptions.json])
     ) { options in
         let answer = try APIClient(options).send("POST", "/v1/services/plan", body: try read(options).document)
         let value = try APIClient.parse(answer.body)
         guard !options.has("json") else { return Terminal.writeJSON(value) }
         let steps = value["steps"]?.elements ?? []
-        if steps.isEmpty { Terminal.writeLine("Everything is as it is wanted there.") }
+        if steps.isEmpty { Terminal.writeLine("No changes.") }
         for step in steps { Terminal.writeLine(step.cell) }
     }
 
     private static let validate = Subcommand(
         description: CommandDescription(
-            "flotilla service validate", summary: "Shows all that is wrong with a file, without asking a node.",
+            "flotilla service validate", summary: "Validates a blueprint without contacting a node.",
             arguments: ["FILE"])
     ) { options in
         Terminal.writeLine("\(options.arguments[0]) describes \(try read(options).services) services.")
@@ -68,13 +70,13 @@ enum ServiceCommands {
 
     private static let status = Subcommand(
         description: CommandDescription(
-            "flotilla service status", summary: "Shows what is wanted, what runs where, and what is stuck and why.",
+            "flotilla service describe", summary: "Shows services, their instances and their problems.",
             arguments: ["[NAME]"], options: [APIClient.option, SharedOptions.json])
     ) { options in
         var value = try APIClient(options).get("/v1/services")
         if let name = options.arguments.first {
             guard let service = value["services"]?.elements.first(where: { $0["name"]?.text == name }) else {
-                throw CommandError("there is no service \(name); flotilla service status lists them")
+                throw CommandError("there is no service \(name); flotilla service describe lists them")
             }
             guard !options.has("json") else { return Terminal.writeJSON(service) }
             value = .object(["services": .array([service])])
@@ -85,10 +87,10 @@ enum ServiceCommands {
 
     static func text(of value: JSONValue) -> String {
         let services = value["services"]?.elements ?? []
-        guard !services.isEmpty else { return "No services are wanted; flotilla service apply FILE has some run.\n" }
-        var table = TextTable(["SERVICE", "VERSION", "WANTED", "READY", ""], rightAligned: [1, 2, 3])
+        guard !services.isEmpty else { return "No services. Create some with 'flotilla service apply FILE'.\n" }
+        var table = TextTable(["SERVICE", "VERSION", "DESIRED", "READY", ""], rightAligned: [1, 2, 3])
         var places = TextTable(
-            ["INSTANCE", "NODE", "VERSION", "STATE", "SINCE", "ADDRESS", "WHY"], rightAligned: [1, 2])
+            ["INSTANCE", "NODE", "VERSION", "STATE", "SINCE", "ADDRESS", "REASON"], rightAligned: [1, 2])
         for service in services {
             let name = service["name"]?.cell ?? ""
             let state = service["paused"] == true ? "paused" : nil
@@ -108,7 +110,7 @@ enum ServiceCommands {
 
     private static let endpoints = Subcommand(
         description: CommandDescription(
-            "flotilla service endpoints", summary: "Writes the addresses at which a service is reached, a line each.",
+            "flotilla service endpoints", summary: "Prints the addresses of a service's instances, one per line.",
             arguments: ["NAME"], options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get(path(options) + "/endpoints")
@@ -119,17 +121,20 @@ enum ServiceCommands {
     private static func steer(_ action: ServiceAction, _ summary: String) -> Subcommand {
         Subcommand(
             description: CommandDescription(
-                "flotilla service \(action)", summary: summary, arguments: ["NAME"],
-                options: [.value("reason", "TEXT", "why; shown in the status"), APIClient.option])
+                "flotilla service \(action == .undo ? "rollback" : action.rawValue)", summary: summary,
+                arguments: ["NAME"],
+                options: [
+                    .value("reason", "TEXT", "a reason, which is shown in the service's status"), APIClient.option,
+                ])
         ) { options in
             let body = options.string("reason").map { ["reason": JSONValue.string($0)] } ?? [:]
             _ = try APIClient(options).send("POST", path(options) + "/\(action)", body: JSONText(.object(body)))
             let name = options.arguments[0]
             let text =
                 switch action {
-                case .pause: "\(name) stays as it is until it is resumed."
-                case .resume: "\(name) goes on with its change."
-                case .undo: "\(name) goes back to what it ran before."
+                case .pause: "Paused the rollout of \(name)."
+                case .resume: "Resumed the rollout of \(name)."
+                case .undo: "Rolling \(name) back to its previous version."
                 }
             Terminal.writeLine(text)
         }

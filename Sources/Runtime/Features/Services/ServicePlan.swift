@@ -14,7 +14,7 @@ struct ServicePlan {
         do throws(ManagementRefused) {
             _ = try next.change(.apply(blueprint), time: observation.now)
         } catch {
-            throw NodeError(.refused, error.message)
+            throw NodeError(.refused, ManagementRefused.display(error.message))
         }
         for instance in state.services.instances where instance.isLiving {
             guard let kept = next.services[instance.number], !kept.isLiving else { continue }
@@ -23,5 +23,6 @@ struct ServicePlan {
         let planner = ServicePlanner(next, observation)
         steps += planner.changes.compactMap { $0.text(in: next.services) }
         steps += planner.troubles.sorted { $0.key < $1.key }.map { "\($0.key) waits: \($0.value)" }
+        steps = steps.map(StoredWording.services.display)
     }
 }

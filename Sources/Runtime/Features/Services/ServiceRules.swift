@@ -8,15 +8,15 @@ extension ServiceRoutes {
     static let access: [AccessRule] =
         [
             AccessRule("GET", "/v1/services", .reader).says(
-                "listServices", "Blueprints, and the services that are kept running by them.",
+                "listServices", "Lists blueprints and their services.",
                 ["blueprints": .list(blueprint), "services": .list(service)]),
             // Whoever writes a blueprint may name programs.
             AccessRule("PUT", "/v1/services", .admin).says(
-                "applyBlueprint", "Has services run as a blueprint wants them.", body: file, blueprint),
+                "applyBlueprint", "Applies a blueprint.", body: file, blueprint),
             AccessRule("POST", "/v1/services/plan", .reader).says(
-                "planBlueprint", "What a blueprint would change.", body: file, ["steps": .list(.text)]),
+                "planBlueprint", "Returns what applying a blueprint would change.", body: file, ["steps": .list(.text)]),
             AccessRule("GET", "/v1/services/{name}/endpoints", .reader).says(
-                "listEndpoints", "Where the instances of a service answer.",
+                "listEndpoints", "Returns the addresses of a service's instances.",
                 [
                     "endpoints": .list([
                         "instance": .whole, "node": .whole, "address": .text, "target?": .text, "port?": .whole,
@@ -30,9 +30,9 @@ extension ServiceRoutes {
 
     private static func summary(of action: ServiceAction) -> String {
         switch action {
-        case .pause: "Stops a change of a service where it is."
-        case .resume: "Lets a paused change of a service go on."
-        case .undo: "Gives a service back its former version."
+        case .pause: "Pauses a service's rollout."
+        case .resume: "Resumes a paused rollout."
+        case .undo: "Rolls a service back to its previous version."
         }
     }
 

@@ -68,13 +68,16 @@ extension ServiceStatus {
         return services.releases.sorted { $0.key < $1.key }.map { name, release in
             var status = ServiceStatus(
                 name: name, blueprint: release.blueprint, version: release.wanted.version,
-                wanted: release.wanted.instances, isPaused: release.isPaused, note: release.note,
+                wanted: release.wanted.instances, isPaused: release.isPaused,
+                note: StoredWording.services.display(release.note),
                 instances: services.instances(of: name).map { instance in
                     Instance(instance, version: release.specs[instance.revision]?.version)
                 })
             if status.ready < status.wanted {
                 let troubled = status.instances.last { !$0.trouble.isEmpty && $0.phase != .stopping }
-                status.problem = troubles[name] ?? troubled.map { "on node \($0.node): \($0.trouble)" }
+                status.problem =
+                    troubles[name].map(StoredWording.services.display)
+                    ?? troubled.map { "on node \($0.node): \($0.trouble)" }
             }
             return status
         }
@@ -92,8 +95,9 @@ extension ServiceStatus.Instance {
             }
         self.init(
             number: instance.number, node: instance.node.rawValue, version: version, phase: phase,
-            since: instance.since, address: instance.address, starts: instance.starts, reason: instance.reason,
-            trouble: instance.trouble)
+            since: instance.since, address: instance.address, starts: instance.starts,
+            reason: StoredWording.services.display(instance.reason),
+            trouble: StoredWording.services.display(instance.trouble))
     }
 }
 

@@ -22,8 +22,8 @@ struct Sandbox: Sendable {
     func check() async throws {
         if let hidden = hiddenFolder.map(absolute), (folder + "/").hasPrefix(hidden + "/") {
             throw CommandError(
-                "--sandbox shows programs the folder that the worker starts in, and \(hidden) has its keys: start it in a "
-                    + "folder of its own")
+                "--sandbox exposes the worker's current directory to programs, and \(hidden) contains its keys: start "
+                    + "the worker in a separate directory")
         }
         do {
             let end = try await ChildProgram.run(words(around: ["/bin/true"]), input: [])

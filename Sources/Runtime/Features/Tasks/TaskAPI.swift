@@ -44,7 +44,7 @@ package struct TaskRoutes: Sendable {
 
     fileprivate static let access: [AccessRule] = [
         AccessRule("GET", "/v1/workers", .reader).says(
-            "listWorkers", "The workers that ask for tasks, and what waits for them.",
+            "listWorkers", "Lists workers and the backlog of each queue.",
             [
                 "workers": .list([
                     "id": .text, "name": .text, "queue": .text, "tasks": .list(.text), "running": .whole,
@@ -54,15 +54,16 @@ package struct TaskRoutes: Sendable {
             ]),
         AccessRule("PUT", "/v1/queues/{name}", .operator).says(
             "limitQueue",
-            "Sets how many tasks of a queue workers have at the same time, and how many begin in a second.",
+            "Sets a queue's concurrency limit and rate limit.",
             body: ["concurrency?": .whole, "rate?": .number], answers: [204: .nothing]
         ).needsBody(),
         AccessRule("POST", "/v1/workers", .worker).says(
-            "registerWorker", "Tells a worker its id, and how often to ask and to say that it goes on.",
+            "registerWorker", "Registers a worker. Returns its ID and its polling and heartbeat intervals.",
             body: profile.merging(["id?": .text]) { $1 },
             ["id": .text, "pollSeconds": .whole, "heartbeatSeconds": .whole]),
         AccessRule("POST", "/v1/workers/{id}/poll", .worker).says(
-            "pollTasks", "Tasks for a worker, at once where there are any.", query: ["wait?": .duration], body: profile,
+            "pollTasks", "Polls for tasks. Returns immediately if any are available.", query: ["wait?": .duration],
+            body: profile,
             [
                 "tasks": .list([
                     "token": .text, "task": .text, "attempt": .whole, "idempotencyKey": .text,
@@ -70,11 +71,11 @@ package struct TaskRoutes: Sendable {
                 ])
             ]),
         AccessRule("POST", "/v1/workers/{id}/heartbeat", .worker).says(
-            "heartbeatWorker", "Says which tasks are worked on; 'cancel' has those that nobody waits for any more.",
+            "heartbeatWorker", "Records heartbeats for tasks. 'cancel' lists the tasks that are no longer needed.",
             body: profile.merging(["assignments?": .list(["token": .text, "progress?": .any])]) { $1 },
             ["cancel": .list(.text)]),
         AccessRule("POST", "/v1/tasks/{token}", .itsOwnToken).says(
-            "finishTask", "Tells what came of a task, or gives it back.",
+            "finishTask", "Reports a task's result, or releases the task.",
             body: [
                 "output?": .any, "failure?": ["message": .text, "type?": .text, "retryable?": .flag],
                 "released?": .flag,
@@ -82,7 +83,7 @@ package struct TaskRoutes: Sendable {
         ).needsBody(),
         AccessRule("POST", "/v1/bodies/{token}", .itsOwnToken).says(
             "exchangeWithBody",
-            "Carries what a workflow's body on a Swift worker and the owner of its run tell each other.",
+            "Exchanges messages between a Swift workflow worker and the run's owner.",
             body: ["offset": .whole, "bytes?": .text], ["bytes": .text]),
     ]
 
@@ -126,7 +127,7 @@ package struct TaskRoutes: Sendable {
         case nil, .null?: break
         case .integer(let number)?: limits.rate = Double(number)
         case .number(let number)?: limits.rate = number
-        case _?: throw Problem.badRequest("rate is not a number of tasks in a second, such as 0.5")
+        case _?: throw Problem.badRequest("rate must be a number of tasks per second, such as 0.5")
         }
         try await node.limitQueue(queue, limits)
         return HTTPResponse(status: 204)
@@ -164,7 +165,7 @@ package struct TaskRoutes: Sendable {
         for assignment in body.documents["assignments"]?.elements ?? [] {
             let members = assignment.members
             guard let text = members["token"].flatMap({ try? $0.value.text }) else {
-                throw Problem.badRequest("assignments holds something without a token")
+                throw Problem.badRequest("every element of assignments needs a token")
             }
             guard let token = TaskToken(text) else {
                 gone.append(text)
@@ -178,12 +179,12 @@ package struct TaskRoutes: Sendable {
 
     private func finish(_ text: String, _ request: HTTPRequest) async throws -> HTTPResponse {
         try request.allowQuery()
-        guard let token = TaskToken(text) else { throw Problem.notFound("'\(text.prefix(100))' is no token of a task") }
+        guard let token = TaskToken(text) else { throw Problem.notFound("'\(text.prefix(100))' is not a task token") }
         let body = try request.object(allowing: ["output", "failure", "released"])
         let named = ["output", "failure", "released"].filter { body.documents[$0] != nil }
         guard named.count == 1 else {
             throw Problem.badRequest(
-                "say one of output, failure and released, not \(named.isEmpty ? "none" : "several")")
+                "specify exactly one of output, failure and released, not \(named.isEmpty ? "none" : "several")")
         }
         var outcome: TaskOutcome?
         if let output = body.documents["output"] {
@@ -197,11 +198,13 @@ package struct TaskRoutes: Sendable {
 
     private func exchange(_ text: String, _ request: HTTPRequest) async throws -> HTTPResponse {
         try request.allowQuery()
-        guard let token = TaskToken(text) else { throw Problem.notFound("'\(text.prefix(100))' is no token of a body") }
+        guard let token = TaskToken(text) else {
+            throw Problem.notFound("'\(text.prefix(100))' is not a workflow execution token")
+        }
         let body = try request.object(allowing: ["offset", "bytes"])
         let sent = try body.string("bytes").map(Base64Text.decode)
         guard case .integer(let offset)? = body["offset"], sent != .some(nil) else {
-            throw Problem.badRequest("say an offset, and perhaps bytes in base64")
+            throw Problem.badRequest("specify an offset, and optionally bytes in base64")
         }
         let exchange = BodyExchange(offset: Int(offset), bytes: (sent ?? nil).map { LinkBytes($0) })
         let bytes = try await node.exchangeWithBody(token, exchange)
@@ -211,7 +214,7 @@ package struct TaskRoutes: Sendable {
     private func worker(_ id: String, _ body: JSONObject) throws -> TaskWorker {
         let tasks = try body.names("tasks")
         guard let queue = try body.string("queue"), let tasks, !tasks.isEmpty else {
-            throw Problem.badRequest("queue or tasks is missing: say {\"queue\": \"media\", \"tasks\": [\"resize\"]}")
+            throw Problem.badRequest("queue or tasks is missing: send {\"queue\": \"media\", \"tasks\": [\"resize\"]}")
         }
         guard Caller.current.mayTake(from: queue) else {
             throw Problem.forbidden("\(Caller.current.name) may not take tasks of the queue '\(queue)'")
@@ -266,7 +269,8 @@ enum TaskJSON {
             }
         }
         guard let message = try text("message") else {
-            throw Problem.badRequest("failure is no object with a message, such as {\"message\": \"no such photo\"}")
+            throw Problem.badRequest(
+                "failure must be an object with a message, such as {\"message\": \"no such photo\"}")
         }
         let isRetryable = try members["retryable"]?.value != .bool(false)
         return TaskFailure(type: try text("type") ?? "", message: message, isRetryable: isRetryable)
@@ -281,7 +285,7 @@ extension JSONObject {
         var names: [String] = []
         for element in elements {
             guard case .string(let text) = element else {
-                throw .badRequest("\(name) holds something that is no string")
+                throw .badRequest("\(name) contains a value that is not a string")
             }
             names.append(text)
         }
@@ -292,7 +296,7 @@ extension JSONObject {
         switch self[name] {
         case nil, .null?: return nil
         case .integer(let number)? where (0...1_000_000).contains(number): return Int(number)
-        case _?: throw .badRequest("\(name) is not a whole number from 0 on")
+        case _?: throw .badRequest("\(name) must be a non-negative integer")
         }
     }
 
@@ -305,7 +309,7 @@ extension JSONObject {
         var amounts: [String: Int] = [:]
         for (key, value) in object {
             guard case .integer(let number) = value, number >= 0 else {
-                throw .badRequest("\(key) in \(name) is not a whole number from 0 on")
+                throw .badRequest("\(key) in \(name) must be a non-negative integer")
             }
             amounts[key] = Int(number)
         }

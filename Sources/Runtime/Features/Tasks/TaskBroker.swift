@@ -193,7 +193,7 @@ package final class TaskBroker: Sendable {
             hear(of: worker)
             let waiting = try await next(for: worker, until: end)
             guard !state.withLock({ $0.isClosed }) else {
-                throw WorkflowError(.stopped, "the node ends; another one keeps its queues")
+                throw WorkflowError(.stopped, "the node is shutting down; another node takes over its queues")
             }
             guard !waiting.isEmpty else { return [] }
             let work = await withTaskGroup(of: TaskWork?.self) { group in

@@ -109,7 +109,7 @@ package final class TaskDesk: Sendable {
                         let failure = TaskFailure(
                             type: "WorkerLost",
                             message:
-                                "\(losses) workers were lost while they did it, the last one being \(known.workerName)",
+                                "\(losses) workers were lost while running the task, most recently \(known.workerName)",
                             isRetryable: false)
                         throw try await end(known, failure, step, ledger)
                     }

@@ -55,7 +55,7 @@ package final class TaskExchange: Sendable {
     package var answers: [NodeAnswer] {
         func answer<Request: TaskRequest>(_: Request.Type) -> NodeAnswer {
             NodeAnswer(to: Request.self) { [weak self] request in
-                guard let self else { throw WorkflowError(.stopped, "the node has ended") }
+                guard let self else { throw WorkflowError(.stopped, "the node has shut down") }
                 return try await request.perform(on: self)
             }
         }
@@ -246,11 +246,11 @@ package final class TaskExchange: Sendable {
             }
             guard try await isAssigned(token) else {
                 throw WorkflowError(
-                    .conflict, "nobody waits for this: the task was given to another worker, or its run has ended")
+                    .conflict, "this attempt is obsolete: the task was given to another worker, or its run has ended")
             }
             try await loop.sleep(for: .milliseconds(100))
         }
-        throw WorkflowError(.unavailable, "the task's run has no owner now; tell the same again")
+        throw WorkflowError(.unavailable, "the task's run currently has no owner; retry the request")
     }
 
     /// Brings a worker's request to the node that has lent it a body.
@@ -296,7 +296,7 @@ package final class TaskExchange: Sendable {
         // A member of an earlier version would stop at the command.
         guard router.core.featureLevel.agreed >= FeatureLevel.queueLimits else {
             throw WorkflowError(
-                .unavailable, "the fleet has nodes that do not know limits of queues: upgrade them, and try again")
+                .unavailable, "some nodes do not support queue limits: upgrade them, and try again")
         }
         if let problem = limits.problem(for: queue) { throw WorkflowError(.invalidInput, problem) }
         try await router.core.manage([.limitQueue(queue, limits)])

@@ -44,16 +44,16 @@ package struct TaskOffer: Codable, Hashable, Sendable {
         for (what, name) in [("task", task), ("queue", queue)]
         where !(1...Self.nameBytesMax).contains(name.utf8.count) {
             throw WorkflowError(
-                .invalidInput, "the name of a \(what) has 1 to \(Self.nameBytesMax) bytes, not '\(name)'")
+                .invalidInput, "the name of a \(what) must have 1 to \(Self.nameBytesMax) bytes, got '\(name)'")
         }
         guard tenant.utf8.count <= Self.nameBytesMax else {
-            throw WorkflowError(.invalidInput, "a tenant's name has \(Self.nameBytesMax) bytes at most")
+            throw WorkflowError(.invalidInput, "a tenant's name must not exceed \(Self.nameBytesMax) bytes")
         }
         guard Self.priorities.contains(priority) else {
-            throw WorkflowError(.invalidInput, "the priority \(priority) is not from 0 to 3")
+            throw WorkflowError(.invalidInput, "priority must be from 0 to 3, got \(priority)")
         }
         guard needs.resources.values.allSatisfy({ $0 >= 0 }) else {
-            throw WorkflowError(.invalidInput, "a task cannot take less than nothing of a resource")
+            throw WorkflowError(.invalidInput, "a task's resource amounts must not be negative")
         }
     }
 

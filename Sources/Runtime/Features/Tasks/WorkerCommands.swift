@@ -9,7 +9,7 @@ enum WorkerCommands {
 
     private static let list = Subcommand(
         description: CommandDescription(
-            "flotilla worker list", summary: "Lists workers, and how many tasks wait in each queue.",
+            "flotilla worker list", summary: "Lists workers and the backlog of each queue.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/workers")
@@ -25,7 +25,7 @@ enum WorkerCommands {
         Terminal.write(workers.text)
         let queues = value["queues"]?.elements ?? []
         guard !queues.isEmpty else { return }
-        var lengths = TextTable(["QUEUE", "WAITING", "AT ONCE", "A SECOND"], rightAligned: [1, 2, 3])
+        var lengths = TextTable(["QUEUE", "WAITING", "CONCURRENCY", "PER SECOND"], rightAligned: [1, 2, 3])
         for queue in queues {
             lengths.add(["name", "waiting", "concurrency", "rate"].map { queue[$0]?.cell ?? "" })
         }
@@ -35,12 +35,12 @@ enum WorkerCommands {
     private static let limit = Subcommand(
         description: CommandDescription(
             "flotilla worker limit",
-            summary: "Limits how many tasks of a queue workers are given, in the whole fleet.",
+            summary: "Sets a queue's fleet-wide concurrency limit and rate limit.",
             arguments: ["QUEUE"],
             options: [
-                .value("concurrency", "N", "at the same time (default: as many as they take)"),
-                .value("rate", "N", "in a second, such as 0.5 (default: as many as there are)"),
-                .flag("none", "takes the queue's limits back"), APIClient.option,
+                .value("concurrency", "N", "maximum number of concurrent tasks (default: no limit)"),
+                .value("rate", "N", "maximum number of tasks started per second, such as 0.5 (default: no limit)"),
+                .flag("none", "remove the queue's limits"), APIClient.option,
             ])
     ) { options in
         var body: [String: JSONValue] = [:]
@@ -49,12 +49,12 @@ enum WorkerCommands {
         }
         if let text = options.string("rate") {
             guard let rate = Double(text), QueueLimits.rates.contains(rate) else {
-                throw options.fail("--rate \(text): write how many tasks begin in a second, such as 0.5")
+                throw options.fail("--rate \(text): expected a number of tasks per second, such as 0.5")
             }
             body["rate"] = .number(rate)
         }
         guard body.isEmpty == options.has("none") else {
-            throw options.fail("say --concurrency, --rate or both; or else --none")
+            throw options.fail("specify --concurrency, --rate or both, or else --none")
         }
         _ = try APIClient(options).send(
             "PUT", "/v1/queues/" + PercentEncoding.encode(options.arguments[0]), body: JSONText(.object(body)))

@@ -56,7 +56,7 @@ struct WorkerConnection: Sendable {
                 return current == addresses.count
             }
             if isFirst {
-                Terminal.writeLine("no node answers at \(addresses.joined(separator: ", ")); trying again", to: .error)
+                Terminal.writeLine("no node responds at \(addresses.joined(separator: ", ")); retrying", to: .error)
             }
             try await Task.sleep(for: backoff.next(using: &generator))
         }

@@ -32,7 +32,7 @@ struct WorkerProgram: Sendable {
     /// Until the process is told to end, and what has begun is done or given back.
     func run() async throws {
         _ = try await connection.post("/v1/workers", profile(worker, ["id": .string(worker.id)]))
-        Terminal.writeLine("\(worker.name) does \(worker.tasks.joined(separator: ", ")) of queue \(worker.queue).")
+        Terminal.writeLine("\(worker.name) runs \(worker.tasks.joined(separator: ", ")) from queue \(worker.queue).")
         let work = Lock(Work(resources: worker.resources))
         let (tasks, inbox) = AsyncStream.makeStream(of: GivenTask.self)
         let (failure, freed) = (Lock<(any Error)?>(nil), Bell())
@@ -225,9 +225,9 @@ struct WorkerProgram: Sendable {
         let words = String(decoding: end.errors, as: UTF8.self).trimmingSuffix(while: \.isNewline)
         let (type, reason): (String, String) =
             if let limit = end.limit {
-                ("LimitExceeded", "it went beyond its limit of \(limits.text(of: limit))")
+                ("LimitExceeded", "it exceeded its limit of \(limits.text(of: limit))")
             } else if let signal = end.signal {
-                ("Signal", "signal \(signal) ended it")
+                ("Signal", "it was killed by signal \(signal)")
             } else {
                 ("ExitStatus", "it exited with \(end.status ?? 0)")
             }
@@ -242,7 +242,7 @@ extension ChildProgram.Limits {
     fileprivate func text(of limit: ChildProgram.Limit) -> String {
         switch limit {
         case .time: "time, \(time ?? .zero)"
-        case .processor: "a processor's time, \(processor ?? .zero)"
+        case .processor: "CPU time, \(processor ?? .zero)"
         case .memory: "memory, \((memory ?? 0) >> 20) MiB"
         case .output: "output, \(output >> 20) MiB"
         }

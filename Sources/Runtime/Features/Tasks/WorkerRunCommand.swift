@@ -6,24 +6,34 @@ import FlotillaValues
 package enum WorkerRunCommand {
     package static let description = CommandDescription(
         "flotilla worker run",
-        summary: "Does tasks by programs, from JSON on standard input, or runs the code of workflows.",
+        summary:
+            "Runs a worker that executes tasks or workflow code. Each task is a shell command that reads JSON from "
+            + "standard input.",
         arguments: ["[TASK=COMMAND ...]"],
         options: [
-            .value("queue", "NAME", "whose tasks (default: default)"),
-            .value("task", "TASK=COMMAND", "what a shell runs for a task; more of them are arguments"),
+            .value("queue", "NAME", "the queue to poll (default: default)"),
+            .value("task", "TASK=COMMAND", "a task and its shell command; pass further tasks as arguments"),
             .value(
                 "join", "HOST:PORT,...",
-                "HTTP interfaces of some nodes (default: $FLOTILLA_HTTP or \(APIClient.defaultAddress))"),
-            .value("concurrency", "N", "tasks at the same time (default: 1; with --workflows 100)"),
-            .value("name", "NAME", "what people call this worker"),
-            .value("labels", "NAME=VALUE,...", "what tasks may ask for"),
-            .value("resources", "NAME=N,...", "what tasks may take of this worker, such as gpu=1"),
-            .value("time-limit", "DURATION", "a program that takes longer has failed"),
-            .value("processor-limit", "DURATION", "a program that takes more time of a processor has failed"),
-            .value("memory-limit", "BYTES", "a program that takes more has failed, such as 500000000"),
-            .flag("sandbox", "run programs under bubblewrap: no network, nothing to write but a /tmp of their own"),
-            .flag("network", "with --sandbox: let programs use the network"),
-            .value("patience", "DURATION", "how long tasks may go on after SIGTERM (default: 30s)"),
+                "HTTP addresses of one or more nodes (default: $FLOTILLA_HTTP or \(APIClient.defaultAddress))"
+            ).alias("http").under(APIClient.heading),
+            .value("concurrency", "N", "maximum number of concurrent tasks (default: 1; with --workflows 100)"),
+            .value("name", "NAME", "display name of this worker"),
+            .value("labels", "NAME=VALUE,...", "labels that tasks can select this worker by").alias("label"),
+            .value("resources", "NAME=N,...", "resources that tasks can reserve on this worker, such as gpu=1"),
+            .value("timeout", "DURATION", "time limit per task; exceeding it fails the attempt").under(
+                "Limits for commands"
+            ).alias("time-limit"),
+            .value("cpu-limit", "DURATION", "CPU time limit per task; exceeding it fails the attempt").under(
+                "Limits for commands"
+            ).alias("processor-limit"),
+            .value("memory-limit", "BYTES", "memory limit per task, such as 500000000; exceeding it fails the attempt")
+                .under("Limits for commands"),
+            .flag("sandbox", "run commands under bubblewrap, without a network, and with only a private /tmp writable")
+                .under("Limits for commands"),
+            .flag("network", "with --sandbox: allow network access").under("Limits for commands"),
+            .value("grace-period", "DURATION", "how long running tasks may take to finish after SIGTERM (default: 30s)")
+                .alias("patience"),
             .flag("workflows", "instead of tasks: run this executable's workflows, for nodes with --workflows-on"),
         ])
 
@@ -47,16 +57,16 @@ package enum WorkerRunCommand {
         var commands: [String: String] = [:]
         for text in [options.string("task")].compactMap(\.self) + options.arguments {
             guard let pair = AttributeText(text), !pair.value.isEmpty else {
-                throw options.fail("'\(text)' is no TASK=COMMAND, such as resize=./resize.sh")
+                throw options.fail("'\(text)' is not TASK=COMMAND, such as resize=./resize.sh")
             }
             commands[pair.name] = pair.value
         }
         guard commands.isEmpty != (bodies == nil) else {
-            throw options.fail("say what to do: --task resize=./resize.sh, or else --workflows")
+            throw options.fail("specify either tasks, such as --task resize=./resize.sh, or --workflows")
         }
-        for name in ["sandbox", "network", "time-limit", "processor-limit", "memory-limit"]
+        for name in ["sandbox", "network", "timeout", "cpu-limit", "memory-limit"]
         where bodies != nil && (options.has(name) || options.string(name) != nil) {
-            throw options.fail("--\(name) is for programs; workflows run in the worker's own process")
+            throw options.fail("--\(name) applies only to commands; workflows run in the worker's own process")
         }
         let id = "worker-\(String(UInt64.random(in: .min ... .max), radix: 36))"
         var worker = TaskWorker(
@@ -66,7 +76,7 @@ package enum WorkerRunCommand {
         for label in try pairs(options, "labels") { worker.labels[label.name] = label.value }
         for resource in try pairs(options, "resources") {
             guard let amount = Int(resource.value), amount >= 0 else {
-                throw options.fail("--resources \(resource.name)=\(resource.value): write a whole number")
+                throw options.fail("--resources \(resource.name)=\(resource.value): expected a non-negative integer")
             }
             worker.resources[resource.name] = amount
         }
@@ -78,10 +88,10 @@ package enum WorkerRunCommand {
             commands: commands, worker: worker,
             concurrency: try options.number("concurrency", in: 1...1_000) ?? (bodies == nil ? 1 : 100),
             connection: connection, bodies: bodies)
-        program.limits.time = try duration(options, "time-limit")
-        program.limits.processor = try duration(options, "processor-limit")
+        program.limits.time = try duration(options, "timeout")
+        program.limits.processor = try duration(options, "cpu-limit")
         program.limits.memory = try options.number("memory-limit", in: 1...Int.max)
-        program.patience = try duration(options, "patience") ?? program.patience
+        program.patience = try duration(options, "grace-period") ?? program.patience
         if options.has("sandbox") {
             let client = APIClient(options)
             let sandbox = Sandbox(
@@ -96,14 +106,14 @@ package enum WorkerRunCommand {
     private static func duration(_ options: ParsedOptions, _ name: String) throws -> Duration? {
         guard let text = options.string(name) else { return nil }
         guard let duration = DurationText.parse(text) else {
-            throw options.fail("--\(name) \(text): write 500ms, 30s, 10m or 2h")
+            throw options.fail("--\(name) \(text): expected a duration such as 500ms, 30s, 10m or 2h")
         }
         return duration
     }
 
     private static func pairs(_ options: ParsedOptions, _ name: String) throws -> [AttributeText] {
         try (options.string(name) ?? "").split(separator: ",").map { text in
-            guard let pair = AttributeText(text) else { throw options.fail("--\(name) \(text): write NAME=VALUE") }
+            guard let pair = AttributeText(text) else { throw options.fail("--\(name) \(text): expected NAME=VALUE") }
             return pair
         }
     }

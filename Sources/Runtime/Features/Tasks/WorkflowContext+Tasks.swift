@@ -52,7 +52,7 @@ extension WorkflowContext {
                     return try JSONCoding.decode(type, from: bytes)
                 } catch {
                     throw TaskFailure(
-                        type: "UndecodableResult", message: "what the worker returned is not a \(type): \(error)",
+                        type: "UndecodableResult", message: "the worker's result is not a \(type): \(error)",
                         isRetryable: false)
                 }
             }
@@ -71,7 +71,7 @@ extension WorkflowContext {
             return try await exchange.desk.perform(offer, input: input, for: workflowID, in: step, ledger)
         }
         guard let owner = execution.environment.owner as? BodyOwner else {
-            throw WorkflowError(.unavailable, "this node gives no tasks to workers")
+            throw WorkflowError(.unavailable, "this node does not dispatch tasks to workers")
         }
         return try await owner.perform(offer, input: input, in: step)
     }

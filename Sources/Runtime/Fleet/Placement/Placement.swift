@@ -87,8 +87,8 @@ package struct Placement: Sendable {
         guard let founders = MemberChoice(state, among: request.capable).founders() else {
             let least = min(state.policy.clusterSizes.lowerBound, state.nodes.count)
             return .nowhere(
-                "no cluster has room for '\(request.type)', and fewer than \(least) nodes that have it could form another: "
-                    + "start nodes that register it, or raise the number of workflows that a cluster may run")
+                "no cluster has room for '\(request.type)', and fewer than \(least) nodes that have it could form "
+                    + "another: start nodes that register it, or raise --max-workflows in the policy")
         }
         return .create(founders: founders, pinnedType: pin)
     }

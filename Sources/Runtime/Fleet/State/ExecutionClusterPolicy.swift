@@ -2,29 +2,29 @@ import FlotillaActors
 public import FlotillaRaft
 package import FlotillaValues
 
-/// How execution clusters are made, filled and moved, and who votes in the management group. Replicated: all nodes act
-/// by the same one.
+/// The policy for creating, filling and rebalancing execution clusters, and for choosing the management group's voters.
+/// It is replicated, so all nodes follow the same policy.
 public struct ExecutionClusterPolicy: Hashable, Sendable {
     /// Selects the cluster for a new run.
     public enum SelectionStrategy: UInt32, Sendable, CaseIterable {
         /// Spreads runs evenly. If `maximumWorkflowsPerCluster` is 0, a run with an ID of your choice starts in the
         /// cluster that its ID hashes to, in one commit. Other runs go to the clusters in turn.
         case roundRobin = 1
-        /// The one with the fewest runs.
+        /// The cluster with the fewest runs.
         case leastLoaded = 2
-        /// One that the asking node is a member of; else the least loaded.
+        /// A cluster that the node receiving the request is a member of, or else the least loaded one.
         case localityAware = 3
-        /// One that runs the type already; else the least loaded.
+        /// A cluster that already runs the workflow type, or else the least loaded one.
         case typeAffinity = 4
     }
 
-    /// Who may vote in the management group.
+    /// The nodes that are eligible to vote in the management group.
     public enum VoterSelection: Hashable, Sendable {
-        /// Any node: a voter that is lost is replaced.
+        /// Any node. A lost voter is replaced.
         case automatic
-        /// These nodes, by an operator's choice.
+        /// Exactly these nodes.
         case fixed([NodeID])
-        /// The nodes with this label, such as an orchestrator sets; among them a lost one is replaced.
+        /// The nodes with this label, which an orchestrator can set. A lost voter is replaced by another of them.
         case labelled(NodeLabel)
     }
 
@@ -33,7 +33,7 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
     ///
     /// The default, 0, sets no limit. The fleet then keeps one cluster for every `targetClusterSize` nodes.
     public var maximumWorkflowsPerCluster: Int
-    /// How many voters a cluster should have. If `maximumWorkflowsPerCluster` is 0, the nodes that are left over join the
+    /// The target number of voters per cluster. If `maximumWorkflowsPerCluster` is 0, the remaining nodes join the
     /// clusters as learners.
     public var targetClusterSize: Int
     /// How the cluster of a new run is chosen.
@@ -45,25 +45,26 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
     public var idleTimeToLive: Duration = .seconds(300)
     /// How many clusters without runs are kept ready. Ignored if `maximumWorkflowsPerCluster` is 0.
     public var readyClusters = 0
-    /// The share of its capacity above which the fleet is too busy to move runs for balance.
+    /// The fraction of the fleet's capacity above which runs are not rebalanced.
     public var loadLimit = 0.8
-    /// How often loads are looked at. What happens to nodes and clusters is acted on at once.
+    /// The interval between load checks. Changes to nodes and clusters are handled immediately.
     public var rebalancePeriod: Duration = .seconds(30)
-    /// A fleet of fewer nodes runs everything in one cluster.
+    /// The number of nodes below which the fleet runs everything in one cluster.
     public var singleClusterBelow = 10
-    /// A node that was silent for longer is replaced in its clusters.
+    /// The time after which an unreachable node is replaced in its clusters.
     public var memberFailureTimeout: Duration = .seconds(30)
-    /// A voter of the management group that was silent for longer is replaced.
+    /// The time after which an unreachable voter of the management group is replaced.
     public var voterFailureTimeout: Duration = .seconds(5)
-    /// Members are spread over the values of this label.
+    /// The label across whose values a cluster's members are spread.
     public var spreadLabel = "zone"
-    /// Workflows of these types run in clusters of their own.
+    /// The workflow types that run in dedicated clusters.
     public var pinnedTypes: Set<String> {
         get { Set(pins.map(\.text)) }
         set { pins = Set(newValue.map { ByteText($0) }) }
     }
     package var pins: Set<ByteText> = []
-    /// How many nodes vote in the management group, odd; nil for 3, and for 5 from 20 nodes on.
+    /// The number of voters in the management group, which must be odd. The default, nil, means 3, or 5 with 20 or more
+    /// nodes.
     public var targetVoterCount: Int?
     /// How the voters of the management group are chosen.
     public var voterSelection = VoterSelection.automatic
@@ -71,7 +72,7 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
     /// How many members of a cluster, or of the management group, vote at most.
     package static let votersMax = 7
 
-    /// Without arguments, what a fleet begins with.
+    /// Creates a policy. The defaults are those of a new fleet.
     public init(
         maximumWorkflowsPerCluster: Int = 0, targetClusterSize: Int = 5, strategy: SelectionStrategy = .roundRobin,
         rebalanceThreshold: Double = 0.3
@@ -129,12 +130,12 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
     }
 }
 
-/// Something that an operator says of a node, such as zone = b.
+/// A key and a value that an operator attaches to a node, such as zone = b.
 public struct NodeLabel: Hashable, Comparable, Sendable, CustomStringConvertible {
     package var key: ByteText
     package var value: ByteText
 
-    /// A label by its name and its value; neither is checked here, a node checks its own when it starts.
+    /// Creates a label without validating it. A node validates its own labels when it starts.
     public init(_ key: String, _ value: String) {
         self.key = ByteText(key)
         self.value = ByteText(value)
@@ -144,10 +145,10 @@ public struct NodeLabel: Hashable, Comparable, Sendable, CustomStringConvertible
     public static func < (a: NodeLabel, b: NodeLabel) -> Bool { (a.key, a.value) < (b.key, b.value) }
 }
 
-/// What a node is in the management group.
+/// A node's role in the management group.
 public enum NodeRole: UInt32, Sendable {
-    /// Counts for majorities, and may lead.
+    /// A member that counts towards a quorum and can become the leader.
     case voter = 1
-    /// Receives the log and does not count.
+    /// A member that receives the log and does not vote.
     case learner = 2
 }

@@ -27,12 +27,13 @@ extension FleetView {
         } else if let cause = lostQuorum(of: cluster) {
             let isManaged = state.voters.count { !isSilent($0) } * 2 > state.voters.count
             status.problem =
-                "it has no quorum: \(cause); if they are lost for good: "
-                + (isManaged ? "flotilla cluster recover" : "stop this node, and flotilla storage rescue on its data")
+                "it has no quorum: \(cause); if they are permanently lost: "
+                + (isManaged
+                    ? "flotilla cluster recover" : "stop this node, and run flotilla storage rescue on its data")
         } else if let problem = noRoom(best.membership, answers) {
             status.problem = problem
         } else if leader == nil {
-            status.problem = "it has no leader now; a majority answers, so it elects one"
+            status.problem = "it has no leader; a majority is reachable, so an election is in progress"
         } else if let (node, reason) = stopped(answers) {
             status.problem = "its replica on \(node) has stopped: \(reason)"
         }
@@ -86,11 +87,11 @@ extension FleetView {
     }
 
     private func notFoundedYet(_ cluster: ExecutionCluster, _ answers: [NodeID: GroupInspection]) -> String {
-        guard let survivor = cluster.survivor else { return "it is founded anew" }
+        guard let survivor = cluster.survivor else { return "it is being recovered" }
         let obstacle =
             isSilent(survivor)
             ? whyAbsent(survivor) : answers[survivor]?.stopReason.map { "its replica there has stopped (\($0))" }
-        return "it is to be founded anew with what \(survivor) has"
+        return "it will be recovered from the replica on \(survivor)"
             + (obstacle.map { ", and \($0): flotilla cluster recover chooses another one" } ?? "")
     }
 
@@ -126,17 +127,17 @@ extension FleetView {
         let present = Set(own.voters + own.learners)
         let wanted = Set(cluster.members.keys)
         for node in wanted.subtracting(present).sorted() {
-            texts.append("\(node) is to join" + (isSilent(node) ? "; \(whyAbsent(node))" : ""))
+            texts.append("\(node) is joining" + (isSilent(node) ? "; \(whyAbsent(node))" : ""))
         }
         let isShort = own.voters.count < desired.voterCount
         for node in cluster.voters where own.learners.contains(node) && isShort {
             let why =
                 isSilent(node)
                 ? whyAbsent(node) : own.caughtUp.contains(node) ? "it has caught up" : "its log has to catch up first"
-            texts.append("\(node) is to vote; \(why)")
+            texts.append("\(node) will become a voter; \(why)")
         }
         let leaving = present.subtracting(wanted).sorted()
-        if !leaving.isEmpty { texts.append("to leave: nodes \(list(leaving))") }
+        if !leaving.isEmpty { texts.append("leaving: nodes \(list(leaving))") }
         return texts
     }
 
@@ -144,17 +145,17 @@ extension FleetView {
     private func ends(_ cluster: ExecutionCluster, _ holdings: GroupHoldings?) -> [String] {
         switch cluster.phase {
         case .active:
-            return cluster.outgoing.sorted { $0.key < $1.key }.map { "\($0.value) runs are to move to \($0.key)" }
+            return cluster.outgoing.sorted { $0.key < $1.key }.map { "\($0.value) runs will move to \($0.key)" }
         case .draining(let successor):
             let target = successor.map { "drains into \($0)" } ?? "drains"
             guard let holdings else { return [target] }
             guard let left = holdings.left else { return [target + ": it is empty and about to be sealed"] }
             let hasHeir = state.clusters.members.contains { $0.key != cluster.id && $0.value.isActive }
             return [target + ": not sealed yet because of \(left)"]
-                + (hasHeir ? [] : ["no cluster could take what it has: create one, or resume it"])
+                + (hasHeir ? [] : ["no cluster can take its runs: create one, or resume it"])
         case .sealed:
             let slots = state.slots.count(of: cluster.group)
-            return ["is sealed" + (slots > 0 ? "; \(slots) slots are to move first" : " and about to be removed")]
+            return ["is sealed" + (slots > 0 ? "; \(slots) slots must move first" : " and about to be removed")]
         }
     }
 }

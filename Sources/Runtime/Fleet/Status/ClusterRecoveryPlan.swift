@@ -46,31 +46,33 @@ public struct ClusterRecoveryPlan: Codable, Hashable, Sendable {
     /// The consequences that an operator must know before executing the plan.
     public var consequences: [String] {
         let what =
-            lost.isEmpty ? "What damaged logs do not hold any more" : "What only \(Self.nodes(lost)) had acknowledged"
+            lost.isEmpty
+            ? "Data that is missing from damaged logs" : "Data that only \(Self.nodes(lost)) had acknowledged"
         var texts = [
-            "\(what) is lost: whatever the cluster did behind entry \(candidates.first?.lastIndex ?? 0) of its log. Steps "
-                + "recorded there run again, runs started there are unknown, and runs that had moved to another cluster "
-                + "there may run in both."
+            "\(what) is lost: everything that the cluster did after entry \(candidates.first?.lastIndex ?? 0) of its "
+                + "log. Steps recorded there run again, runs started there are unknown, and runs that had moved to "
+                + "another cluster there may run in both."
         ]
         if slots > 0 {
             texts.append(
-                "\(slots) of the \(RunKey.slotCount) parts of all workflow ids are at home there. Ids that were taken behind that "
-                    + "entry are free again: who starts a workflow under one of them begins another run, also where the first "
-                    + "one goes on in another cluster.")
+                "The cluster owns \(slots) of the \(RunKey.slotCount) hash slots of workflow IDs. IDs that were used "
+                    + "after that entry are free again: starting one of them creates a new run, even if the first "
+                    + "run continues in another cluster.")
         }
         if unconfirmedEntries > 0 {
             texts.append(
-                "\(unconfirmedEntries) entries at the end of node \(survivor)'s log may never have been committed. They "
-                    + "count from then on, though whoever asked for them may have been told nothing.")
+                "\(unconfirmedEntries) entries at the end of node \(survivor)'s log may never have been committed. "
+                    + "The recovery commits them, although their senders may have received no acknowledgement.")
         }
         if candidates.first?.isDamaged == true {
             texts.append(
-                "The log of node \(survivor) has lost entries that it had acknowledged, and no other is better.")
+                "The log of node \(survivor) has lost entries that it had acknowledged, but no other log is better.")
         }
         if !givenUp.isEmpty {
             texts.append(
-                "Make sure that \(Self.nodes(givenUp)) are down: where a majority of them runs on without being heard of "
-                    + "here, all that it does is lost as well. When they return they are taken in without what they have."
+                "Make sure that \(Self.nodes(givenUp)) are down: if a majority of them keeps running behind a "
+                    + "partition, everything that it does is lost as well. When they return, they rejoin without "
+                    + "their data."
             )
         }
         return texts
@@ -95,7 +97,7 @@ extension FleetView {
         guard let (survivor, best) = ranked.first else {
             throw NodeError(
                 .refused,
-                "no member of \(cluster.id) answers with a replica of it: bring one of nodes "
+                "no reachable member of \(cluster.id) has a replica of it: bring one of nodes "
                     + "\(list(cluster.members.keys.sorted())) back")
         }
         try refuseWhereItGoesOn(cluster, best.membership, answers)
@@ -128,7 +130,8 @@ extension FleetView {
         {
             throw NodeError(
                 .refused,
-                "\(cluster.id) is being founded anew with what \(survivor) has; flotilla cluster describe shows how far it is"
+                "\(cluster.id) is being recovered from the replica on \(survivor); flotilla cluster describe shows "
+                    + "the progress"
             )
         }
         guard best.incarnation == cluster.incarnation, best.hasQuorum(where: { votes(answers[$0], cluster) }) else {
@@ -136,8 +139,8 @@ extension FleetView {
         }
         throw NodeError(
             .refused,
-            "a majority of the voters of \(cluster.id) (\(list(best.voters))) answers: it goes on by itself. To replace "
-                + "members use flotilla cluster add and remove, or flotilla node drain")
+            "a majority of the voters of \(cluster.id) (\(list(best.voters))) is reachable, so it needs no recovery. "
+                + "To replace members use flotilla cluster add and remove, or flotilla node drain")
     }
 
     /// Those that answer, and others in the places of those that do not, as far as there are any that are heard of.

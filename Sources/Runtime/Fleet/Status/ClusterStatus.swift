@@ -1,53 +1,53 @@
 import FlotillaRaft
 import FlotillaValues
 
-/// An execution cluster, as management knows it. Times are the management group's, in nanoseconds since 1970.
+/// The status of an execution cluster. Times are by the management group's clock, in nanoseconds since 1970.
 public struct ClusterStatus: Codable, Hashable, Sendable {
-    /// A node that is to be in the cluster.
+    /// A node that is assigned to the cluster.
     public struct Member: Codable, Hashable, Sendable {
-        /// The node's id.
+        /// The node's ID.
         public var node: UInt64
-        /// "voter" or "learner", as management wants it.
+        /// The desired role: "voter" or "learner".
         public var role: String
     }
 
-    /// The cluster's id, a UUIDv7.
+    /// The cluster's ID, a UUIDv7.
     public var id: String
-    /// Where its messages go.
+    /// The number of the cluster's Raft group.
     public var group: UInt64
-    /// Rises when the cluster is founded anew.
+    /// A counter that increases each time the cluster is recovered from a lost quorum.
     public var incarnation: UInt64
     /// "active", "draining" or "sealed".
     public var phase: String
-    /// Where its runs go while it is drained.
+    /// The ID of the cluster that receives this cluster's runs during a drain.
     public var successor: String?
-    /// Every node of the fleet is a member: the one cluster of a small fleet.
+    /// Whether every node is a member, as in the single cluster of a small fleet.
     public var spansFleet: Bool
-    /// Who is to belong to it, as management wants it.
+    /// The desired members.
     public var members: [Member]
-    /// How many runs of each workflow have not ended. Empty while it spans the fleet: then nobody needs to be told.
+    /// The number of unfinished runs by workflow type. It is empty while the cluster spans the fleet.
     public var activeWorkflows: [String: Int]
-    /// When management made it.
+    /// The time at which the cluster was created.
     public var createdAt: Int64
-    /// Since when nothing runs there.
+    /// The time since which the cluster has had no unfinished runs.
     public var idleSince: Int64?
-    /// Workflows of this type alone run there.
+    /// The only workflow type that the cluster runs, or nil if it is not dedicated to one.
     public var pinnedType: String?
-    /// How many of the 4,096 parts of all workflow ids are at home there.
+    /// The number of hash slots that the cluster owns, out of the 4,096 into which workflow IDs are divided.
     public var slots: Int
-    /// How many runs are still to move elsewhere.
+    /// The number of runs that are waiting to move to other clusters.
     public var outgoing: Int
-    /// The leader's node; nil where nobody was asked, or none is known.
+    /// The leader's node ID, or nil if it is unknown or the members were not queried.
     public var leader: UInt64?
-    /// Nodes that vote now, as the cluster itself says; empty where nobody was asked.
+    /// The current voters, as the cluster reports them. It is empty if the members were not queried.
     public var voters: [UInt64] = []
-    /// Nodes that follow without a vote, as the cluster itself says; empty where nobody was asked.
+    /// The current learners, as the cluster reports them. It is empty if the members were not queried.
     public var learners: [UInt64] = []
-    /// How many runs have not ended, by the cluster's own word where it was asked.
+    /// The number of unfinished runs, as the cluster reports it if its members were queried.
     public var workflows = 0
-    /// Why it is stuck; nil if it is not, or nobody was asked.
+    /// The reason why the cluster is stuck, or nil if it is healthy or the members were not queried.
     public var problem: String?
-    /// What is under way, and what it waits for.
+    /// The changes in progress, and what each is waiting for.
     public var waitsFor: [String] = []
 
     package init(_ cluster: ExecutionCluster, _ view: ManagementState) {

@@ -2,50 +2,51 @@ package import FlotillaActors
 package import FlotillaRaft
 import FlotillaValues
 
-/// All nodes and clusters, as one node sees them and as their members say.
+/// The status of all nodes and clusters, as collected by one node.
 public struct FleetStatus: Codable, Hashable, Sendable {
     /// A member of the fleet.
     public struct Node: Codable, Hashable, Sendable {
-        /// The node's id.
+        /// The node's ID.
         public var id: UInt64
-        /// Where peers connect.
+        /// The address that peers connect to.
         public var address: String
-        /// Where its HTTP interface listens; empty if it has none.
+        /// The address of the node's HTTP API, or an empty string if it has none.
         public var http: String
-        /// In the management group: "voter" or "learner".
+        /// The node's role in the management group: "voter" or "learner".
         public var role: String
-        /// The role that its own configuration asks for; nil for none.
+        /// The role that the node's configuration requests, or nil if it requests none.
         public var wantedRole: String?
-        /// Its places in clusters are given to others, because it is to leave.
+        /// Whether the node's cluster memberships are being moved to other nodes.
         public var isDraining: Bool
-        /// What its operator says of it; see `NodeConfiguration.labels`.
+        /// The node's labels. See `NodeConfiguration.labels`.
         public var labels: [String: String]
-        /// How many clusters it is a member of.
+        /// The number of clusters that the node is a member of.
         public var clusters: Int
         /// Its share of the unfinished runs. The runs of each cluster count equally for the cluster's live members.
         public var load: Double
-        /// For how many seconds the node that answers has not heard of it; nil for one that is heard of.
+        /// The number of seconds for which the node has been unreachable from the reporting node, or nil if it is
+        /// reachable.
         public var silentFor: Double?
-        /// What is under way, and what it waits for.
+        /// The changes in progress, and what each is waiting for.
         public var waitsFor: [String] = []
     }
 
     /// "single" while one cluster runs everything, "migrating", or "twoTier".
     public var mode: String
-    /// The node that leads the management group; nil while none is known.
+    /// The ID of the management group's leader, or nil if none is known.
     public var leader: UInt64?
-    /// Ascending.
+    /// The nodes, in ascending order of their IDs.
     public var nodes: [Node]
-    /// In the order of their making.
+    /// The clusters, oldest first.
     public var clusters: [ClusterStatus]
-    /// How many runs have not ended.
+    /// The number of unfinished runs.
     public var workflows: Int
     /// The unfinished runs as a share of what `maximumWorkflowsPerCluster` allows in all clusters. It is 0 if no limit
     /// applies: by the default policy, and in the one cluster of a small fleet.
     public var utilisation: Double
-    /// By what share the busiest node exceeds the mean load.
+    /// The fraction by which the busiest node exceeds the mean load.
     public var imbalance: Double
-    /// Why the fleet as a whole is stuck; nil if it is not.
+    /// The reason why the whole fleet is stuck, or nil if it is not.
     public var problem: String?
 
     /// A node that was heard of so recently is not silent.
@@ -98,8 +99,8 @@ package struct FleetView: Sendable {
             let absent = state.voters.filter(isSilent)
             fleet.problem =
                 absent.count * 2 >= max(1, state.voters.count)
-                ? "the management group has no quorum: \(absent.map(whyAbsent).joined(separator: ", ")). Clusters go on; "
-                    + "nothing is created, moved or replaced meanwhile"
+                ? "the management group has no quorum: \(absent.map(whyAbsent).joined(separator: ", ")). Clusters "
+                    + "keep running; nothing is created, moved or replaced meanwhile"
                 : "the management group has no leader now"
         }
         return fleet
@@ -132,8 +133,8 @@ package struct FleetView: Sendable {
         } else if node.isDraining {
             status.waitsFor.append(
                 memberships > 0 && state.mode != .single
-                    ? "drains: it is still wanted in \(memberships) clusters"
-                    : "is drained: flotilla node remove \(node.node.rawValue) takes it out")
+                    ? "drains: it is still a member of \(memberships) clusters"
+                    : "is drained: remove it with flotilla node remove \(node.node.rawValue)")
         }
         return status
     }

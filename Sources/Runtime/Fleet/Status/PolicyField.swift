@@ -37,10 +37,10 @@ package struct PolicyField: Sendable {
             "maximumWorkflowsPerCluster", "max-workflows",
             "unfinished runs at which a cluster is full; 0: no limit, and clusters follow the nodes",
             \.maximumWorkflowsPerCluster),
-        count("targetClusterSize", "cluster-size", "members that a cluster should have", \.targetClusterSize),
+        count("targetClusterSize", "cluster-size", "target number of members per cluster", \.targetClusterSize),
         PolicyField(
             name: "strategy", option: "strategy", placeholder: Strategy.allCases.map(\.name).joined(separator: "|"),
-            help: "which cluster with room a new run goes to",
+            help: "how a new run's cluster is chosen",
             value: { .string($0.strategy.name) },
             set: { value, policy in
                 guard let strategy = Strategy.allCases.first(where: { $0.name == value.text }) else { return false }
@@ -49,25 +49,26 @@ package struct PolicyField: Sendable {
             }),
         share(
             "rebalanceThreshold", "rebalance-threshold",
-            "by how much the busiest node may exceed the mean before runs move", \.rebalanceThreshold),
-        share("loadLimit", "load-limit", "a busier fleet moves no runs for balance", \.loadLimit),
+            "fraction by which the busiest node may exceed the mean load before runs move", \.rebalanceThreshold),
+        share("loadLimit", "load-limit", "load above which the fleet stops rebalancing", \.loadLimit),
         duration(
-            "rebalancePeriod", "rebalance-period", "how often loads are looked at; other news are acted on at once",
+            "rebalancePeriod", "rebalance-period", "interval between load checks; other events are handled immediately",
             \.rebalancePeriod),
-        duration("idleTimeToLive", "idle-ttl", "how long a cluster without runs is kept", \.idleTimeToLive),
-        count("readyClusters", "ready-clusters", "clusters without runs that are kept ready", \.readyClusters),
+        duration("idleTimeToLive", "idle-ttl", "how long an empty cluster is kept", \.idleTimeToLive),
+        count("readyClusters", "ready-clusters", "number of empty clusters to keep ready", \.readyClusters),
         count(
-            "singleClusterBelow", "single-below", "a fleet of fewer nodes runs all in one cluster", \.singleClusterBelow
+            "singleClusterBelow", "single-below", "a fleet with fewer nodes runs everything in one cluster",
+            \.singleClusterBelow
         ),
         duration(
-            "memberFailureTimeout", "member-timeout", "a node silent for longer is replaced in its clusters",
+            "memberFailureTimeout", "member-timeout", "replace a cluster member that is unreachable for this long",
             \.memberFailureTimeout),
         duration(
-            "voterFailureTimeout", "voter-timeout", "a management voter silent for longer is replaced",
+            "voterFailureTimeout", "voter-timeout", "replace a management voter that is unreachable for this long",
             \.voterFailureTimeout),
         PolicyField(
             name: "targetVoterCount", option: "voters", placeholder: "N|automatic",
-            help: "how many nodes vote in the management group, odd; automatic: 3, and 5 from 20 nodes on",
+            help: "odd number of voters in the management group; automatic means 3, or 5 with 20 or more nodes",
             value: { $0.targetVoterCount.map { .integer(Int64($0)) } ?? .string("automatic") },
             set: { value, policy in
                 switch value {
@@ -79,7 +80,7 @@ package struct PolicyField: Sendable {
             }, parse: number),
         PolicyField(
             name: "voterSelection", option: "voter-selection", placeholder: "automatic|N,N,...|KEY=VALUE",
-            help: "who may vote there: any node, these nodes, or those with a label",
+            help: "which nodes may be management voters: any node, the listed nodes, or those with a label",
             value: { .string($0.voterSelection.text) },
             set: { value, policy in
                 guard let selection = value.text.flatMap(ExecutionClusterPolicy.VoterSelection.init) else {
@@ -90,7 +91,7 @@ package struct PolicyField: Sendable {
             }),
         PolicyField(
             name: "spreadLabel", option: "spread-label", placeholder: "KEY",
-            help: "members are spread over the values of this label",
+            help: "spread a cluster's members across the values of this label",
             value: { .string($0.spreadLabel) },
             set: { value, policy in
                 guard let text = value.text else { return false }
@@ -99,7 +100,7 @@ package struct PolicyField: Sendable {
             }),
         PolicyField(
             name: "pinnedTypes", option: "pinned-types", placeholder: "TYPE,...",
-            help: "workflows of these types run in clusters of their own; empty for none",
+            help: "workflow types that run in dedicated clusters; empty for none",
             value: { .array($0.pinnedTypes.sorted().map(JSONValue.string)) },
             set: { value, policy in
                 guard case .array(let elements) = value else { return false }

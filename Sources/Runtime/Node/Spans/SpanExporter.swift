@@ -51,7 +51,7 @@ final class SpanExporter: SpanSink {
     convenience init?(_ configuration: NodeConfiguration, _ environment: NodeEnvironment) {
         guard let collector = configuration.collector else { return nil }
         guard let sender = environment.spanSender else {
-            configuration.logger.warning("no spans go to the collector: the node's environment sends none")
+            configuration.logger.warning("spans are not exported: the node's environment cannot send them")
             return nil
         }
         self.init(
@@ -143,7 +143,7 @@ final class SpanExporter: SpanSink {
                 return state.omitted
             }
             if omitted > 0 {
-                logger.warning("the collector was too slow; spans were left out", ["spans": "\(omitted)"])
+                logger.warning("the collector was too slow; spans were dropped", ["spans": "\(omitted)"])
             }
             note(problem, &delivery)
         }
@@ -155,9 +155,9 @@ final class SpanExporter: SpanSink {
         // Without a password that may be in it.
         let url = (try? OutgoingURL(url))?.origin ?? ""
         if problem.isEmpty {
-            logger.info("the collector takes spans again", ["url": url])
+            logger.info("the collector accepts spans again", ["url": url])
         } else {
-            logger.warning("the collector does not take spans", ["url": url, "reason": problem])
+            logger.warning("the collector does not accept spans", ["url": url, "reason": problem])
         }
     }
 
@@ -176,9 +176,10 @@ final class SpanExporter: SpanSink {
         case 200..<300: return SpanJSON.refusal(answer.body).map(Outcome.refused) ?? .taken
         case 429, 502, 503, 504:
             let pause = answer.header("retry-after").flatMap { RetryAfter.pause($0, now: loop.wallNow) }
-            return .later("it answered \(answer.status)", pause: pause ?? .zero)
+            return .later("it responded with \(answer.status)", pause: pause ?? .zero)
         default:
-            return .refused("it answered \(answer.status): \(String(decoding: answer.body.prefix(200), as: UTF8.self))")
+            return .refused(
+                "it responded with \(answer.status): \(String(decoding: answer.body.prefix(200), as: UTF8.self))")
         }
     }
 }

@@ -58,7 +58,7 @@ package struct NodeGroupAccess: MigrationAccess {
 
     package func ask<Question: GroupQuestion>(_ question: Question, of group: GroupID) async throws -> Question.Reply {
         guard let cluster = view.cluster(of: group) else {
-            throw WorkflowError(.unavailable, "\(group) is no cluster's, or not any more")
+            throw WorkflowError(.unavailable, "\(group) does not belong to a cluster")
         }
         let request = AskGroup(group: group, incarnation: cluster.incarnation, question: question)
         guard core.hosted[group] == nil else { return try await request.perform(on: core) }

@@ -120,7 +120,7 @@ extension RunMigrator {
     ) async throws -> Bool {
         if let reason = result.turnedDown {
             world.log(
-                "\(moving.id.target) does not take run \(moving.run.runID) of '\(moving.key.workflowID)': \(reason)",
+                "\(moving.id.target) rejected run \(moving.run.runID) of '\(moving.key.workflowID)': \(reason)",
                 group: group, isError: false)
             return false
         }

@@ -120,7 +120,7 @@ extension RunMigrator {
         guard over.count + left.count == slots.count else {
             throw WorkflowError(
                 .unavailable,
-                "slots \(slots) wait for \(next.home), which is sealed; they go on once their next home is known")
+                "slots \(slots) wait for \(next.home), which is sealed; they move once their next cluster is known")
         }
         return true
     }
@@ -155,11 +155,12 @@ extension RunMigrator {
         let second = try await knowledge(of: candidates, besides: group, view)
         let lost = candidates.filter { first[$0] == second[$0] || mutated(.opensSlotsOnTheirWay) }
         if !lost.isEmpty {
-            world.log("\(lost.count) slots were given up by force: they begin anew", group: group, isError: true)
+            world.log(
+                "\(lost.count) slots were lost in a forced removal, and restart empty", group: group, isError: true)
             try await open(lost, of: group, view)
         }
         guard lost.count == candidates.count else {
-            throw WorkflowError(.unavailable, "slots are on their way; they are looked for again")
+            throw WorkflowError(.unavailable, "slots are moving; retrying")
         }
         return true
     }

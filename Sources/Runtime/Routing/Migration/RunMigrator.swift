@@ -120,7 +120,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
                 if try await body() { progress = .more }
             } catch {
                 if progress == .done { progress = .stuck }
-                if !(error is CancellationError) { world.log("\(error); trying again", group: group, isError: false) }
+                if !(error is CancellationError) { world.log("\(error); retrying", group: group, isError: false) }
             }
         }
         await part { try await openFirstSlots(of: group, look, view) }

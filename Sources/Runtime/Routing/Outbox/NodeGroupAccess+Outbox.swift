@@ -64,7 +64,8 @@ extension NodeGroupAccess: OutboxAccess {
         guard bytes.count > endBytesMax else { return bytes }
         let error = WorkflowError(
             .resultTooLarge,
-            "the child's result takes \(bytes.count) bytes encoded, too many to be told; ask the child for it")
+            "the child's result has \(bytes.count) bytes encoded, too many to deliver to its parent; read it from the "
+                + "child")
         return try JSONCoding.encode(WorkflowOutcome.failed(WorkflowFailure(error)))
     }
 }

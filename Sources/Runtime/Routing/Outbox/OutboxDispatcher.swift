@@ -226,7 +226,7 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
         } catch {
             world.log(
                 "message \(delivery.number) of '\(delivery.from.workflowID)' to '\(delivery.message.workflowID)': "
-                    + "\(error); trying again", group: group, isError: false)
+                    + "\(error); retrying", group: group, isError: false)
             return .failed
         }
     }

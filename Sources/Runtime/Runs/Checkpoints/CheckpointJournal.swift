@@ -130,8 +130,8 @@ package final class CheckpointJournal: Sendable {
     package var warning: String? {
         switch backlog.withLock({ $0.problem }) {
         case nil: nil
-        case .stalled(let error, _): "checkpoints wait for room on the disk: \(error.message)"
-        case .failed(let error): "checkpoints are not kept until this node is restarted: \(error.message)"
+        case .stalled(let error, _): "checkpoints wait for free disk space: \(error.message)"
+        case .failed(let error): "checkpoints are not stored until this node is restarted: \(error.message)"
         }
     }
 
@@ -266,7 +266,7 @@ package final class CheckpointJournal: Sendable {
             defer { backlog.problem = nil }
             return backlog.problem != nil
         }
-        if hadStalled { logger.info("the disk of the history of checkpoints has room again") }
+        if hadStalled { logger.info("the disk with the checkpoint history has free space again") }
     }
 
     /// The disk is full: what waits goes on waiting.
@@ -276,7 +276,7 @@ package final class CheckpointJournal: Sendable {
             backlog.problem = .stalled(error, retryAt: loop.now.advanced(by: Self.retryInterval))
             return true
         }
-        if isNew { logger.error("checkpoints wait for room on the disk", ["reason": error.message]) }
+        if isNew { logger.error("checkpoints wait for free disk space", ["reason": error.message]) }
         return error
     }
 
@@ -287,7 +287,7 @@ package final class CheckpointJournal: Sendable {
             backlog.problem = .failed(error)
         }
         logger.error(
-            "checkpoints cannot be kept; the group stops at its next snapshot, and a restart makes them whole",
+            "cannot store checkpoints; the group stops at its next snapshot, and a restart repairs them",
             ["reason": error.description])
         return error
     }

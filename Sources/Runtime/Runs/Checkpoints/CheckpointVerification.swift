@@ -46,7 +46,7 @@ package struct CheckpointVerification {
     private mutating func read(_ bytes: [UInt8], _ value: [UInt8]) {
         records += 1
         guard let (key, sequence) = CheckpointKey.decode(bytes) else {
-            return damaged("record \(records) has a key that makes no sense")
+            return damaged("record \(records) has an invalid key")
         }
         if (try? CheckpointRecord(sequence: sequence, decoding: value)) == nil {
             damaged("record \(sequence) of '\(key.name)' of \(key.run.run) cannot be decoded")

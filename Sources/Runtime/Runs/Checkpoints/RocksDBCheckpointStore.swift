@@ -143,7 +143,8 @@ extension LogError {
         switch error.code {
         case .damaged: self = .damagedCheckpoints(path, error.message)
         case .diskFull:
-            self.init(.diskFull, "\(path): \(error.message): make room on that disk; the node goes on by itself")
+            self.init(
+                .diskFull, "\(path): \(error.message): free space on that disk; the node then resumes automatically")
         case .ioFailed, .noLibrary: self.init(.ioFailed, "\(path): \(error.message)")
         }
     }
@@ -151,7 +152,7 @@ extension LogError {
     package static func damagedCheckpoints(_ path: String, _ what: String) -> LogError {
         LogError(
             .damaged,
-            "\(path) is damaged: \(what). Remove this node from the cluster, empty its data directory, and add it again"
+            "\(path) is damaged: \(what). Remove this node from the fleet, empty its data directory, and add it again"
         )
     }
 }

@@ -43,7 +43,7 @@ package struct RunTraps: Hashable, Sendable {
     package var hasEndedByWork: Bool { deaths.areNoChance }
     package var hasEndedByQuery: Bool { traps.contains { $0.epoch == 0 } || queries.areNoChance }
 
-    /// For people: what happened, and what can be done.
+    /// For people: what happened, and what can be done. It enters the replicated state: see `StoredWording`.
     package var reason: String {
         let remedy = "resume it once its code is mended, or fork or terminate it"
         for (deaths, place) in [(deaths, "was at work"), (queries, "was asked something")] where deaths.areNoChance {
@@ -87,6 +87,13 @@ package struct RunTraps: Hashable, Sendable {
             default: throw reader.unknownField(in: "the traps of a run")
             }
         }
+    }
+}
+
+extension Run {
+    /// Why the run was paused or terminated, as users see it.
+    var interventionReason: String? {
+        intervention.map { traps == nil ? $0.reason : StoredWording.traps.display($0.reason) }
     }
 }
 
@@ -216,7 +223,7 @@ extension WorkflowState {
     package func trapped(limit: Int) -> [(id: String, reason: String)] {
         setAside.sorted().prefix(limit).compactMap { sequence in
             guard let key = startOrder[sequence], let run = runs[key] else { return nil }
-            return (key.workflowID.text, run.intervention?.reason ?? "")
+            return (key.workflowID.text, run.interventionReason ?? "")
         }
     }
 }

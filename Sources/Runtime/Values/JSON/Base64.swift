@@ -28,7 +28,7 @@ public struct Base64<Value: Base64Codable>: Hashable, Codable, Sendable {
 
     private static func bytes(_ text: String, _ container: any SingleValueDecodingContainer) throws -> [UInt8] {
         guard let data = Data(base64Encoded: text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "this is no base64 text")
+            throw DecodingError.dataCorruptedError(in: container, debugDescription: "invalid base64")
         }
         return Array(data)
     }

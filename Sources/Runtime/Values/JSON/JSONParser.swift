@@ -62,7 +62,7 @@ package struct JSONParser<Output: JSONOutput> {
     package mutating func document() throws(JSONError) -> Output {
         let value = try value(depth: 0)
         skipSpace()
-        guard position == bytes.count else { throw syntax("more after the document") }
+        guard position == bytes.count else { throw syntax("unexpected data after the document") }
         return value
     }
 
@@ -75,7 +75,7 @@ package struct JSONParser<Output: JSONOutput> {
         }
         let members = try object(depth: 0)
         skipSpace()
-        guard position == bytes.count else { throw syntax("more after the document") }
+        guard position == bytes.count else { throw syntax("unexpected data after the document") }
         return members
     }
 
@@ -152,7 +152,7 @@ package struct JSONParser<Output: JSONOutput> {
         let integerStart = position
         guard skipDigits() > 0 else { throw syntax("a digit is missing") }
         guard bytes[integerStart] != UInt8(ascii: "0") || position == integerStart + 1 else {
-            throw syntax("a number begins with a superfluous zero")
+            throw syntax("a number has a leading zero")
         }
         var isWhole = true
         if take(".") {
@@ -168,7 +168,7 @@ package struct JSONParser<Output: JSONOutput> {
         if isWhole, let value = Int64(text) { return Output(.integer(value), digits: nil) }
         if isWhole, let value = UInt64(text) { return Output(.unsigned(value), digits: nil) }
         guard let value = Double(text), value.isFinite else {
-            throw JSONError(.numberOutOfRange, "the number \(text.prefix(40)) is beyond a double")
+            throw JSONError(.numberOutOfRange, "the number \(text.prefix(40)) is out of range for a double")
         }
         guard !isWhole || DecimalText("\(value)") == DecimalText(text) else {
             throw JSONError(
@@ -207,15 +207,15 @@ package struct JSONParser<Output: JSONOutput> {
                 }
                 return result
             case UInt8(ascii: "\\"): try escape(into: &text)
-            case 0..<0x20: throw syntax("a control character stands in a string; escape it")
+            case 0..<0x20: throw syntax("a string contains a control character; escape it")
             default: text.append(byte)
             }
         }
-        throw syntax("a string does not end")
+        throw syntax("unterminated string")
     }
 
     private mutating func escape(into text: inout [UInt8]) throws(JSONError) {
-        guard let byte = peek else { throw syntax("a string does not end") }
+        guard let byte = peek else { throw syntax("unterminated string") }
         position += 1
         switch byte {
         case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"): text.append(byte)
@@ -238,11 +238,11 @@ package struct JSONParser<Output: JSONOutput> {
     }
 
     private mutating func hex4() throws(JSONError) -> UInt32 {
-        guard position + 4 <= bytes.count else { throw syntax("an escape does not end") }
+        guard position + 4 <= bytes.count else { throw syntax("unterminated escape") }
         var value: UInt32 = 0
         for byte in bytes[position..<position + 4] {
             guard let digit = Character(Unicode.Scalar(byte)).hexDigitValue, byte < 0x80 else {
-                throw syntax("an escape has a digit that is none")
+                throw syntax("an escape has an invalid hexadecimal digit")
             }
             value = value << 4 | UInt32(digit)
         }
@@ -280,7 +280,7 @@ package struct JSONParser<Output: JSONOutput> {
         let word = bytes[position...].prefix(24).prefix { !" \t\r\n,:]}".utf8.contains($0) }
         guard !word.isEmpty else { return syntax("a value is missing") }
         return syntax(
-            "'\(String(decoding: word, as: UTF8.self))' is no JSON value, a text stands in double quotes;")
+            "'\(String(decoding: word, as: UTF8.self))' is not a JSON value; a string needs double quotes;")
     }
 
     private func syntax(_ what: String) -> JSONError {
@@ -296,7 +296,7 @@ extension JSONValue: JSONOutput {
     package init(members: [(key: String, value: JSONValue)]) throws(JSONError) {
         var object: [String: JSONValue] = Dictionary(minimumCapacity: members.count)
         for (key, value) in members where object.updateValue(value, forKey: key) != nil {
-            throw JSONError(.duplicateKey, "key '\(key)' stands twice in one object")
+            throw JSONError(.duplicateKey, "key '\(key)' appears twice in one object")
         }
         self = .object(object)
     }

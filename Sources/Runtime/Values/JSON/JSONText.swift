@@ -59,7 +59,8 @@ package struct JSONText: Hashable, Sendable {
         get throws(JSONError) {
             let value = try JSONValue(parsing: bytes)
             guard value.canonicalBytes == bytes else {
-                throw JSONError(.numberOutOfRange, "a number has more digits than are kept here; send it as a string")
+                throw JSONError(
+                    .numberOutOfRange, "a number has more digits than can be preserved; send it as a string")
             }
             return value
         }
@@ -90,7 +91,7 @@ extension JSONText: JSONOutput {
     package init(members: [(key: String, value: JSONText)]) throws(JSONError) {
         let sorted = members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
         for (one, next) in zip(sorted, sorted.dropFirst()) where one.key.utf8.elementsEqual(next.key.utf8) {
-            throw JSONError(.duplicateKey, "key '\(next.key)' stands twice in one object")
+            throw JSONError(.duplicateKey, "key '\(next.key)' appears twice in one object")
         }
         self.init(sorted: sorted)
     }

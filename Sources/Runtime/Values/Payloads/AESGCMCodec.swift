@@ -39,11 +39,11 @@ public struct AESGCMCodec: PayloadCodec {
         var known: [String: Key] = [:]
         for (id, bytes) in keys.sorted(by: { $0.key < $1.key }) {
             guard (1...PayloadCoding.nameBytesMax).contains(id.utf8.count) else {
-                throw PayloadError(.invalidConfiguration, "the id '\(id)' of a key has not 1 to 64 bytes")
+                throw PayloadError(.invalidConfiguration, "the key ID '\(id)' must have 1 to 64 bytes")
             }
             let cipherKey = HMACSHA256.code(of: Array("flotilla payload encryption".utf8), key: bytes)
             guard bytes.count == AES256GCM.keyByteCount, let cipher = AES256GCM(key: cipherKey) else {
-                throw PayloadError(.invalidConfiguration, "key '\(id)' has \(bytes.count) bytes, AES-256 takes 32")
+                throw PayloadError(.invalidConfiguration, "key '\(id)' has \(bytes.count) bytes; AES-256 needs 32")
             }
             known[id] = Key(
                 cipher: cipher, nonceKey: HMACSHA256.code(of: Array("flotilla payload nonce".utf8), key: bytes))
@@ -83,7 +83,7 @@ public struct AESGCMCodec: PayloadCodec {
         guard let plain else {
             throw PayloadError(
                 .damaged,
-                "a payload does not open with key '\(id)': it is damaged, or the key is another one of that id")
+                "cannot decrypt a payload with key '\(id)': the payload is damaged, or a different key has that ID")
         }
         return plain
     }

@@ -27,14 +27,14 @@ public struct PayloadCoding: Sendable {
         var problem: String?
         for codec in writing + reading {
             if !(1...Self.nameBytesMax).contains(codec.name.utf8.count) {
-                problem = "the name '\(codec.name)' of a codec has not 1 to \(Self.nameBytesMax) bytes"
+                problem = "the codec name '\(codec.name)' must have 1 to \(Self.nameBytesMax) bytes"
             }
             if codecs.updateValue(codec, forKey: codec.name) != nil {
                 problem =
                     "two codecs are named '\(codec.name)'; one codec takes several keys"
             }
         }
-        if writing.count > Self.depthMax { problem = "\(writing.count) codecs; there may be \(Self.depthMax)" }
+        if writing.count > Self.depthMax { problem = "\(writing.count) codecs exceed the limit of \(Self.depthMax)" }
         let zstandard = ZstandardCodec()
         if codecs[zstandard.name] == nil { codecs[zstandard.name] = zstandard }
         self.codecs = codecs
@@ -69,7 +69,8 @@ public struct PayloadCoding: Sendable {
         guard bytes.count <= plain.count + Self.overheadMax else {
             throw WorkflowError(
                 .unencodable,
-                "the codecs make \(bytes.count) bytes of \(plain.count); they may add \(Self.overheadMax)")
+                "the codecs produced \(bytes.count) bytes from \(plain.count); they may add at most "
+                    + "\(Self.overheadMax)")
         }
         return bytes
     }
@@ -89,8 +90,8 @@ public struct PayloadCoding: Sendable {
             guard let codec = codecs[name] else {
                 throw WorkflowError(
                     .unknownPayloadKey,
-                    "a payload was written by codec '\(name)', which this node does not have; "
-                        + "name it in the node's configuration")
+                    "a payload was written by codec '\(name)', which this node does not have; add it to the node's "
+                        + "configuration")
             }
             do throws(PayloadError) {
                 bytes = try codec.decode(Array(bytes[end...]))

@@ -49,7 +49,8 @@ extension PayloadCoding {
         guard "\(SHA256Digest(of: encoded))" == stored.name else {
             throw WorkflowError(
                 .payloadUnavailable,
-                "the payload store gives other bytes for \(stored.name) than were written: \(encoded.count) of them")
+                "the payload store returned different bytes for \(stored.name) than were written: \(encoded.count) of "
+                    + "them")
         }
         return stored.isEncoded ? try decode(encoded) : encoded
     }

@@ -13,18 +13,18 @@ package enum TokenError: String, Error, CaseIterable, Sendable, CustomStringConv
 
     package var description: String {
         switch self {
-        case .malformed: "the token is no JSON Web Token in its compact form"
+        case .malformed: "the token is not a JSON Web Token in compact form"
         case .unsupportedAlgorithm:
-            "the token is signed in another way than RS256, ES256 or EdDSA, or has critical extensions"
-        case .unknownKey: "the issuer's keys do not have the token's: has the issuer changed them?"
-        case .wrongSignature: "the token's signature is not that of the issuer's key"
-        case .wrongIssuer: "the token is of another issuer"
+            "the token is not signed with RS256, ES256 or EdDSA, or has critical extensions"
+        case .unknownKey: "the token's key is not among the issuer's keys; the issuer may have rotated them"
+        case .wrongSignature: "the token's signature is invalid"
+        case .wrongIssuer: "the token is from another issuer"
         case .wrongAudience: "the token is for another audience"
-        case .missingExpiry: "the token has no end (exp)"
+        case .missingExpiry: "the token has no expiry (exp)"
         case .expired: "the token has expired"
-        case .notYetValid: "the token is not good yet (nbf)"
+        case .notYetValid: "the token is not valid yet (nbf)"
         case .issuedInFuture:
-            "the token comes from the future (iat): compare the clocks of this machine and of the issuer"
+            "the token was issued in the future (iat): compare the clocks of this machine and of the issuer"
         }
     }
 }

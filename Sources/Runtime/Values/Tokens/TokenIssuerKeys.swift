@@ -28,11 +28,11 @@ package struct TokenIssuerKeys: Sendable {
         do throws(JSONError) {
             document = try JSONValue(parsing: jwks)
         } catch {
-            throw TokenKeysError("the issuer's keys are no JSON: \(error.message)")
+            throw TokenKeysError("the issuer's keys are not JSON: \(error.message)")
         }
         guard case .array(let members)? = document["keys"] else {
             throw TokenKeysError(
-                "the issuer's keys are no JWK Set: write {\"keys\": [...]}, as the issuer's jwks_uri answers")
+                "the issuer's keys are not a JWK Set: expected {\"keys\": [...]}, as served at the issuer's jwks_uri")
         }
         keys = members.compactMap(Self.key)
         guard !keys.isEmpty else {

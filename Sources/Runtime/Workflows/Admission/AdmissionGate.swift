@@ -48,8 +48,8 @@ package final class AdmissionGate: Sendable {
                 load.refused += 1
                 throw WorkflowError(
                     .overloaded,
-                    "\(load.requests) requests with \(load.bytes) bytes wait in this node, which takes \(limits.requests) "
-                        + "with \(limits.requestBytes) bytes; try again later, or ask another node")
+                    "this node has \(load.requests) pending requests with \(load.bytes) bytes, and its limit is "
+                        + "\(limits.requests) with \(limits.requestBytes) bytes; try again later, or use another node")
             }
             load.requests += 1
             load.bytes += bytes
@@ -73,8 +73,8 @@ package final class AdmissionGate: Sendable {
         load.refused += 1
         throw WorkflowError(
             .overloaded,
-            "this node's process takes \(load.memory >> 20) MiB of memory, and takes on nothing more above "
-                + "\(limits.memoryBytes >> 20) MiB; try again later, ask another node, or let runs that have ended be removed"
+            "this node uses \(load.memory >> 20) MiB of memory, and rejects new work above "
+                + "\(limits.memoryBytes >> 20) MiB; try again later, use another node, or prune finished runs"
         )
     }
 

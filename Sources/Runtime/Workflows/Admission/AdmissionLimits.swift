@@ -36,6 +36,6 @@ public struct AdmissionLimits: Hashable, Sendable {
             ]
             + workflowsByType.map { ("workflowsByType[\"\($0.key)\"]", $0.value) }
         let wrong = numbers.first { $0.1.map { $0 < 1 } ?? false }
-        return wrong.map { "admission.\($0.0) is \($0.1 ?? 0); choose a number from 1 on" }
+        return wrong.map { "admission.\($0.0) is \($0.1 ?? 0); it must be at least 1" }
     }
 }

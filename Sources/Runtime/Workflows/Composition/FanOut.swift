@@ -15,7 +15,7 @@ struct FanOut {
         try execution.checkName(name)
         for (what, number) in [("a concurrency", concurrency), ("a number of successes", successes)] {
             guard let number, number < 1 else { continue }
-            throw WorkflowError(.invalidInput, "\(what) of \(number) lets no branch end; it is at least 1")
+            throw WorkflowError(.invalidInput, "\(what) must be at least 1, got \(number)")
         }
         let (name, step) = (BranchScope.name(name), execution.enclosingStep)
         key = step?.count("$map/\(name)") ?? execution.count(name, counter: .maps)

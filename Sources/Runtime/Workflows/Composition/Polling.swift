@@ -19,7 +19,7 @@ extension WorkflowContext {
         _ body: (StepContext) async throws -> Value, until isDone: (Value) throws -> Bool
     ) async throws -> Value? {
         if let attempts, attempts < 1 {
-            throw WorkflowError(.invalidInput, "\(attempts) attempts find nothing out; there is at least 1")
+            throw WorkflowError(.invalidInput, "attempts must be at least 1, got \(attempts)")
         }
         for attempt in 1...(attempts ?? .max) {
             if attempt > 1 { try await sleep(for: interval, name: name) }

@@ -15,7 +15,7 @@ extension WorkflowEngine {
         guard reason.utf8.count <= WorkflowLimits.reasonBytesMax else {
             throw WorkflowError(
                 .invalidInput,
-                "a reason has at most \(WorkflowLimits.reasonBytesMax) bytes, this one \(reason.utf8.count)")
+                "a reason must not exceed \(WorkflowLimits.reasonBytesMax) bytes, got \(reason.utf8.count)")
         }
         let key = RunKey(defaultNamespace, id)
         let info = try await namingErrors { [environment] in

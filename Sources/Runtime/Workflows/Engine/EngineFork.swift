@@ -12,7 +12,7 @@ extension WorkflowEngine {
     package func fork(_ request: ForkRunRequest) async throws -> StartedRun {
         let source = try await recordedRun(RunKey(defaultNamespace, request.id))
         guard !source.type.name.hasPrefix("$") else {
-            throw WorkflowError(.wrongState, "'\(request.id)' is Flotilla's own and cannot be forked")
+            throw WorkflowError(.wrongState, "'\(request.id)' is an internal workflow and cannot be forked")
         }
         if let group = request.group, group != environment.group {
             throw WorkflowError(.unavailable, "'\(request.id)' has moved to another group meanwhile; try again")
@@ -88,8 +88,8 @@ extension WorkflowEngine {
                     guard room >= 0 else {
                         throw WorkflowError(
                             .invalidInput,
-                            "what '\(id)' recorded before step \(step) takes more than \(roomMax) bytes; "
-                                + "fork it from an earlier step")
+                            "the history of '\(id)' before step \(step) exceeds \(roomMax) bytes; fork it from an "
+                                + "earlier step")
                     }
                     series.records.append(record)
                     return true

@@ -49,7 +49,7 @@ extension WorkflowEngine {
             position = EventPosition(token: after)
             guard position != nil else {
                 throw WorkflowError(
-                    .invalidPage, "'\(after)' is not where a page begins; take 'next' of the page before it")
+                    .invalidPage, "'\(after)' is not a valid pagination cursor; use 'next' from the previous page")
             }
         }
         let key = RunKey(defaultNamespace, id)

@@ -55,7 +55,7 @@ extension WorkflowEngine {
         // A sequence number, which outlives its run.
         guard let position = after.map({ UInt64($0) }) ?? 0 else {
             throw WorkflowError(
-                .invalidPage, "'\(after ?? "")' is not where a page begins; take 'next' of the page before it")
+                .invalidPage, "'\(after ?? "")' is not a valid pagination cursor; use 'next' from the previous page")
         }
         let asOf = environment.loop.wallNow.nanoseconds
         let (runs, next) = try await list(filter, after: position, limit: limit)

@@ -37,7 +37,7 @@ public enum WorkflowOutcome: Hashable, Sendable {
         case .terminated(let reason):
             throw WorkflowError(.terminated, "workflow '\(id)' was terminated" + (reason.isEmpty ? "" : ": \(reason)"))
         case .continued:
-            throw WorkflowError(.wrongState, "'\(id)' is a former execution, whose run went on as a new one")
+            throw WorkflowError(.wrongState, "'\(id)' is an earlier execution of a workflow that continued as new")
         }
     }
 
@@ -222,7 +222,7 @@ extension WorkflowEngine {
         of id: String, as type: Output.Type, timeout: Duration? = nil
     ) async throws -> Output {
         guard let outcome = try await outcome(of: id, timeout: timeout) else {
-            throw WorkflowError(.timedOut, "workflow '\(id)' has not ended in time; it goes on")
+            throw WorkflowError(.timedOut, "timed out waiting for workflow '\(id)'; it is still running")
         }
         return try outcome.value(of: id, as: type)
     }
@@ -257,7 +257,7 @@ extension WorkflowEngine {
         case .archived(let run):
             return .completed(try environment.codec.decode(try await withContent(run, key).output ?? []))
         case .timedOut: return nil
-        case .stopped: throw WorkflowError(.stopped, "\(node) stops; ask another node")
+        case .stopped: throw WorkflowError(.stopped, "\(node) is shutting down; use another node")
         case .removed: throw notFound(id)
         case .moved: throw Refused(.moved, "workflow '\(id)' is moving to another group; ask there")
         }
@@ -314,27 +314,28 @@ extension WorkflowEngine {
         do {
             return try await body()
         } catch let refused as Refused {
+            let message = StoredWording.refusals.display(refused.message)
             switch refused.code {
-            case .conflict: throw WorkflowError(.conflict, refused.message)
-            case .unknownWorkflow: throw WorkflowError(.unknownWorkflow, refused.message)
-            case .noSuchRun: throw WorkflowError(.notFound, refused.message)
-            case .wrongState: throw WorkflowError(.wrongState, refused.message)
+            case .conflict: throw WorkflowError(.conflict, message)
+            case .unknownWorkflow: throw WorkflowError(.unknownWorkflow, message)
+            case .noSuchRun: throw WorkflowError(.notFound, message)
+            case .wrongState: throw WorkflowError(.wrongState, message)
             // Whoever sent the request knows where to go instead.
             case .sealed, .moved, .notHome, .notReserved, .full: throw refused
-            case .messageOutOfOrder: throw WorkflowError(.messageOutOfOrder, refused.message)
-            case .mailboxFull: throw WorkflowError(.mailboxFull, refused.message)
-            case .noSuchStep: throw WorkflowError(.invalidInput, refused.message)
-            case .outdatedFork, .notYet: throw WorkflowError(.unavailable, refused.message)
+            case .messageOutOfOrder: throw WorkflowError(.messageOutOfOrder, message)
+            case .mailboxFull: throw WorkflowError(.mailboxFull, message)
+            case .noSuchStep: throw WorkflowError(.invalidInput, message)
+            case .outdatedFork, .notYet: throw WorkflowError(.unavailable, message)
             case .overLimit:
                 environment.context.gate.countRefusal()
-                throw WorkflowError(.tooManyWorkflows, refused.message)
-            case .wrongToken: throw WorkflowError(.notFound, refused.message)
-            case .alreadyCompleted: throw WorkflowError(.alreadyCompleted, refused.message)
-            case .outboxFull: throw WorkflowError(.outboxFull, refused.message)
-            case .invalidAttribute: throw WorkflowError(.invalidAttribute, refused.message)
+                throw WorkflowError(.tooManyWorkflows, message)
+            case .wrongToken: throw WorkflowError(.notFound, message)
+            case .alreadyCompleted: throw WorkflowError(.alreadyCompleted, message)
+            case .outboxFull: throw WorkflowError(.outboxFull, message)
+            case .invalidAttribute: throw WorkflowError(.invalidAttribute, message)
             case .staleOwner, .runEnded, .noSuchTimer, .staleExecutor,
                 .checkpointOutOfOrder, .notEmpty, .transferOutOfOrder, .noSuchMessage:
-                throw WorkflowError(.unexpectedAnswer, refused.message)
+                throw WorkflowError(.unexpectedAnswer, message)
             }
         } catch let error as GroupError {
             switch error.code {
@@ -353,6 +354,6 @@ extension OperationResult {
     func checkTaken(_ id: String) throws {
         guard let refusal = turnedDown else { return }
         if refusal == .conflict { throw WorkflowError.alreadyRun(id) }
-        throw Refused(refusal, "the group did not take workflow '\(id)': \(refusal)")
+        throw Refused(refusal, "the group rejected workflow '\(id)': \(refusal)")
     }
 }

@@ -173,7 +173,7 @@ extension WorkflowEngine: WorkflowObserver {
             // Not a failure of the run: it stays recorded, and the next registration of this node moves it.
             environment.logger.log(
                 .error,
-                "this node was given a run of \(execution.recorded.type), which it does not have",
+                "this node was assigned a run of \(execution.recorded.type), which it has not registered",
                 execution.metadata)
             return
         }
@@ -289,8 +289,8 @@ extension WorkflowEngine: WorkflowObserver {
         let names = execution.runningNames.joined(separator: ", ")
         environment.logger.log(
             .warning,
-            "run \(execution.key) was stopped and goes on: \(names.isEmpty ? "its body" : names) ignores "
-                + "cancellation; it records nothing, and the node's end does not wait for it",
+            "run \(execution.key) was stopped but is still executing: \(names.isEmpty ? "its function" : names) ignores "
+                + "cancellation; it records nothing, and shutdown does not wait for it",
             execution.metadata)
         if hasEnded { execution.departure.open() }
     }

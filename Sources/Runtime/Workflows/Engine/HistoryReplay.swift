@@ -28,7 +28,8 @@ package struct HistoryReplay {
         }
         guard !history.isUnreadable else {
             throw WorkflowError(
-                .invalidInput, "the history has payloads that its node could not read; ask one that has their keys")
+                .invalidInput,
+                "the history has payloads that its node could not read; export it from a node that has their keys")
         }
         self.history = history
         self.definition = definition
@@ -135,6 +136,12 @@ package struct HistoryReplay {
     }
 
     private func endDifference(_ replayed: ReplayedBody) -> String? {
+        // Flotilla's own errors are identified by their code, because their wording changes between versions.
+        if history.info.status == .failed, case .failure(let failure)? = replayed.result,
+            failure.type == history.failure?.type, failure.isOfFlotilla
+        {
+            return nil
+        }
         let recorded: String
         switch history.info.status {
         case .completed: recorded = Self.text(.success(history.output ?? []))
@@ -144,7 +151,7 @@ package struct HistoryReplay {
         case .running, .parked, .paused, .terminated: return nil
         }
         let hasContinued = replayed.unanswered.contains { $0.key == EndRequest.continuation }
-        let end = hasContinued ? Self.continued : replayed.result.map(Self.text) ?? "goes on"
+        let end = hasContinued ? Self.continued : replayed.result.map(Self.text) ?? "still running"
         return recorded == end ? nil : "recorded: \(recorded)\nreplayed: \(end)"
     }
 

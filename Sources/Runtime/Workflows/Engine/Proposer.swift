@@ -36,7 +36,7 @@ extension EngineEnvironment {
             do {
                 return try result(of: try await client.propose([encoded], ownerEpoch: ownerEpoch))
             } catch let error as GroupError where error.isTemporary {
-                logger.log(.debug, "a proposal is repeated: \(error)")
+                logger.log(.debug, "retrying a proposal: \(error)")
                 var generator = ClosureGenerator(draw: random)
                 try await loop.sleep(for: backoff.next(using: &generator))
             }
@@ -63,7 +63,7 @@ extension EngineEnvironment {
         client.propose(operations, ownerEpoch: ownerEpoch) { [self] outcome in
             switch outcome {
             case .failure(let error as GroupError) where error.isTemporary:
-                logger.log(.debug, "a proposal is repeated: \(error)")
+                logger.log(.debug, "retrying a proposal: \(error)")
                 var (backoff, generator) = (backoff, ClosureGenerator(draw: random))
                 let pause = backoff.next(using: &generator)
                 loop.execute { [backoff] in
@@ -88,7 +88,7 @@ extension EngineEnvironment {
                 .unexpectedAnswer, "the group refused with code \(answer.code): \(message)")
         case .applied, nil:
             throw WorkflowError(
-                .unexpectedAnswer, "the group's answer is not one that this version knows")
+                .unexpectedAnswer, "the group's response is unknown to this version")
         }
     }
 }

@@ -75,9 +75,9 @@ extension RunExecution {
         lines += Self.list(unrecorded.map { "+ \($0.kind) \($0.key)" })
         let difference = lines.isEmpty ? "" : "\n" + lines.joined(separator: "\n")
         let text =
-            "this code of \(recorded.type) does not fit what the run recorded: \(error.message); deploy code that does, "
-            + "then resume the run (! recorded as something else, - recorded and not asked for so far, + asked for and "
-            + "not recorded before)"
+            "nondeterminism: this code of \(recorded.type) does not fit what the run recorded: \(error.message); "
+            + "deploy code that does, then resume the run (! recorded as something else, - recorded and not "
+            + "asked for so far, + asked for and not recorded before)"
         return text.cut(Self.textMax) + difference.cut(WorkflowLimits.reasonBytesMax - Self.textMax - 64)
     }
 

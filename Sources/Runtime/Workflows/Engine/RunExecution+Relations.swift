@@ -58,7 +58,7 @@ extension RunExecution {
         let outcome = try await outcome(
             of: OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0), step, policy)
         guard let runID = outcome.runID else {
-            throw WorkflowError(.undecodableResult, "what is recorded of child '\(id)' does not name its run")
+            throw WorkflowError(.undecodableResult, "the record of child '\(id)' has no run ID")
         }
         return (step, id, runID)
     }
@@ -157,7 +157,7 @@ package struct DeliveryOutcome: Codable, Hashable, Sendable {
         do {
             self = try JSONCoding.decode(DeliveryOutcome.self, from: value)
         } catch {
-            throw WorkflowError(.undecodableResult, "what is recorded of a message to another run is damaged: \(error)")
+            throw WorkflowError(.undecodableResult, "the record of a message to another run is damaged: \(error)")
         }
         guard let code else { return }
         if hasAlreadyRun == true { throw WorkflowError.alreadyRun(message: message ?? "") }

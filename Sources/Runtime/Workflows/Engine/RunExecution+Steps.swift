@@ -91,7 +91,7 @@ extension RunExecution {
     /// What an owner of another version has recorded.
     package func unexpected(_ record: RecordKey) -> WorkflowError {
         WorkflowError(
-            .undecodableResult, "what is recorded of \(record.kind) \(record.key) is nothing that this version knows")
+            .undecodableResult, "the record of \(record.kind) \(record.key) is unknown to this version")
     }
 
     package func submitFailure(_ failed: StepFailure, of step: StepKey) {

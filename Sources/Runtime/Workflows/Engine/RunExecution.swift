@@ -260,7 +260,7 @@ package final class RunExecution: Sendable {
         guard isFirst else {
             throw WorkflowError(
                 .duplicateStep,
-                "two of \(kind) '\(name)' run at the same time; give each of them a name of its own"
+                "two concurrent calls of \(kind) '\(name)' have the same name; give each a unique name"
                     + (kind == "step" ? ", or a key" : "")
             )
         }
@@ -299,7 +299,7 @@ package final class RunExecution: Sendable {
             return try JSONCoding.decode(Value.self, from: plain)
         } catch {
             throw WorkflowError(
-                .undecodableResult, "what is recorded of \(what()) is not a \(Value.self): \(error)"
+                .undecodableResult, "the recorded value of \(what()) is not a \(Value.self): \(error)"
             )
         }
     }

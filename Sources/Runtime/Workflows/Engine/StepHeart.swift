@@ -50,7 +50,7 @@ package final class StepHeart: Sendable {
         let interval = execution.environment.limits.progressInterval
         let due: (value: [UInt8], count: Int)? = try state.withLock { state in
             guard !state.hasEnded else {
-                throw WorkflowError(.contextEnded, "step \(step) told how far it is after attempt \(attempt) had ended")
+                throw WorkflowError(.contextEnded, "step \(step) reported progress after attempt \(attempt) had ended")
             }
             state.beatAt = now
             if let progress {
@@ -169,7 +169,7 @@ extension StepContext {
         do {
             return try JSONCoding.decode(type, from: bytes)
         } catch {
-            throw WorkflowError(.undecodableResult, "what the attempt before told is not a \(type): \(error)")
+            throw WorkflowError(.undecodableResult, "the progress of the previous attempt is not a \(type): \(error)")
         }
     }
 }

@@ -36,7 +36,7 @@ package final class WorkflowCaller: Sendable {
     package func outcome(of id: String) async throws -> WorkflowOutcome {
         let reach = end.withLock { $0 }
         guard let outcome = try await reach?(id, nil) else {
-            throw WorkflowError(.unavailable, "this node reaches no other workflows yet")
+            throw WorkflowError(.unavailable, "this node cannot reach other workflows yet")
         }
         return outcome
     }
@@ -46,7 +46,7 @@ package final class WorkflowCaller: Sendable {
     ) async throws -> UpdateOutcome {
         let reach = call.withLock { $0 }
         guard let outcome = try await reach?(shared, name, input, updateID) else {
-            throw WorkflowError(.unavailable, "this node reaches no other workflows yet")
+            throw WorkflowError(.unavailable, "this node cannot reach other workflows yet")
         }
         return outcome
     }

@@ -160,7 +160,7 @@ public final class WorkflowEngine: Sendable {
             }
             state.withLock { $0.registration.number = result.registration }
             environment.logger.log(
-                .info, "\(node) is registered for \(definitions.count) workflows",
+                .info, "\(node) registered \(definitions.count) workflows",
                 ["registration": "\(result.registration)", "boot": "\(boot)"])
         } catch is CancellationError {
             return
@@ -211,10 +211,11 @@ extension WorkflowEngine {
             _ = try await environment.proposeUntilAnswered(.trap(report), ownerEpoch: 0)
             let key = RunKey(defaultNamespace, report.run.workflowID)
             let run = try await environment.withMachine { $0.state.runs[key] }
-            let place = report.epoch == 0 ? "a query" : report.part.isEmpty ? "its body" : "step '\(report.part)'"
+            let place =
+                report.epoch == 0 ? "a query" : report.part.isEmpty ? "its workflow function" : "step '\(report.part)'"
             environment.logger.log(
                 .error,
-                "a trap in the code of workflow '\(report.run.workflowID)' has ended the process of this node"
+                "a trap in the code of workflow '\(report.run.workflowID)' crashed this node's process"
                     + (run?.status == .paused ? "; it is paused" : ""), ["in": place])
         }
         environment.context.traps.forget(environment.group)
@@ -230,7 +231,7 @@ extension WorkflowEngine {
         let report = DeathReport(node: node, suspects: found.map { .init(sequence: $0.sequence, epoch: $0.epoch) })
         _ = try await environment.proposeUntilAnswered(.death(report), ownerEpoch: 0)
         environment.logger.log(
-            .warning, "the process of this node had ended without a word, at work on \(found.count) workflows")
+            .warning, "this node's process died while it was executing \(found.count) workflows")
     }
 }
 

@@ -135,7 +135,8 @@ extension WorkflowContext {
     ) async throws -> Awakeable<Value> {
         for duration in [limit, silence] {
             guard let duration, duration <= .zero else { continue }
-            throw WorkflowError(.invalidInput, "awakeable '\(name)' has \(duration), in which nobody can complete it")
+            throw WorkflowError(
+                .invalidInput, "awakeable '\(name)' has a timeout of \(duration), which is too short to complete it")
         }
         let limits = MessageOperation.AwakeableLimits(
             total: limit?.clampedNanoseconds, silence: silence?.clampedNanoseconds)

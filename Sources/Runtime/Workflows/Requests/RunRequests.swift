@@ -34,7 +34,7 @@ package struct WorkflowStart: Codable, Sendable {
     /// For what comes from outside: schedules, jobs and the like have requests of their own, and roles for them.
     package func checkIsForUsers() throws(WorkflowError) {
         guard type.hasPrefix("$") else { return }
-        throw WorkflowError(.invalidInput, "'\(type)' is none of your workflows: only the nodes themselves start it")
+        throw WorkflowError(.invalidInput, "'\(type)' is an internal workflow, which only nodes can start")
     }
 }
 

@@ -17,7 +17,7 @@ extension WorkflowEngine {
         var position = StreamPosition(execution: 1, number: 0)
         if let after {
             guard let place = StreamPosition(after) else {
-                throw WorkflowError(.invalidPage, "'\(after)' is no place in a stream; take that of an event")
+                throw WorkflowError(.invalidPage, "'\(after)' is not a stream position; use the position of an event")
             }
             position = StreamPosition(execution: place.execution, number: place.number + 1)
         }
@@ -47,7 +47,9 @@ extension WorkflowEngine {
             let cancelTimer = environment.loop.promise(bell, fulfilledAt: deadline, with: ()).cancel
             defer { cancelTimer() }
             try await bell.wait()
-            guard !environment.bells.isClosed else { throw WorkflowError(.stopped, "\(node) stops; ask another node") }
+            guard !environment.bells.isClosed else {
+                throw WorkflowError(.stopped, "\(node) is shutting down; use another node")
+            }
         }
     }
 

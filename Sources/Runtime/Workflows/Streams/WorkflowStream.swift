@@ -100,7 +100,7 @@ public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendab
                     recordedAt: WallTime(nanoseconds: event.recordedAt))
             } catch {
                 throw WorkflowError(
-                    .undecodableResult, "what was emitted at \(event.position) is not a \(Value.self): \(error)")
+                    .undecodableResult, "the event at \(event.position) is not a \(Value.self): \(error)")
             }
         }
     }

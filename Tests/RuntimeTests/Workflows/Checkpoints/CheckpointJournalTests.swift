@@ -75,7 +75,7 @@ import Testing
         #expect(sequences == Array(0...20))
         #expect(
             lines.withLock { $0 } == [
-                "checkpoints wait for room on the disk", "the disk of the history of checkpoints has room again",
+                "checkpoints wait for free disk space", "the disk with the checkpoint history has free space again",
             ])
     }
 

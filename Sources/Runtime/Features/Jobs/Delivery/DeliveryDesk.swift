@@ -43,8 +43,8 @@ package final class DeliveryDesk: Sendable {
         let down = destinations.filter(\.isDown)
         guard !down.isEmpty else { return nil }
         let waiting = down.reduce(0) { $0 + $1.waiting }
-        return "destinations of jobs are down: \(down.count), with \(waiting) jobs waiting on this node; "
-            + "'flotilla job destinations' names them"
+        return "job destinations are down: \(down.count), with \(waiting) jobs waiting on this node; 'flotilla job "
+            + "destinations' lists them"
     }
 
     /// Waits for a turn, and lets `request` be sent.

@@ -55,22 +55,24 @@ package struct DeliveryFigures: Hashable, Sendable {
 
     package func add(to page: inout MetricsPage) {
         page.family(
-            "flotilla_job_lateness_seconds", .histogram, "From when a job was due to its first request.",
+            "flotilla_job_lateness_seconds", .histogram, "Delay between a job's due time and its first request.",
             lateness.samples)
-        page.family("flotilla_job_request_seconds", .histogram, "How long requests of jobs took.", duration.samples)
+        page.family("flotilla_job_request_seconds", .histogram, "Duration of job requests.", duration.samples)
         page.family(
-            "flotilla_job_requests_total", .counter, "Requests of jobs, by what came of them.",
+            "flotilla_job_requests_total", .counter, "Job requests by outcome.",
             [("delivered", delivered), ("retried", retried), ("dead", dead)].map {
                 .init(labels: ["outcome": $0.0], value: "\($0.1)")
             })
-        page.counter("flotilla_jobs_put_off_total", "Jobs that waited too long for their turn, and came back.", putOff)
-        page.gauge("flotilla_jobs_waiting", "Jobs that are due and wait for their turn in this node.", UInt64(waiting))
-        page.gauge("flotilla_jobs_under_way", "Requests of jobs that wait for an answer.", UInt64(running))
+        page.counter(
+            "flotilla_jobs_put_off_total", "Jobs that were requeued after waiting too long for a delivery slot.", putOff
+        )
+        page.gauge("flotilla_jobs_waiting", "Due jobs that wait for a delivery slot on this node.", UInt64(waiting))
+        page.gauge("flotilla_jobs_under_way", "Job requests in flight.", UInt64(running))
         page.family(
-            "flotilla_jobs_oldest_seconds", .gauge, "For how long the first of the waiting jobs has been due.",
+            "flotilla_jobs_oldest_seconds", .gauge, "How long the oldest waiting job has been due.",
             [.init(value: "\(oldest / .seconds(1))")])
         page.gauge(
-            "flotilla_job_destinations_down", "Destinations that failed so often that requests to them wait.",
+            "flotilla_job_destinations_down", "Destinations whose circuit breaker is open.",
             UInt64(destinationsDown))
     }
 }

@@ -89,7 +89,9 @@ struct BodyCalls: Sendable {
 
     private func propose(_ encoded: Operation, _ number: Int, _ execution: RunExecution) {
         guard let operation = try? WorkflowOperation(encoded), operation.isAllowed(toBodyOf: key.workflowID.text) else {
-            end.fulfill(.otherVersion("its worker asked for operation \(encoded.type), which its body may not ask for"))
+            end.fulfill(
+                .otherVersion(
+                    "its worker requested operation \(encoded.type), which a workflow function may not request"))
             return
         }
         let reply: @Sendable (WorkflowAnswer) -> Void = { answer in

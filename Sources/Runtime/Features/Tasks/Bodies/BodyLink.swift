@@ -86,14 +86,15 @@ final class BodyLink<Incoming: Decodable & Sendable, Outgoing: Encodable & Senda
                 let whole = Array(line.bytes + rest[..<end])
                 guard let message = try? JSONCoding.decode(Incoming.self, from: whole) else {
                     throw WorkflowError(
-                        .invalidInput, "worker and node do not understand each other; run one version on both")
+                        .invalidInput, "the worker and the node are incompatible; run the same version on both")
                 }
                 inbox.yield(message)
                 line = Window(start: line.start + whole.count + 1)
                 rest = rest[(end + 1)...]
             }
             guard line.bytes.count + rest.count <= lineBytesMax else {
-                throw WorkflowError(.inputTooLarge, "a body's call may have \(lineBytesMax) bytes")
+                throw WorkflowError(
+                    .inputTooLarge, "a call from a workflow worker must not exceed \(lineBytesMax) bytes")
             }
             line.bytes += rest
         }
@@ -128,5 +129,5 @@ final class BodyLink<Incoming: Decodable & Sendable, Outgoing: Encodable & Senda
 
 extension WorkflowError {
     static let bodyIsOver = WorkflowError(
-        .conflict, "nobody waits for this body: its run has ended, or goes on elsewhere")
+        .conflict, "this execution is obsolete: its run has ended, or has moved elsewhere")
 }

@@ -55,7 +55,7 @@ package struct BodyWorker: Sendable {
             if case .failure(let error)? = await group.nextResult(), !(error is CancellationError),
                 (error as? WorkflowError)?.code != .conflict
             {
-                logger.log(.error, "a body stops on this worker: \(error)")
+                logger.log(.error, "a workflow stopped on this worker: \(error)")
             }
             group.cancelAll()
         }

@@ -93,7 +93,7 @@ final class LentBody: BodyLoan {
             }
             _ = try await execution.propose(.lendRun(execution.address, to: nil, reassigns: true))
         } catch {
-            environment.logger.log(.debug, "run \(key) is not this node's to lend any more: \(error)")
+            environment.logger.log(.debug, "this node no longer owns run \(key), so it cannot dispatch it: \(error)")
         }
         return nil
     }
@@ -108,7 +108,7 @@ final class LentBody: BodyLoan {
         }
         throw WorkflowError(
             .unavailable,
-            "no worker of queue '\(queue)' has answered for \(run.type); start one with 'worker run --workflows'")
+            "no worker of queue '\(queue)' is available for \(run.type); start one with 'worker run --workflows'")
     }
 
     /// - Parameter execution: nil for a query, which records nothing.
@@ -155,7 +155,7 @@ final class LentBody: BodyLoan {
         defer { exchange.desk.leave(given.number) }
         async let _: Void = calls.answer(for: execution)
         try await link.untilSilent()
-        environment.logger.log(.warning, "worker \(given.worker.name) was lost with the body of run \(key)")
+        environment.logger.log(.warning, "worker \(given.worker.name) was lost while it executed run \(key)")
         // Its last request for tasks may still wait, and would be given this body again.
         var lost = given.worker
         lost.slots = 0

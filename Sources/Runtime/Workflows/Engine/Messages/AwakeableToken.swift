@@ -34,7 +34,7 @@ package struct AwakeableToken: Hashable, Sendable {
     /// - Throws: `WorkflowError` with `notFound` unless the text is a token.
     package init(checking text: String) throws {
         guard let token = AwakeableToken(text) else {
-            throw WorkflowError(.notFound, "'\(text.prefix(100))' is no token of an awakeable")
+            throw WorkflowError(.notFound, "'\(text.prefix(100))' is not an awakeable token")
         }
         self = token
     }

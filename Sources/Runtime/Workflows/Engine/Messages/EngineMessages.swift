@@ -63,7 +63,7 @@ extension WorkflowEngine {
             case .removed: throw notFound(id)
             case .forgotten:
                 throw WorkflowError(
-                    .wrongState, "'\(updateID)' was sent to a former execution of '\(id)'; its answer is not kept")
+                    .wrongState, "'\(updateID)' was sent to an earlier execution of '\(id)'; its reply is not retained")
             case .waits: break
             }
             let cancelTimer = deadline.map { environment.loop.promise(bell, fulfilledAt: $0, with: ()).cancel }
@@ -71,7 +71,7 @@ extension WorkflowEngine {
             if let deadline, environment.loop.now >= deadline { return nil }
             try await bell.wait()
             guard !environment.bells.isClosed else {
-                throw WorkflowError(.stopped, "\(node) stops; ask another node")
+                throw WorkflowError(.stopped, "\(node) is shutting down; use another node")
             }
         }
     }
@@ -104,7 +104,8 @@ extension WorkflowEngine {
     package func heartbeat(_ token: String) async throws {
         let token = try AwakeableToken(checking: token)
         guard environment.context.featureLevel.agreed >= FeatureLevel.places else {
-            throw WorkflowError(.unavailable, "the fleet is being upgraded; heartbeats count once all its nodes are")
+            throw WorkflowError(
+                .unavailable, "the fleet is being upgraded; heartbeats work once all nodes are upgraded")
         }
         _ = try await proposing(.heartbeat(token.run, token.awakeable, secret: token.secret))
     }

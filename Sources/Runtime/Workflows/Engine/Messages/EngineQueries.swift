@@ -29,7 +29,8 @@ extension WorkflowEngine {
             return try environment.codec.decode(state.value)
         }
         if let traps = run.traps, traps.hasEndedByQuery {
-            throw WorkflowError(.wrongState, "workflow '\(id)' is asked nothing any more: \(traps.reason)")
+            throw WorkflowError(
+                .wrongState, "workflow '\(id)' no longer accepts queries: \(StoredWording.traps.display(traps.reason))")
         }
         if let queue = definitions[run.type]?.queue, let lender {
             return try await lender.answer(name, input: input, of: run, key, on: queue, in: environment)
@@ -54,7 +55,8 @@ extension WorkflowEngine {
         }
         guard let definition = definitions[run.type] ?? newerDefinition(ofObject: run, key) else {
             throw WorkflowError(
-                .unknownWorkflow, "\(node) does not have \(run.type), whose code answers; ask a node that does")
+                .unknownWorkflow,
+                "\(node) has not registered \(run.type), so it cannot run the query; use a node that has")
         }
         let replay = QueryReplay(key: key, run: run, definition: definition, environment: environment)
         return try Self.ask(try await replay.answer(to: name), input)
@@ -107,11 +109,13 @@ package struct QueryReplay {
         if let error = execution.unreadable { throw error }
         guard execution.mismatch == nil, replayed.result != nil || execution.hasCaughtUp else {
             throw WorkflowError(
-                .unavailable, "what '\(execution.key.workflowID)' recorded is not what \(definition.type) does here")
+                .unavailable,
+                "the history of '\(execution.key.workflowID)' does not match this node's code for "
+                    + "\(definition.type)")
         }
         if let found = execution.query(name) { return found }
         throw WorkflowError(
-            .unknownQuery, "'\(execution.key.workflowID)' (\(definition.type)) has no answer to '\(name)'")
+            .unknownQuery, "'\(execution.key.workflowID)' (\(definition.type)) has no handler for the query '\(name)'")
     }
 
     /// Far more than a replay takes, unless the body waits for something that is not recorded.

@@ -54,7 +54,7 @@ extension RunExecution {
             // Lists show the beginning.
             let problem =
                 switch box.kind {
-                case .signal: "no \(Value.self), so it is left out: \(what): \(error)"
+                case .signal: "not a \(Value.self), so it is dropped: \(what): \(error)"
                 case .update: "update '\(box.name)' takes a \(Value.self): \(error)"
                 case .awakeable: "the value of awakeable '\(box.name)' is not a \(Value.self): \(error)"
                 }

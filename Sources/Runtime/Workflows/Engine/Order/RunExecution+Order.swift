@@ -248,8 +248,8 @@ extension RunExecution: RunExecutorHost {
         guard isLong, replay == nil else { return }
         environment.logger.log(
             .warning,
-            "the body of run \(key) has not waited for a second, and is told nothing meanwhile: where it waits for another "
-                + "branch in a loop, it is to use context.condition", metadata)
+            "the workflow function of run \(key) has not suspended for a second, so it receives no events: to wait "
+                + "for another branch, use context.condition instead of a loop", metadata)
     }
 
     private func recordEnd(_ position: some Encodable) {
@@ -298,8 +298,8 @@ extension RunExecution {
     private func leaveBehind() {
         environment.logger.log(
             .warning,
-            "run \(key) was stopped on this node, and its body goes on after every error: it is left behind, and has no "
-                + "effect; let CancellationError pass", metadata)
+            "run \(key) was stopped on this node, but its workflow function ignores every error: it is abandoned, and "
+                + "has no effect; rethrow CancellationError", metadata)
         departure.open()
     }
 }

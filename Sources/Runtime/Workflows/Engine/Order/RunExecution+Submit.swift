@@ -76,7 +76,7 @@ extension RunExecution {
             environment.logger.log(.info, "run \(key) stops on this node: \(refused.message)", metadata)
             return halt(refused.code == .runEnded ? .terminated : .lost)
         case let error as GroupError where error.code == .tooLarge:
-            return WorkflowError(.resultTooLarge, "the group does not take it: \(error.message)")
+            return WorkflowError(.resultTooLarge, "the group rejected it: \(error.message)")
         case is GroupError: return halt(.shutdown)
         default: return error
         }

@@ -9,11 +9,11 @@ const [isOpen, isOwned] = [(run) => !run.finishedAt, (run) => ["running", "parke
 
 /// By their names in the API.
 const controls = {
-  pause: [isOwned, "Takes the run from its node until somebody resumes it. A step that is under way may run again then."],
-  resume: [(run) => run.status === "paused", "Lets the run go on behind what it has recorded."],
-  cancel: [isOpen, "Asks the run to end. Its code hears of that, and may undo what it did before."],
-  terminate: [isOpen, "Ends the run at once, wherever it is. Its code does not hear of it, and nothing is undone."],
-  retry: [(run) => run.status === "failed", "Runs it again from the step that failed. What was recorded before stays."],
+  pause: [isOwned, "Pauses the run until it is resumed. A step that is running now may then run again."],
+  resume: [(run) => run.status === "paused", "Resumes the run after its last recorded step."],
+  cancel: [isOpen, "Requests cancellation. The workflow is notified, and may compensate its earlier steps."],
+  terminate: [isOpen, "Terminates the run immediately. The workflow is not notified, and nothing is compensated."],
+  retry: [(run) => run.status === "failed", "Retries the run from the step that failed. Earlier results are kept."],
 };
 
 const button = (verb, onclick) => h("button", { type: "button", onclick, "data-key": verb }, capital(verb));
@@ -30,12 +30,12 @@ export function actions(run) {
 const control = (run, verb, says) => offer({
   title: `${capital(verb)} ${run.id}`,
   says,
-  fields: ["resume", "retry"].includes(verb) ? [] : [{ name: "reason", label: "Why", hint: "Others see it beside the run." }],
+  fields: ["resume", "retry"].includes(verb) ? [] : [{ name: "reason", label: "Reason", hint: "It is shown with the run." }],
   verb: capital(verb),
   async run({ reason }) {
     const body = reason ? object({ reason: JSON.stringify(reason) }) : undefined;
     const { id, status } = await ask("POST", path("workflows", run.id, verb), { body });
-    return verb === "cancel" && status === "running" ? `${id} was asked to end.` : `${id} is ${status}.`;
+    return verb === "cancel" && status === "running" ? `Requested cancellation of ${id}.` : `${id} is ${status}.`;
   },
 });
 
@@ -48,19 +48,19 @@ async function tell(run, kind) {
   await offer({
     title: `${capital(kind)} ${run.id}`,
     says: isSignal
-      ? "The run receives it once, also if it does not wait for it yet."
-      : "The run's code takes it or rejects it, and its answer is shown here.",
+      ? "The run receives it exactly once, even if it is not waiting for it yet."
+      : "The workflow accepts or rejects it, and its reply is shown here.",
     fields: [
       { name: "name", label: "Name", required: true, value: name, options: [...new Set([awaited, ...last.keys()].filter(Boolean))] },
-      { name: "value", label: "Value, in JSON", kind: "json", value: last.get(name) ?? "null", hint: last.has(name) && "As it was told last." },
+      { name: "value", label: "Value, in JSON", kind: "json", value: last.get(name) ?? "null", hint: last.has(name) && "Prefilled with the last value sent." },
     ],
     verb: "Send",
     async run({ name, value }) {
       const body = object({ [isSignal ? "value" : "input"]: value });
       const answer = await ask("POST", path("workflows", run.id, `${kind}s`, name) + (isSignal ? "" : "?wait=5s"), { body });
       if (isSignal) return `'${name}' is recorded.`;
-      const answers = { completed: () => `It answered: ${text(answer.output)}`, rejected: () => `It was rejected: ${answer.failure.message}` };
-      return (answers[answer.status] ?? (() => "It is recorded, and not answered yet."))();
+      const answers = { completed: () => `Reply: ${text(answer.output)}`, rejected: () => `It was rejected: ${answer.failure.message}` };
+      return (answers[answer.status] ?? (() => "It is recorded, and has no reply yet."))();
     },
   });
 }
@@ -79,12 +79,12 @@ export const forkFrom = (run, event) => may("POST /v1/workflows/{id}/fork") && h
 
 const fork = (run, event) => offer({
   title: `Fork ${run.id} from ${event.name}`,
-  says: `Starts another run with what this one had recorded before '${event.name}'. This one stays as it is.`,
-  fields: [{ name: "id", label: "Id of the new run", hint: "Without one it gets a new id." }],
+  says: `Starts a new run from this run's history before '${event.name}'. This run is unchanged.`,
+  fields: [{ name: "id", label: "ID of the new run", hint: "Leave it empty to generate an ID." }],
   verb: "Fork",
   async run({ id }) {
     const from = `${event.name}#${event.occurrence}`;
     const made = await ask("POST", path("workflows", run.id, "fork"), { body: object({ from: JSON.stringify(from), id: id && JSON.stringify(id) }) });
-    return [made.id, " runs. ", runLink(made.id, "Look at it")];
+    return [made.id, " runs. ", runLink(made.id, "Open")];
   },
 });

@@ -58,7 +58,7 @@ async function send(method, address, options) {
     return await fetch(address, { method, cache: "no-store", ...options });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new Problem(0, "this node does not answer");
+    throw new Problem(0, "this node does not respond");
   }
 }
 

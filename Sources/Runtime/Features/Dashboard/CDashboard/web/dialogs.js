@@ -78,7 +78,7 @@ function values(form, fields) {
     try {
       JSON.parse(found[name] || "null");
     } catch (error) {
-      throw new Error(`${label} is not JSON: ${error.message}. A text stands in quotation marks.`);
+      throw new Error(`${label} is not JSON: ${error.message}. A string needs double quotes.`);
     }
     found[name] ||= "null";
   }
@@ -92,9 +92,9 @@ let signingIn = null;
 export async function signIn(detail, refused) {
   if (sessionStorage.getItem("token") !== refused) return;
   signingIn ??= offer({
-    title: "Who are you?",
+    title: "Sign in with a token",
     says: detail,
-    fields: [{ name: "token", label: "Token", kind: "secret", required: true, hint: "It stays in this tab, and is gone when the tab is closed." }],
+    fields: [{ name: "token", label: "Token", kind: "secret", required: true, hint: "It is kept only in this tab, until you close the tab." }],
     verb: "Sign in",
     run: ({ token }) => sessionStorage.setItem("token", token),
     staysOpen: false,

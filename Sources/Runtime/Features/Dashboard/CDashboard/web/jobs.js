@@ -13,8 +13,8 @@ const state = (job) => badge(looks[job.status] ?? "parked", job.status);
 const verbs = {
   pause: [["open"], "Nothing is sent until it is resumed."],
   resume: [["paused"], "It is sent when it is due."],
-  cancel: [["open", "paused"], "It is sent no more."],
-  retry: [["dead"], "It gets its attempts anew."],
+  cancel: [["open", "paused"], "It will not be sent."],
+  retry: [["dead"], "Resets its attempts and sends it again."],
 };
 
 export default {
@@ -33,19 +33,19 @@ export default {
 
 function list({ jobs, next }, destinations, params) {
   const down = destinations.filter((one) => one.down);
-  const links = [["Due once", {}], ...Object.keys(looks).map((status) => [status, { status }]), ["Due again and again", { recurring: 1 }]];
+  const links = [["One-time", {}], ...Object.keys(looks).map((status) => [status, { status }]), ["Recurring", { recurring: 1 }]];
   return [
     h("h1", null, "Jobs"),
     down.length > 0 && h("div.waits.held", null, h("h2", null, "Destinations that are down"), h("ul", null, down.map((one) =>
-      h("li", null, one.destination, `: ${plural(one.waiting, "job")} waiting`, one.triesInSeconds !== undefined && `, tried again in ${duration(one.triesInSeconds * 1000)}`)))),
+      h("li", null, one.destination, `: ${plural(one.waiting, "job")} waiting`, one.triesInSeconds !== undefined && `, retry in ${duration(one.triesInSeconds * 1000)}`)))),
     h("nav.counts", { "aria-label": "Jobs by status" }, links.map(([text, filter]) =>
       h("a", { href: here(filter), "aria-current": here(filter) === here(params) ? "page" : null }, text))),
-    table("Jobs", ["Status", "Job", "Goes to", "Due", "Ended", "Attributes"], jobs.map((job) => ({
+    table("Jobs", ["Status", "Job", "URL", "Due", "Ended", "Attributes"], jobs.map((job) => ({
       key: job.id,
       cells: [state(job), h("a.id", { href: `#/jobs/${encodeURIComponent(job.id)}` }, job.id), job.url, job.due && moment(job.due),
         job.finishedAt && moment(job.finishedAt), attributes(job.attributes)],
-    })), "There are none. 'flotilla job create' makes one."),
-    h("nav.further", { "aria-label": "Further jobs" },
+    })), "No jobs. Create one with 'flotilla job create'."),
+    h("nav.further", { "aria-label": "More jobs" },
       params.after && h("a", { href: here(params) }, "First page"), next && h("a", { href: here(params, next) }, "Next page")),
   ];
 }
@@ -57,14 +57,14 @@ function one(job) {
       h("button", { type: "button", onclick: () => change(job.id, verb, says), "data-key": verb }, capital(verb))))),
     job.problem && h("p.problem", null, job.problem),
     facts([
-      ["Goes to", `${job.method} ${job.url}`], ["Due", job.due && moment(job.due)], ["Tried again", job.nextAttemptAt && moment(job.nextAttemptAt)],
+      ["URL", `${job.method} ${job.url}`], ["Due", job.due && moment(job.due)], ["Next attempt", job.nextAttemptAt && moment(job.nextAttemptAt)],
       ["Ended", job.finishedAt && moment(job.finishedAt)], ["When", job.cron ? `${job.cron} ${job.timeZone}` : job.every && `every ${job.every}`],
       ["Tenant", job.tenant], ["Attributes", job.attributes && attributes(job.attributes)],
     ]),
-    section("Attempts", table("Attempts", ["When", "Took", "Node", "Answer"], (job.attempts ?? []).map((attempt) => ({
+    section("Attempts", table("Attempts", ["When", "Duration", "Node", "Response"], (job.attempts ?? []).map((attempt) => ({
       key: attempt.time, cells: [moment(attempt.time), duration(attempt.milliseconds), attempt.node, [attempt.status ?? "", " ", attempt.error ?? attempt.answer ?? (attempt.sameAnswer ? "(the same)" : "")]],
     })), "Nothing was sent yet.")),
-    (job.text ?? job.base64) !== undefined && section("What is sent", job.text === undefined ? json(job.base64) : h("pre", { tabindex: 0 }, job.text)),
+    (job.text ?? job.base64) !== undefined && section("Request body", job.text === undefined ? json(job.base64) : h("pre", { tabindex: 0 }, job.text)),
   ];
 }
 
@@ -73,7 +73,7 @@ const capital = (text) => text[0].toUpperCase() + text.slice(1);
 const change = (id, verb, says) => offer({
   title: `${capital(verb)} ${id}`,
   says,
-  fields: [{ name: "reason", label: "Why" }],
+  fields: [{ name: "reason", label: "Reason" }],
   verb: capital(verb),
   async run({ reason }) {
     const job = await ask("POST", path("jobs", id, verb), { body: reason ? object({ reason: JSON.stringify(reason) }) : undefined });

@@ -99,7 +99,7 @@ function say(problem) {
   failedSince = problem ? (failedSince ?? new Date()) : null;
   notice.hidden = !problem;
   if (!problem) return;
-  show(notice, `Not up to date since ${failedSince.toLocaleTimeString()}: ${problem.message}. Trying again.`,
+  show(notice, `Not updated since ${failedSince.toLocaleTimeString()}: ${problem.message}. Retrying.`,
     problem.status === 0 && others?.map((node) => [" ", h("a", { href: `${location.protocol}//${node.http}/${location.hash}` }, `See it on node ${node.id}`)]));
 }
 

@@ -38,7 +38,7 @@ export default {
       key && section(`${name} ${key}`, state.missing ? h("p.problem", null, state.missing) : json(state.state)),
       name && section(`Latest keys of ${name}`, table(`Keys of ${name}`, ["Key", "Since"],
         objects.map((run) => ({ key: run.run, cells: [link(name, keyOf(run), keyOf(run)), moment(run.startedAt)] })))),
-      !names.length && h("p.quiet", null, "No node has an object."),
+      !names.length && h("p.quiet", null, "No node has registered an object."),
     ];
   },
 };

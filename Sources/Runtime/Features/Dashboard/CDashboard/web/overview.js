@@ -33,11 +33,11 @@ export default {
       error && h("p.quiet", null, `Runs cannot be shown: ${error.message}.`),
       count && h("ul.tiles", { "aria-label": "Runs by status" }, statuses.filter((name) => count.byStatus[name] || ["running", "failed", "completed"].includes(name)).map((name) =>
         h("li", { "data-status": name }, h("a", { href: `#/runs?status=${name}` }, h("b", null, count.byStatus[name].toLocaleString()), badge(name))))),
-      !error && h("div.columns", null, chart("Steps a second", rates.steps, (value) => value.toFixed(value && value < 10 ? 1 : 0)),
-        chart("Until a majority has a step", rates.latency, duration)),
+      !error && h("div.columns", null, chart("Steps per second", rates.steps, (value) => value.toFixed(value && value < 10 ? 1 : 0)),
+        chart("Commit latency", rates.latency, duration)),
       !error && h("div.columns", null,
-        section("Longest under way", table("Longest under way", ["Run", "For", "Waits for"],
-          waits?.map((run) => ({ key: run.run, cells: [runLink(run.id), runTime(run), run.waits.length ? localized(run.waits[0].description) : "a step that is under way"] })),
+        section("Longest running", table("Longest running", ["Run", "Running for", "Waits for"],
+          waits?.map((run) => ({ key: run.run, cells: [runLink(run.id), runTime(run), run.waits.length ? localized(run.waits[0].description) : "a running step"] })),
           "No run is older than 10 seconds.")),
         section("Latest failures", table("Latest failures", ["Run", "Error"],
           failures?.map((run) => ({ key: run.id, cells: [runLink(run.id), run.failure && h("span.brief", null, failureText(run.failure))] })), "No run has failed."))),
@@ -87,18 +87,18 @@ const diskLeft = (machine) => (machine.diskSize ? machine.diskLeft / machine.dis
 const machineCells = (machine) => !machine ? ["", "", ""] : [
   share(machine.load),
   machine.diskSize && `${(machine.diskLeft / 2 ** 30).toFixed(1)} GB (${share(diskLeft(machine))})`,
-  machine.certificateSeconds !== undefined && (machine.certificateSeconds > 0 ? `good for ${duration(machine.certificateSeconds * 1000)}` : "expired"),
+  machine.certificateSeconds !== undefined && (machine.certificateSeconds > 0 ? `valid for ${duration(machine.certificateSeconds * 1000)}` : "expired"),
 ];
 
 function nodes({ fleet, node }) {
   const most = Math.max(1, ...fleet.nodes.map((node) => node.load));
   const isUnreachable = ({ id }) => fleet.problems.some(({ code, subject }) => code === "node_unreachable" && subject === `${id}`);
   const leads = (id) => fleet.clusters.filter((cluster) => cluster.leader === id).length;
-  return table("Nodes", ["Node", "State", "Runs", "Processors", "Disk left", "Certificate", "Leads", "Votes", "Address", "Labels"], fleet.nodes.map((one) => ({
+  return table("Nodes", ["Node", "State", "Runs", "CPUs", "Free disk", "Certificate", "Leads", "Votes", "Address", "Labels"], fleet.nodes.map((one) => ({
     key: one.id,
     cells: [
       one.http && one.id !== node ? h("a", { href: `${location.protocol}//${one.http}/` }, `Node ${one.id}`) : `Node ${one.id}${one.id === node ? " (this one)" : ""}`,
-      isUnreachable(one) ? badge("failed", one.silentFor ? `silent for ${duration(one.silentFor * 1000)}` : "does not answer") : one.isDraining ? badge("paused", one.waitsFor.join(", ") || "drains") : badge("completed", "answers"),
+      isUnreachable(one) ? badge("failed", one.silentFor ? `unreachable for ${duration(one.silentFor * 1000)}` : "does not respond") : one.isDraining ? badge("paused", one.waitsFor.join(", ") || "drains") : badge("completed", "answers"),
       h("span.load", null, h("span", { style: { width: `${(100 * one.load) / most}%` } }), Math.round(one.load)),
       ...machineCells(fleet.machines.find((machine) => machine.node === one.id)),
       [leads(one.id) > 0 && plural(leads(one.id), "cluster"), fleet.leader === one.id && "management"].filter(Boolean).join(", ") || "nothing",
@@ -109,7 +109,7 @@ function nodes({ fleet, node }) {
 }
 
 function clusters(fleet) {
-  return table("Clusters", ["Cluster", "State", "Leader", "Voters", "Runs", "Under way"], fleet.clusters.map((cluster) => ({
+  return table("Clusters", ["Cluster", "State", "Leader", "Voters", "Runs", "In progress"], fleet.clusters.map((cluster) => ({
     key: cluster.id,
     cells: [
       h("span", { title: cluster.id }, short(cluster.id), cluster.spansFleet && " (all nodes)"),

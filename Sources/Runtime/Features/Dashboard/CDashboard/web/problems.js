@@ -20,7 +20,7 @@ export const isCritical = (problem) => problem.severity === "critical";
 
 export function problemList(problems) {
   const codes = [...new Set(problems.map((problem) => problem.code))];
-  return h(problems.some(isCritical) ? "div.waits.held.critical" : "div.waits.held", null, h("h2", null, "Needs you"), codes.map((code) => {
+  return h(problems.some(isCritical) ? "div.waits.held.critical" : "div.waits.held", null, h("h2", null, "Needs attention"), codes.map((code) => {
     const same = problems.filter((problem) => problem.code === code);
     return h("ul.problems", { "data-key": code },
       same.slice(0, few).map(({ severity, subject, message }) => h("li", { "data-severity": severity },

@@ -34,8 +34,8 @@ export function chart(title, points, written) {
   const line = points.map(({ age, value }) => `${(300 * (1 - age / span)).toFixed(1)},${(39 - (37 * value) / (most || 1)).toFixed(1)}`);
   return h("section.chart", { "aria-label": title }, h("h2", null, title),
     points.length
-      ? [h("p", null, h("b", null, written(points.at(-1).value)), h("span.quiet", null, ` at most ${written(most)} lately`)),
+      ? [h("p", null, h("b", null, written(points.at(-1).value)), h("span.quiet", null, ` recent peak: ${written(most)}`)),
           h("svg", { viewBox: "0 0 300 40", preserveAspectRatio: "none", "aria-hidden": "true" },
             h("polyline", { points: line.join(" "), "vector-effect": "non-scaling-stroke" }))]
-      : h("p.quiet", null, samples.length > 1 ? "Nothing happens." : "The next look will tell."));
+      : h("p.quiet", null, samples.length > 1 ? "No activity." : "Waiting for the next sample."));
 }

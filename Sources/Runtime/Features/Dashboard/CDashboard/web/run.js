@@ -30,21 +30,21 @@ export default {
         ["Node", run.owner && `${run.owner}`],
         ["Worker", run.worker],
         ["Started", moment(run.startedAt)],
-        [run.finishedAt ? "Took" : "For", runTime(run)],
+        [run.finishedAt ? "Duration" : "Running for", runTime(run)],
         ["Owners so far", run.epoch > 1 && `${run.epoch}`],
         ["Execution", run.execution > 1 && `${run.execution}`],
         ["Parent", run.parent && runLink(run.parent)],
         ["Fork of", run.forkedFrom],
         ["Attributes", run.attributes && attributes(run.attributes)],
         ["Trace", run.traceparent],
-        ["Who did what", history.workflow.deeds?.length && h("ul.plain", null, history.workflow.deeds.map((deed) =>
+        ["Audit events", history.workflow.deeds?.length && h("ul.plain", null, history.workflow.deeds.map((deed) =>
           h("li", null, `${deed.kind} by ${deed.principal} `, moment(deed.time))))],
       ]),
       run.failure && section("Error", h("p.problem", null, failureText(run.failure))),
-      section("What happened", timeline(run, history.events, params.after, (event) => forkFrom(run, event)),
-        h("nav.further", { "aria-label": "Further events" },
-          params.after && h("a", { href: here }, "From the beginning"),
-          history.next && h("a", { href: here + query({ after: history.next }) }, "What came next"))),
+      section("History", timeline(run, history.events, params.after, (event) => forkFrom(run, event)),
+        h("nav.further", { "aria-label": "More events" },
+          params.after && h("a", { href: here }, "First page"),
+          history.next && h("a", { href: here + query({ after: history.next }) }, "Next page"))),
       h("div.columns", null,
         section("Input", json(run.input)),
         run.output !== undefined && section("Result", json(run.output))),
@@ -59,17 +59,17 @@ export default {
 /// What keeps it from going on, first.
 function waits(run) {
   const reasons = [];
-  if (run.cancelRequestedAt && !run.finishedAt) reasons.push(["Was asked to end ", moment(run.cancelRequestedAt), run.reason && `: ${run.reason}`]);
+  if (run.cancelRequestedAt && !run.finishedAt) reasons.push(["Cancellation requested ", moment(run.cancelRequestedAt), run.reason && `: ${run.reason}`]);
   for (const wait of run.waits) {
     const isChild = wait.reason === "child" || wait.reason === "delivery";
     reasons.push([
-      localized(wait.description), isChild && [" ", runLink(wait.name, "Look at it")],
+      localized(wait.description), isChild && [" ", runLink(wait.name, "Open")],
       wait.since && h("span.quiet", null, " for ", runTime({ startedAt: wait.since })),
       wait.until && h("span.quiet", null, ", ends ", moment(wait.until)),
       wait.reason === "worker" && [" ", h("a", { href: "#/workers" }, "Show workers")],
     ]);
   }
-  for (const { name, value } of run.progress) reasons.push(value?.workerName ? [`worker ${value.workerName} does '${name}'`] : [`'${name}' is at `, json(value)]);
+  for (const { name, value } of run.progress) reasons.push(value?.workerName ? [`worker ${value.workerName} runs '${name}'`] : [`'${name}' is at `, json(value)]);
   if (!reasons.length) return run.finishedAt ? run.reason && h("p.waits.held", null, run.reason) : null;
-  return h(run.status === "running" ? "div.waits" : "div.waits.held", null, h("h2", null, "Why it waits"), h("ul", null, reasons.map((reason) => h("li", null, reason))));
+  return h(run.status === "running" ? "div.waits" : "div.waits.held", null, h("h2", null, "Waiting for"), h("ul", null, reasons.map((reason) => h("li", null, reason))));
 }

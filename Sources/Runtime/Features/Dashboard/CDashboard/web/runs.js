@@ -28,19 +28,19 @@ export default {
     const isFirst = !params.after;
     return [
       h("div.title", null, h("h1", null, "Runs"),
-        may("POST /v1/workflows") && h("button", { type: "button", onclick: () => start(types, params.type) }, "Start one")),
+        may("POST /v1/workflows") && h("button", { type: "button", onclick: () => start(types, params.type) }, "Start a run")),
       form(params, types),
       h("p.counts", { role: "status" }, plural(count.count, "run"), ": ",
         statuses.filter((status) => count.byStatus[status]).map((status) =>
           h("a", { href: address({ ...params, after: null, status }) }, badge(status, `${count.byStatus[status].toLocaleString()} ${status}`)))),
-      page.unavailable && h("p.problem", null, `Without clusters that do not answer: ${page.unavailable.join(", ")}`),
-      table("Runs", ["Status", "Run", "Workflow", "Started", "Took", "Node", "Attributes"],
+      page.unavailable && h("p.problem", null, `Incomplete, because these clusters do not respond: ${page.unavailable.join(", ")}`),
+      table("Runs", ["Status", "Run", "Workflow", "Started", "Duration", "Node", "Attributes"],
         page.workflows.map((run) => ({
           key: run.run,
           cells: [badge(run.status), runLink(run.id), typeName(run), moment(run.startedAt), runTime(run), run.owner ?? "none", attributes(run.attributes)],
         })),
-        isFirst ? "No run is like this." : "There are no more."),
-      h("nav.further", { "aria-label": "Further runs" },
+        isFirst ? "No run matches the filter." : "No more runs."),
+      h("nav.further", { "aria-label": "More runs" },
         !isFirst && h("a", { href: address({ ...params, after: null }) }, "First page"),
         page.next && h("a", { href: address({ ...params, after: page.next }) }, "Next page")),
     ];
@@ -82,18 +82,18 @@ async function start(types, wanted) {
     .catch(() => null);
   await offer({
     title: "Start a run",
-    says: "Any node takes it, and it runs on one that has the workflow. An id that is taken by an equal start finds that run.",
+    says: "The run executes on a node that has the workflow. If an identical start already used the ID, you get that run.",
     fields: [
       { name: "type", label: "Workflow", required: true, value: type, options: types },
-      { name: "id", label: "Id", hint: "Without one it gets a new id." },
-      { name: "input", label: "Input, in JSON", kind: "json", value: last ? text(last.input) : "null", hint: last && `As of ${last.id}, the last one.` },
+      { name: "id", label: "ID", hint: "Leave it empty to generate an ID." },
+      { name: "input", label: "Input, in JSON", kind: "json", value: last ? text(last.input) : "null", hint: last && `Prefilled from the latest run, ${last.id}.` },
     ],
     verb: "Start",
     async run({ type, id, input }) {
       const run = await ask("POST", "/v1/workflows", {
         body: object({ type: JSON.stringify(type), id: id && JSON.stringify(id), input }),
       });
-      return [run.id, " runs. ", runLink(run.id, "Look at it")];
+      return [run.id, " runs. ", runLink(run.id, "Open")];
     },
   });
 }

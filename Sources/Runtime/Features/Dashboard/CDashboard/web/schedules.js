@@ -6,9 +6,9 @@ import { h } from "./dom.js";
 import { badge, duration, moment, runLink, runsLink, table } from "./parts.js";
 
 const verbs = {
-  trigger: [() => true, "Starts its workflow now, beside the times that it has."],
-  pause: [(schedule) => !schedule.paused, "It fires no more until it is resumed. What it has started goes on."],
-  resume: [(schedule) => schedule.paused, "It fires again from now on. What was missed is left out."],
+  trigger: [() => true, "Starts its workflow now, in addition to its scheduled times."],
+  pause: [(schedule) => !schedule.paused, "It does not fire until it is resumed. Workflows that it started keep running."],
+  resume: [(schedule) => schedule.paused, "It fires again from now on. Missed firings are skipped."],
 };
 
 export default {
@@ -18,7 +18,7 @@ export default {
 
   draw: ({ schedules }) => [
     h("h1", null, "Schedules"),
-    table("Schedules", ["Name", "State", "Starts", "When", "Next", "Came of it", "Do"],
+    table("Schedules", ["Name", "State", "Starts", "When", "Next", "Firings", "Actions"],
       schedules.map((schedule) => ({
         key: schedule.name,
         cells: [
@@ -33,7 +33,7 @@ export default {
             .map(([verb, [, says]]) => h("button", { type: "button", onclick: () => change(schedule.name, verb, says) }, capital(verb)))),
         ],
       })),
-      "There are none. 'flotilla schedule create' makes one."),
+      "No schedules. Create one with 'flotilla schedule create'."),
   ],
 };
 
@@ -42,7 +42,7 @@ const capital = (text) => text[0].toUpperCase() + text.slice(1);
 const change = (name, verb, says) => offer({
   title: `${capital(verb)} ${name}`,
   says,
-  fields: verb === "pause" ? [{ name: "note", label: "Why" }] : [],
+  fields: verb === "pause" ? [{ name: "note", label: "Reason" }] : [],
   verb: capital(verb),
   async run({ note }) {
     const schedule = await ask("POST", path("schedules", name, verb), { body: note ? object({ note: JSON.stringify(note) }) : undefined });

@@ -8,14 +8,14 @@ import { badge, facts, moment, section, table } from "./parts.js";
 const looks = { starting: "parked", ready: "completed", stopping: "paused", failed: "failed" };
 
 const verbs = {
-  pause: [(service) => !service.paused, "Its change to another version waits. What runs goes on.", "is paused"],
-  resume: [(service) => service.paused, "Its change goes on.", "goes on"],
-  undo: [() => true, "It runs again what it ran before.", "goes back to what it ran before"],
+  pause: [(service) => !service.paused, "Pauses the rollout. Running instances keep running.", "is paused"],
+  resume: [(service) => service.paused, "Resumes the rollout.", "is resumed"],
+  undo: [() => true, "Rolls back to the previous version.", "is rolling back"],
 };
 
 const state = (service) =>
-  service.paused ? badge("paused") : service.problem ? badge("warning", "not as wanted")
-    : service.ready < service.wanted ? badge("running", "changes") : badge("completed", "as wanted");
+  service.paused ? badge("paused") : service.problem ? badge("warning", "degraded")
+    : service.ready < service.wanted ? badge("running", "changes") : badge("completed", "healthy");
 
 export default {
   every: () => 2000,
@@ -28,7 +28,7 @@ export default {
 function all(services, blueprints) {
   return [
     h("h1", null, "Services"),
-    table("Services", ["Service", "State", "Version", "Ready", "Nodes", "Why"], services.map((service) => ({
+    table("Services", ["Service", "State", "Version", "Ready", "Nodes", "Reason"], services.map((service) => ({
       key: service.name,
       cells: [
         h("a.id", { href: `#/services/${encodeURIComponent(service.name)}` }, service.name), state(service), service.version,
@@ -36,25 +36,25 @@ function all(services, blueprints) {
         [...new Set(service.instances.filter((one) => one.phase === "ready").map((one) => one.node))].sort((a, b) => a - b).join(", "),
         service.problem ?? service.note,
       ],
-    })), "None are wanted. 'flotilla service apply FILE' has some run."),
+    })), "No services. Create some with 'flotilla service apply FILE'."),
     blueprints.length > 0 && section("Blueprints", table("Blueprints", ["Name", "Revision", "Changed"],
       blueprints.map((blueprint) => ({ key: blueprint.name, cells: [blueprint.name, blueprint.revision, moment(blueprint.changedAt)] })))),
   ];
 }
 
 function one(service, name) {
-  if (!service) return [h("h1", null, name), h("p", null, "No such service is wanted.")];
+  if (!service) return [h("h1", null, name), h("p", null, "There is no such service.")];
   const offered = Object.entries(verbs).filter(([verb, [isFor]]) => isFor(service) && may(`POST /v1/services/{name}/${verb}`));
   return [
     h("div.title", null, h("h1", null, name), state(service), h("div.buttons", null, offered.map(([verb, [, says, said]]) =>
       h("button", { type: "button", onclick: () => change(name, verb, says, said), "data-key": verb }, capital(verb))))),
     service.problem && h("p.problem", null, service.problem),
-    facts([["Wanted", `${service.wanted} of version ${service.version}`], ["Ready", service.ready], ["Blueprint", service.blueprint], ["Note", service.note]]),
-    section("Instances", table("Instances", ["Instance", "State", "Node", "Version", "Since", "Starts", "Address", "Why there", "Trouble"],
+    facts([["Desired", `${service.wanted} of version ${service.version}`], ["Ready", service.ready], ["Blueprint", service.blueprint], ["Note", service.note]]),
+    section("Instances", table("Instances", ["Instance", "State", "Node", "Version", "Since", "Starts", "Address", "Placement", "Problem"],
       service.instances.map((one) => ({
         key: one.number,
         cells: [one.number, badge(looks[one.phase], one.phase), one.node, one.version, moment(one.since), one.starts, one.address, one.reason, one.trouble],
-      })), "None has a place.")),
+      })), "No instance is placed.")),
   ];
 }
 
@@ -63,7 +63,7 @@ const capital = (text) => text[0].toUpperCase() + text.slice(1);
 const change = (name, verb, says, said) => offer({
   title: `${capital(verb)} ${name}`,
   says,
-  fields: [{ name: "reason", label: "Why" }],
+  fields: [{ name: "reason", label: "Reason" }],
   verb: capital(verb),
   async run({ reason }) {
     await ask("POST", path("services", name, verb), { body: reason ? object({ reason: JSON.stringify(reason) }) : undefined });

@@ -23,7 +23,7 @@ export default {
     const newest = (type) => Math.max(...versions.filter((other) => other.type === type).map((other) => other.version));
     return [
       h("h1", null, "Versions"),
-      unavailable.length > 0 && h("p.problem", null, `Without clusters that do not answer: ${unavailable.join(", ")}`),
+      unavailable.length > 0 && h("p.problem", null, `Incomplete, because these clusters do not respond: ${unavailable.join(", ")}`),
       table("Versions of workflows", ["Workflow", "Version", "State", "Nodes", "Running", "Parked", "Paused"],
         versions.sort((one, other) => isOld(other) * needs(other) - isOld(one) * needs(one)).map((version) => ({
           key: `${version.type} ${version.version}`,

@@ -11,14 +11,14 @@ export default {
 
   draw: ({ workers, queues }) => [
     h("h1", null, "Workers"),
-    table("Workers", ["Worker", "State", "Queue", "Does", "Running", "Free", "Has"], workers.map((worker) => ({
+    table("Workers", ["Worker", "State", "Queue", "Tasks", "Running", "Free", "Labels and resources"], workers.map((worker) => ({
       key: worker.id,
-      cells: [worker.name, worker.status === "active" ? badge("completed", "answers") : badge("warning", "silent"), worker.queue,
+      cells: [worker.name, worker.status === "active" ? badge("completed", "active") : badge("warning", "unreachable"), worker.queue,
         worker.tasks.join(", "), worker.running, worker.free, attributes({ ...worker.labels, ...worker.resources })],
-    })), "There are none. 'flotilla worker run' starts one."),
+    })), "No workers. Start one with 'flotilla worker run'."),
     section("Queues", table("Queues", ["Queue", "Waiting", "Workers"], queues.map((queue) => ({
       key: queue.name,
       cells: [queue.name, queue.waiting, workers.filter((worker) => worker.queue === queue.name).length || badge("warning", "none")],
-    })), "No task waits.")),
+    })), "No tasks are waiting.")),
   ],
 };

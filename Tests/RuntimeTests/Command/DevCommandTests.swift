@@ -1,0 +1,33 @@
+import FlotillaIO
+import Testing
+
+@testable import FlotillaCommands
+@testable import FlotillaNode
+
+@Suite("flotilla dev")
+struct DevCommandTests {
+    private func configuration(_ words: String...) throws -> NodeConfiguration {
+        try DevCommand.configuration(try #require(try DevCommand.description.parse(words)))
+    }
+
+    @Test("without options it bootstraps a node with data on disk, at the address that the other commands use")
+    func defaults() throws {
+        let node = try configuration()
+        #expect(node.founds && node.http == "127.0.0.1:8001" && node.data == .directory(".flotilla-dev"))
+        #expect(try configuration("--memory").data == .memory)
+    }
+
+    @Test("it refuses to listen beyond loopback", arguments: ["--http", "--listen"])
+    func loopback(option: String) {
+        let error = #expect(throws: UsageError.self) { try configuration(option, "0.0.0.0:1") }
+        #expect(error?.message.contains("use 'flotilla node run'") == true)
+    }
+
+    @Test("a user's own executable is greeted with its own name and workflows")
+    func greeting() {
+        let text = DevCommand.greeting(
+            http: "127.0.0.1:9", data: .memory, workflows: ["checkout"], sample: nil, program: "./shop")
+        #expect(text.contains("http://127.0.0.1:9/"))
+        #expect(text.contains("  ./shop workflow start checkout --input JSON --http 127.0.0.1:9\n"))
+    }
+}
