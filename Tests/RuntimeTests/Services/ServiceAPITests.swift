@@ -59,7 +59,8 @@ struct ServiceAPITests {
         #expect(none["steps"]?.elements.compactMap(\.text).count { $0.hasPrefix("end web") } == 2, "\(none)")
         let (_, other) = try await ask(
             "POST", "/v1/services/plan", #"{"name": "more", "services": {"mailer": {}}}"#)
-        #expect(other["steps"]?.elements.first?.text?.hasPrefix("mailer waits: it cannot be placed") == true, "\(other)")
+        #expect(
+            other["steps"]?.elements.first?.text?.hasPrefix("mailer waits: it cannot be placed") == true, "\(other)")
         let taken = try await ask("POST", "/v1/services/plan", #"{"name": "more", "services": {"web": {}}}"#)
         #expect(taken.response.status == 409)
     }
