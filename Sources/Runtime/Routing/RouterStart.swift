@@ -89,10 +89,17 @@ extension WorkflowRouter {
     private func attempt(_ request: StartRunRequest, in group: GroupID, wantsInfo: Bool) async throws -> RunAttempt<
         Started
     > {
+        let outcome: RunAttempt<Started>
         if wantsInfo, core.featureLevel.agreed >= FeatureLevel.growth {
-            return try await attempt(StartWithInfo(start: request), in: group)
+            outcome = try await attempt(StartWithInfo(start: request), in: group)
+        } else {
+            outcome = try await attempt(request, in: group).map { Started(started: $0) }
         }
-        return try await attempt(request, in: group).map { Started(started: $0) }
+        // A placed start names a workflow that some node has. Only this cluster's members have not registered it yet.
+        if request.newest != nil, case .failed(let error as WorkflowError) = outcome, error.code == .unknownWorkflow {
+            return .refused(.unknownWorkflow, error.message)
+        }
+        return outcome
     }
 
     /// Whether a node of the fleet has a version. One that has just started may not have been heard of.

@@ -112,6 +112,27 @@ struct PlacedStartTests {
         }
     }
 
+    @Test("a start waits if the fleet has the workflow but no cluster has registered it yet", arguments: [nil, "mine"])
+    func lateRegistration(id: String?) async throws {
+        try await inTwoTiers(seed: 7, [Self.waiting]) { simulation in
+            let core = try await simulation.node(1).running()
+            for var node in try await simulation.node(1).router.directory.state.nodes.values {
+                node.types = (node.types + [WorkflowType("quick", version: 1)]).sorted()
+                try await core.manage([.registerNode(node)])
+            }
+            async let started = simulation.node(1).startWorkflow(
+                WorkflowStart("quick", input: JSONText(.integer(4)).bytes), id: id, namespace: "default")
+            await simulation.advance(by: .seconds(8))
+            for number in 2...5 {
+                await simulation.stop(number)
+                simulation.restart(number, workflows: [Self.waiting, Self.quick])
+                await simulation.advance(by: .seconds(1))
+            }
+            let run = try await started.0.workflowID
+            #expect(try await simulation.node(1).result(of: run, as: Int.self, timeout: .seconds(30)) == 8)
+        }
+    }
+
     @Test("a former execution is found from everywhere, also where its run is not at home")
     func formerExecutions() async throws {
         let counting = Workflow<Int, Int>("counting", version: 1) { input, context in
