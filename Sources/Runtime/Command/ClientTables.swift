@@ -90,7 +90,7 @@ enum ClientTables {
             ("id", "id"), ("run", "run"), ("execution", "execution"), ("parent", "parent"), ("type", "type"),
             ("version", "version"), ("status", "status"),
             ("reason", "reason"), ("cancel requested", "cancelRequestedAt"),
-            ("owner", "owner"), ("running on worker", "worker"), ("fencing token", "epoch"),
+            ("owner", "owner"), ("running on worker", "worker"), ("owner epoch", "epoch"),
             ("started", "startedAt"),
             ("finished", "finishedAt"), ("attributes", "attributes"), ("trace", "traceparent"),
             ("forked from", "forkedFrom"), ("input", "input"),

@@ -56,6 +56,7 @@ struct TenthNodeTests {
             let slots = fleet.clusters.map { $0.slots / $0.members.count }
             return fleet.mode == "twoTier" && fleet.clusters.count == count
                 && fleet.clusters.allSatisfy { $0.leader != nil && $0.waitsFor.isEmpty && $0.voters.count == 5 }
+                && fleet.clusters.allSatisfy { $0.outgoing == 0 }
                 && (slots.max() ?? 0) - (slots.min() ?? 0) <= 1
                 && fleet.nodes.allSatisfy { $0.clusters == ($0.isDraining ? 0 : 1) }
         }

@@ -274,7 +274,7 @@ struct OperationBytesTests {
                 try WorkflowOperation(Operation(type: number, version: version, body: body))
             }
         }
-        for number: UInt32 in 0...104 {
+        for number: UInt32 in 0...110 {
             guard let name = Self.names[number] else {
                 let unknown = error(number)
                 #expect(unknown?.code == .unknownCommand && unknown?.message.contains("\(number) is unknown") == true)
