@@ -93,7 +93,11 @@ final class BackupSource: Sendable {
 
     private func read(_ request: ReadCapture) async throws -> [BackupRecord] {
         guard let stream = try use(request.capture).stream else { throw lost }
-        return try await worker.call(on: core.loop) { try stream.withLock { try $0.read(request) } }
+        let begin = core.loop.now
+        let records = try await worker.call(on: core.loop) { try stream.withLock { try $0.read(request) } }
+        // A backup takes at most a quarter of a core, so that steps keep their latency on a busy machine.
+        try await core.loop.sleep(for: min(begin.duration(to: core.loop.now) * 3, .milliseconds(250)))
+        return records
     }
 
     private var lost: WorkflowError {
