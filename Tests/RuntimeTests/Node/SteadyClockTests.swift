@@ -83,16 +83,16 @@ import Testing
             configure: {
                 $0.retention = WorkflowRetention(age: nil, count: 0)
                 ($0.idWindow, $0.rememberedIDsMax) = (.hours(1), 2)
-            }
-        ) { simulation in
-            for id in ["a", "b", "c"] {
+            },
+            { simulation in
+                for id in ["a", "b", "c"] {
+                    #expect(try await simulation.problems(on: 2) == [])
+                    _ = try await simulation.submit(Self.quick, id: id, input: 0)
+                    await simulation.advance(by: .seconds(3))
+                }
+                #expect(try await simulation.problems(on: 2) == ["id_window_shortened fleet"])
+                await simulation.skip(.hours(2))
                 #expect(try await simulation.problems(on: 2) == [])
-                _ = try await simulation.submit(Self.quick, id: id, input: 0)
-                await simulation.advance(by: .seconds(3))
-            }
-            #expect(try await simulation.problems(on: 2) == ["id_window_shortened fleet"])
-            await simulation.skip(.hours(2))
-            #expect(try await simulation.problems(on: 2) == [])
-        }
+            })
     }
 }

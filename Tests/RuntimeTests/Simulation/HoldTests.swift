@@ -87,31 +87,33 @@ import Testing
         for seed in Simulation.seeds(5) {
             let worker = Self.worker(Notes())
             try await withSimulation(
-                seed: seed, workflows: [worker], configure: { $0.limits.restsAfter = .milliseconds(100) }
-            ) { simulation in
-                for round in 0..<40 {
-                    _ = try await simulation.node(round % 3 + 1).start(worker, id: "run-\(round)", input: 0)
-                    try await simulation.node(1).holdFleet()
-                    await simulation.advance(by: .milliseconds(Int(simulation.world.random(below: 3)) * round * 10))
-                    try await simulation.node(2).resumeFleet()
-                    await simulation.advance(by: .milliseconds(Int(simulation.world.random(below: 200))))
-                }
-                try await simulation.runUntilComplete(within: .seconds(30))
-            }
+                seed: seed, workflows: [worker], configure: { $0.limits.restsAfter = .milliseconds(100) },
+                { simulation in
+                    for round in 0..<40 {
+                        _ = try await simulation.node(round % 3 + 1).start(worker, id: "run-\(round)", input: 0)
+                        try await simulation.node(1).holdFleet()
+                        await simulation.advance(by: .milliseconds(Int(simulation.world.random(below: 3)) * round * 10))
+                        try await simulation.node(2).resumeFleet()
+                        await simulation.advance(by: .milliseconds(Int(simulation.world.random(below: 200))))
+                    }
+                    try await simulation.runUntilComplete(within: .seconds(30))
+                })
         }
     }
 
     @Test("a fleet with an older node refuses a hold, a backup and a reset of the time, and says why")
     func olderNode() async throws {
         try await withSimulation(
-            seed: 1, workflows: [], configure: { $0.featureLevel = FeatureLevel.operations - 1 }
-        ) { simulation in
-            let node = try simulation.node(1)
-            let calls: [() async throws -> Void] = [node.holdFleet, node.resetTime, { try await node.backUp { _ in } }]
-            for call in calls {
-                let error = await #expect(throws: NodeError.self) { try await call() }
-                #expect(error?.message.contains("upgrade all nodes") == true)
-            }
-        }
+            seed: 1, workflows: [], configure: { $0.featureLevel = FeatureLevel.operations - 1 },
+            { simulation in
+                let node = try simulation.node(1)
+                let calls: [() async throws -> Void] = [
+                    node.holdFleet, node.resetTime, { try await node.backUp { _ in } },
+                ]
+                for call in calls {
+                    let error = await #expect(throws: NodeError.self) { try await call() }
+                    #expect(error?.message.contains("upgrade all nodes") == true)
+                }
+            })
     }
 }

@@ -205,17 +205,17 @@ struct IDWindowTests {
             configure: {
                 Self.keepTwo(&$0)
                 $0.rememberedIDsMax = 5
-            }
-        ) { simulation in
-            for number in 0..<10 {
-                try await charge(number..<number + 1, ledger, simulation)
-                await simulation.advance(by: .seconds(2))
-            }
-            let (ids, now) = (try await remembered(simulation)[0], try await simulation.time(in: .zero))
-            #expect(ids.count == 5 && ids.isWindowCutShort(at: now.nanoseconds))
-            #expect(try await startAgain(3..<8, ledger, simulation) == 5)
-            #expect(try await !simulation.submit(ledger.workflow, id: "o2", input: 2).started.existed)
-        }
+            },
+            { simulation in
+                for number in 0..<10 {
+                    try await charge(number..<number + 1, ledger, simulation)
+                    await simulation.advance(by: .seconds(2))
+                }
+                let (ids, now) = (try await remembered(simulation)[0], try await simulation.time(in: .zero))
+                #expect(ids.count == 5 && ids.isWindowCutShort(at: now.nanoseconds))
+                #expect(try await startAgain(3..<8, ledger, simulation) == 5)
+                #expect(try await !simulation.submit(ledger.workflow, id: "o2", input: 2).started.existed)
+            })
     }
 
     @Test("children and forks cannot take a remembered ID, and a parent that runs again gets new default children")

@@ -126,7 +126,10 @@ final class BackupSource: Sendable {
         guard let pause = last.withLock({ $0?.pause }) else { return false }
         pause.end()
         // Freeing an old state takes time in proportion to its size.
-        worker.submit({ last.withLock { $0.take()?.scans.values.forEach { $0.end() } } }, then: {}, on: core.loop)
+        let free: @Sendable () -> Void = {
+            for (_, scan) in last.withLock({ $0.take() })?.scans ?? [:] { scan.end() }
+        }
+        worker.submit(free, then: {}, on: core.loop)
         return true
     }
 }
