@@ -147,6 +147,15 @@ extension RunExecution {
         do {
             return try await body(environment.checkpoints)
         } catch let error as LogError {
+            // A replica that installs a snapshot gets no history for runs that have moved or been pruned since. Its own
+            // state does not show that yet, so this read goes through the leader.
+            if error.code == .damaged, replay == nil {
+                let isStale = try? await environment.readMachine { [key, epoch, runID = recorded.runID] machine in
+                    machine.state.runs.read(key) { $0.runID != runID || $0.epoch != epoch || $0.status.isEndOfBody }
+                        ?? true
+                }
+                if isStale == true { throw halt(.lost) }
+            }
             environment.logger.log(.error, "the history of checkpoints cannot be used: \(error)", metadata)
             throw halt(.shutdown)
         }
