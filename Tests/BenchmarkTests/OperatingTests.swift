@@ -34,7 +34,7 @@ struct OperatingTests {
             _ = try await desk.run(
                 ["workflow", "start", "sample_words", "--id", "bad", "--input", "[\"step:a\",\"\(word)\"]"])
             try await supervise(desk) {
-                try await desk.run(["workflow", "describe", "bad"]).output.contains("status         paused")
+                try await desk.run(["workflow", "describe", "bad"]).output.contains("status       paused")
             }
             // Another process may have ended just then.
             try await supervise(desk) {

@@ -54,7 +54,7 @@ struct WorkflowCommandTests {
 
     private func descriptions(_ desk: CommandDesk) async throws {
         let text = try await desk.flotilla("workflow", "describe", "first")
-        for part in ["status         completed", "acme", "Bonn", "one", "two", "STEP", "OCCURRENCE"] {
+        for part in ["status       completed", "acme", "Bonn", "one", "two", "STEP", "OCCURRENCE"] {
             #expect(text.contains(part), "\(text)")
         }
         let value = try await desk.json("workflow", "describe", "first", "--json")

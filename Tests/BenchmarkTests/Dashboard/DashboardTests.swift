@@ -35,7 +35,7 @@ struct DashboardTests {
             try await desk.flotilla(
                 "schedule", "create", "nightly", "sample_words", "--cron", "30 2 * * *", "--input", "[]")
             try await desk.flotilla("object", "call", "counter", Self.markup, "add", "--input", "3")
-            try await desk.wait("fails", says: "status         failed")
+            try await desk.wait("fails", says: "status       failed")
             let run = PercentEncoding.encode(Self.markup)
             let address = await desk.cluster.api(1).address
             for width: Int64 in [360, 1_280] {
