@@ -1,4 +1,4 @@
-/// What a backup says about itself, in its first record.
+/// The metadata of a backup, stored in its first record.
 public struct BackupManifest: Codable, Hashable, Sendable {
     /// The version of Flotilla that made the backup.
     public var version: String
@@ -10,7 +10,7 @@ public struct BackupManifest: Codable, Hashable, Sendable {
     public var nodeCount: Int
     /// The number of runs. Runs that were moving between clusters can make it slightly too low.
     public var runCount: Int
-    /// What a restored fleet needs that is not in the backup, such as keys.
+    /// The items that a restored fleet needs but the backup omits, such as keys.
     public var lacks: [String]
     package var featureLevel: UInt32
     package var tokenOffset: UInt64

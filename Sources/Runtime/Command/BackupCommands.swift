@@ -69,7 +69,7 @@ enum BackupCommands {
             Restored to \(directory), as a new fleet that is on hold. Next:
               1. Start it:     flotilla node run --id 1 --data \(directory) --listen HOST:PORT --http HOST:PORT
               2. Add nodes with empty data directories and --join, if you want more than one.
-              3. When the former fleet is stopped for good:  flotilla fleet resume
+              3. After you have shut down the original fleet:  flotilla fleet resume
 
             """)
     }

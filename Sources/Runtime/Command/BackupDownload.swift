@@ -96,7 +96,7 @@ struct BackupDownload {
                 let (status, body) = try client.send("GET", location)
                 return status == 204 ? nil : body
             } catch let error as CommandError {
-                // The node answers 404 when a part is lost for good.
+                // The node answers 404 when a part is permanently lost.
                 guard read < Self.readsMax, error.status != 404 else { throw Interruption(reason: "\(error)") }
                 try await Task.sleep(for: .seconds(1))
             }

@@ -16,7 +16,7 @@ enum NodeRunCommand {
             .value("id", "N", "this node's ID in the fleet, a positive integer (required)"),
             .value("listen", "HOST:PORT", "address for connections from other nodes (required)").under("Network"),
             .value(
-                "advertise", "HOST:PORT", "address that other nodes are told to connect to (default: --listen)"
+                "advertise", "HOST:PORT", "address that this node advertises to its peers (default: --listen)"
             ).under("Network"),
             .value("http", "HOST:PORT", "address of the HTTP API and the dashboard (default: none)").under("Network"),
             .value("clients", "HOST:PORT", "address for FlotillaClient connections (default: none)").under("Network"),

@@ -22,7 +22,7 @@ struct ShellCompletion {
         Terminal.write(ShellCompletion(CommandTable(workflows: []), program: program).script(for: shell))
     }
 
-    /// What can follow some words.
+    /// The completions that can follow a sequence of words.
     private struct Context {
         /// Globs for the words before the cursor, joined by spaces and with one at each end.
         var patterns: [(words: String, isPrefix: Bool)]

@@ -5,7 +5,7 @@ package import FlotillaValues
 package struct APIClient {
     package static let defaultAddress = "127.0.0.1:8001"
     package static let environmentName = "FLOTILLA_HTTP"
-    /// Of the connection options in the help.
+    /// The heading of the connection options in the help.
     package static let heading = "Connection"
     package static let option = CommandDescription.Option.value(
         "http", "HOST:PORT",

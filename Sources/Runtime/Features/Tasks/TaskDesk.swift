@@ -162,7 +162,7 @@ package final class TaskDesk: Sendable {
     /// Waits for a worker, and gives it the work; the caller leaves the number once the worker has it no more.
     /// - Parameters:
     ///   - waiter: the run whose description shows the wait; nil for a query.
-    ///   - record: comes before the worker begins, so that whoever owns the run next knows who is at it.
+    ///   - record: runs before the worker begins, so that the run's next owner knows the worker.
     func give<Recorded>(
         _ work: TaskWork, _ offer: TaskOffer, for waiter: Waiter?, record: (TaskWorker) async throws -> Recorded
     ) async throws -> (number: UInt64, worker: TaskWorker, recorded: Recorded) {

@@ -1,6 +1,6 @@
 package import FlotillaFleet
 
-/// What is known of the fleet's queues.
+/// The known state of the fleet's queues.
 package struct TaskQueues: Sendable {
     package var workers: [TaskBroker.Known]
     /// How many tasks wait, by the queues' names.

@@ -1,4 +1,4 @@
-/// What one node has gathered from all nodes that answer. Gathering it needs no quorum.
+/// The state that one node has gathered from all nodes that answer. Gathering it needs no quorum.
 package struct FleetFacts: Sendable {
     /// A task queue that has waiting tasks or workers.
     package struct Queue: Hashable, Sendable {

@@ -41,7 +41,7 @@ package struct FleetFigures: Sendable {
     package var certificateSeconds: Int64?
     /// See `MachineStatus.clockSkewSeconds`.
     package var clockSkewSeconds = 0.0
-    /// Of the disk with the node's data, in bytes; nil for a node without one.
+    /// The size of the data disk, in bytes; nil for a node without one.
     package var diskSize: UInt64?
     package var diskLeft: UInt64?
     /// The runs that have failed on the node since it started, by workflow type.

@@ -5,7 +5,7 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     package var node: UInt64
     /// The share of the machine's capacity that is in use, from 0 to 1.
     package var load: Double
-    /// Of the disk with the node's data, in bytes; nil for a node without one.
+    /// The size of the data disk, in bytes; nil for a node without one.
     package var diskSize: UInt64?
     package var diskLeft: UInt64?
     /// For how long the node's certificate is still good; nil without one.

@@ -9,7 +9,7 @@ final class BackupDesk: Sendable {
     struct Progress: Sendable {
         /// The nodes that hold its captures, and how many reads each has answered.
         var reads: [NodeID: Int]
-        /// What is left to read, the next at the end.
+        /// The unread sections, in reverse order.
         var sections: [(kind: BackupRecord.Kind, node: NodeID)]
         /// Until it is written.
         var manifest: BackupManifest?

@@ -106,7 +106,7 @@ struct BackupWriter: Sendable {
 /// Verifies a backup as its bytes arrive, and holds no more than one record.
 package struct BackupReader {
     private var buffer: [UInt8] = []
-    /// Where the buffer begins in the backup.
+    /// The offset of the buffer in the backup.
     private var offset = 0
     private var checksum: UInt32?
     private var lastKind: BackupRecord.Kind?

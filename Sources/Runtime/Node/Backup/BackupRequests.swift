@@ -18,7 +18,7 @@ struct CaptureGroups: RemoteRequest {
         var incarnation: UInt64
     }
 
-    /// What the captured management state says.
+    /// A summary of the captured management state.
     struct Fleet: Codable, Sendable {
         var nodeCount: Int
         var featureLevel: UInt32
