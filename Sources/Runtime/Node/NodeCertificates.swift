@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaIO
 
 /// The TLS files with which a node authenticates itself and verifies peers and clients.
 ///
@@ -33,7 +33,7 @@ public struct NodeCertificates: Hashable, Sendable {
     /// The files can have the names that `flotilla certs` gives them, or those of a Kubernetes TLS secret: tls.crt,
     /// tls.key and ca.crt.
     public init(folder: String, node: UInt64) {
-        let own = ["node-\(node)", "tls"].first { access("\(folder)/\($0).crt", F_OK) == 0 } ?? "node-\(node)"
+        let own = ["node-\(node)", "tls"].first { FileStamp("\(folder)/\($0).crt") != nil } ?? "node-\(node)"
         self.init(certificate: "\(folder)/\(own).crt", key: "\(folder)/\(own).key", authorities: "\(folder)/ca.crt")
     }
 }

@@ -2,7 +2,6 @@ import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaValues
-import Glibc
 
 /// The credentials of a node's connections, renewed when their files change.
 final class NodeSecurity: Sendable {
@@ -10,7 +9,7 @@ final class NodeSecurity: Sendable {
     static let checkInterval: Duration = .seconds(10)
 
     private struct State {
-        var stamps: [FileStamp]
+        var stamps: [FileStamp?]
         /// Why the files that are there now are not used.
         var problem: String?
     }
@@ -142,21 +141,7 @@ final class NodeSecurity: Sendable {
             + "a restart"
     }
 
-    /// What changes when a file is written anew, or a link in its path points elsewhere.
-    private struct FileStamp: Hashable {
-        var file: UInt64
-        var seconds: Int
-        var nanoseconds: Int
-        var size: Int
-    }
-
-    private static func stamps(_ files: NodeCertificates) -> [FileStamp] {
-        [files.certificate, files.key, files.authorities].map { path in
-            var status = stat()
-            guard stat(path, &status) == 0 else { return FileStamp(file: 0, seconds: 0, nanoseconds: 0, size: -1) }
-            return FileStamp(
-                file: UInt64(status.st_ino), seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec,
-                size: Int(status.st_size))
-        }
+    private static func stamps(_ files: NodeCertificates) -> [FileStamp?] {
+        [files.certificate, files.key, files.authorities].map(FileStamp.init)
     }
 }
