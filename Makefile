@@ -34,7 +34,7 @@ TRACE ?=
 
 RUN = .build/$(CONFIGURATION)
 
-.PHONY: help setup demo test docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
+.PHONY: help setup demo check test docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
 
 help: ## what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -49,6 +49,10 @@ demo: setup ## orders on three nodes, two of them killed; ORDERS=path for other 
 	    env -u FLOTILLA_OPTIMIZED_TESTS swift build --scratch-path .build/demo --product $$product || exit 1; done
 	@.build/demo/debug/flotilla-bench demo --orders "$(ORDERS)"
 
+check: setup ## the quick tests: no optimization, simulated fleets or processes; ONLY=Jobs for one target
+	env -u FLOTILLA_OPTIMIZED_TESTS $(if $(ONLY),FLOTILLA_ONLY_TESTS=$(ONLY),FLOTILLA_QUICK_TESTS=1) FLOTILLA_FEWER_SEEDS=1 \
+	    swift test --scratch-path .build/check --disable-index-store -debug-info-format none
+
 test: setup ## build and run all tests
 	swift build --build-tests
 	scripts/test
@@ -57,7 +61,7 @@ docs: setup ## the documentation of the public API with its tutorial, into .buil
 	@scripts/docs
 
 reference: setup ## regenerate the pages of docs/reference that are derived from the code
-	FLOTILLA_DOCS=write swift test --filter 'ReferenceTests|AccessTableTests'
+	FLOTILLA_DOCS=write swift test --filter 'ReferenceTests|RouteTableTests'
 
 verify: ## read-only: format, warnings as errors, tests, sizes of files and functions
 	scripts/format-check

@@ -31,11 +31,13 @@ let lowerSettings = settings + optimization
 
 let lower: [Target.Dependency] = ["FlotillaIO", "FlotillaRaft", "FlotillaActors"]
 let middle: [Target.Dependency] = ["FlotillaValues", "FlotillaRuns", "FlotillaFleet", "FlotillaWorkflows"]
+let features: [Target.Dependency] = ["FlotillaJobs", "FlotillaTasks", "FlotillaServices"]
+let belowFeatures = lower + middle + ["FlotillaRouting", "FlotillaAPI", "FlotillaFeatures"]
 let upper: [Target.Dependency] =
     middle + [
         "FlotillaRouting", "FlotillaAPI", "FlotillaFeatures", "FlotillaClients", "FlotillaNode", "FlotillaProxy",
         "FlotillaCommands",
-    ]
+    ] + features
 /// Names of functions stay in a program, for backtraces; tables of lines would be the larger half of it.
 let programs: [LinkerSetting] = [
     .unsafeFlags(["-Xlinker", "--strip-debug"], .when(platforms: [.linux], configuration: .release))
@@ -111,21 +113,30 @@ let package = Package(
         .target(
             name: "FlotillaFeatures",
             dependencies: lower + middle + ["FlotillaRouting", "FlotillaAPI", "CDashboard"],
-            path: "Sources/Runtime/Features", exclude: ["Dashboard/CDashboard"], swiftSettings: settings),
+            path: "Sources/Runtime/Features", exclude: ["Dashboard/CDashboard", "Jobs", "Tasks", "Services"],
+            swiftSettings: settings),
+        .target(
+            name: "FlotillaJobs", dependencies: belowFeatures, path: "Sources/Runtime/Features/Jobs",
+            swiftSettings: settings),
+        .target(
+            name: "FlotillaTasks", dependencies: belowFeatures, path: "Sources/Runtime/Features/Tasks",
+            swiftSettings: settings),
+        .target(
+            name: "FlotillaServices", dependencies: belowFeatures, path: "Sources/Runtime/Features/Services",
+            swiftSettings: settings),
         .target(
             name: "FlotillaClients", dependencies: lower + ["FlotillaValues", "FlotillaRuns", "FlotillaWorkflows"],
             path: "Sources/Runtime/Client", swiftSettings: settings),
         .target(
             name: "FlotillaNode",
-            dependencies: lower + middle + ["FlotillaRouting", "FlotillaAPI", "FlotillaFeatures", "FlotillaClients"],
+            dependencies: belowFeatures + features + ["FlotillaClients"],
             path: "Sources/Runtime/Node", swiftSettings: settings),
         .target(
             name: "FlotillaProxy",
-            dependencies: lower + middle + ["FlotillaRouting", "FlotillaAPI", "FlotillaFeatures"],
-            path: "Sources/Runtime/Proxy", swiftSettings: settings),
+            dependencies: lower + middle + ["FlotillaAPI"], path: "Sources/Runtime/Proxy", swiftSettings: settings),
         .target(
             name: "FlotillaCommands",
-            dependencies: lower + middle + ["FlotillaAPI", "FlotillaFeatures", "FlotillaNode", "FlotillaProxy"],
+            dependencies: belowFeatures + features + ["FlotillaNode", "FlotillaProxy"],
             path: "Sources/Runtime/Command", swiftSettings: settings),
         .target(
             name: "Flotilla", dependencies: lower + upper, path: "Sources/Runtime/Flotilla", swiftSettings: settings),
@@ -188,10 +199,10 @@ let package = Package(
                 "FlotillaTestSupport",
             ],
             path: "Tests/ActorsTests", swiftSettings: settings),
+        // Only a test target can use `@testable`, so the fixtures of the runtime's tests are one.
         .testTarget(
-            name: "RuntimeTests",
-            dependencies: all + ["FlotillaSimulation", "FlotillaTestSupport"],
-            path: "Tests/RuntimeTests", swiftSettings: settings),
+            name: "RuntimeTestSupport", dependencies: all + ["FlotillaSimulation", "FlotillaTestSupport"],
+            path: "Tests/RuntimeTests/Support", swiftSettings: settings),
         .testTarget(
             name: "ScenarioTests",
             dependencies: [
@@ -207,6 +218,43 @@ let package = Package(
             name: "BenchmarkTests",
             dependencies: all + ["FlotillaBenchmarks"],
             path: "Tests/BenchmarkTests", swiftSettings: settings),
+        .testTarget(
+            name: "IntegrationTests", dependencies: all + ["FlotillaBenchmarks"],
+            path: "Tests/IntegrationTests", swiftSettings: settings),
     ],
     swiftLanguageModes: [.v6]
 )
+
+for module in [
+    "Values", "Runs", "Fleet", "Workflows", "Routing", "API", "Features", "Jobs", "Tasks", "Services", "Client", "Node",
+    "Proxy", "Command", "Simulation", "Structure",
+] {
+    package.targets.append(
+        .testTarget(
+            name: module + "Tests",
+            dependencies: all + ["FlotillaSimulation", "FlotillaTestSupport", "RuntimeTestSupport"],
+            path: "Tests/RuntimeTests/" + module, swiftSettings: settings))
+}
+
+// Set by `make check`. All tests link into one bundle, so only leaving the slow ones out of the package saves their build.
+if Context.environment["FLOTILLA_QUICK_TESTS"] == "1" {
+    let slow = [
+        "FlotillaExecutable", "FlotillaExamples", "FlotillaBenchmarks", "CAllocations", "FlotillaScenarios",
+        "FlotillaExplorer", "ScenarioTests", "SimulationTests", "ExampleTests", "BenchmarkTests", "IntegrationTests",
+    ]
+    package.products.removeAll { $0 is Product.Executable }
+    package.targets.removeAll { slow.contains($0.name) }
+    for target in package.targets
+    where ["Actors", "Workflows", "Features", "Jobs", "Tasks", "Services", "Node"].contains(where: {
+        target.name == $0 + "Tests"
+    }) {
+        target.exclude.append("Simulated")
+        target.dependencies.removeAll { if case .byNameItem(let name, _) = $0 { slow.contains(name) } else { false } }
+    }
+}
+
+// Set by `make check ONLY=Jobs,Proxy`: only those test targets, with their simulations.
+if let only = Context.environment["FLOTILLA_ONLY_TESTS"], !only.isEmpty {
+    let kept = only.split(separator: ",").map { $0 + "Tests" } + ["RuntimeTestSupport"]
+    package.targets.removeAll { $0.isTest && !kept.contains($0.name) }
+}

@@ -50,13 +50,13 @@ enum FlotillaBench {
         do {
             try await run(Array(CommandLine.arguments.dropFirst()))
         } catch let error as UsageError {
-            Terminal.writeLine("\(error)", to: .error)
+            Style.writeLine("\(error)", to: .error)
             exit(UsageError.exitCode)
         } catch is CancellationError {
-            Terminal.writeLine("Interrupted; all nodes are ended.", to: .error)
+            Style.writeLine("Interrupted; all nodes are ended.", to: .error)
             exit(130)
         } catch {
-            Terminal.writeLine(Style.red("Failed:") + " \(error)", to: .error)
+            Style.writeLine(Style.red("Failed:") + " \(error)", to: .error)
             exit(1)
         }
     }
@@ -64,7 +64,7 @@ enum FlotillaBench {
     private static func run(_ words: [String]) async throws {
         if words.first == "micro-operation" { try MicroProcess.main(Array(words.dropFirst())) }
         guard let word = words.first, word != "--help", word != "-h" else {
-            return Terminal.write(help)
+            return Terminal.writeRaw(help)
         }
         guard
             let subcommand = subcommands.first(where: {
@@ -74,7 +74,7 @@ enum FlotillaBench {
             throw UsageError("flotilla-bench", "unknown command \(word)")
         }
         guard let options = try subcommand.description.parse(Array(words.dropFirst())) else {
-            return Terminal.write(subcommand.description.help)
+            return Terminal.writeRaw(subcommand.description.help)
         }
         try await TerminationSignals.cancelling(
             onSecondSignal: { RunningChildren.killAll() },

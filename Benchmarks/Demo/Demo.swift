@@ -35,7 +35,7 @@ enum Demo {
     }
 
     private static func introduce(orders: Int, path: String) {
-        Terminal.write(
+        Terminal.writeRaw(
             """
             \(Style.bold("Flotilla: workflows that outlive the machines they run on."))
             \(orders) orders (\(path)) go through 5 steps each: \(DemoReport.steps.joined(separator: ", ")).

@@ -5,7 +5,7 @@ enum DemoTable {
     /// How many of a list of faults are named.
     private static let shownFaults = 10
 
-    static func show(_ report: DemoReport) { Terminal.write(text(report)) }
+    static func show(_ report: DemoReport) { Terminal.writeRaw(text(report)) }
 
     static func text(_ report: DemoReport) -> String {
         var table = TextTable(["", ""], rightAligned: [1])

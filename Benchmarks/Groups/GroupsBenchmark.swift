@@ -1,4 +1,3 @@
-import Flotilla
 import FlotillaActors
 import FlotillaIO
 import FlotillaRaft

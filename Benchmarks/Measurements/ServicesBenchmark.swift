@@ -2,6 +2,7 @@ import FlotillaActors
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
+import FlotillaServices
 import FlotillaValues
 
 /// `flotilla-bench services`: the time of a plan, the cost of idle services, and how soon a lost instance is replaced.

@@ -31,7 +31,7 @@ enum FlotillaSimulate {
         signal(SIGPIPE, SIG_IGN)
         do {
             guard let options = try command.parse(Array(CommandLine.arguments.dropFirst())) else {
-                return Terminal.write(command.help)
+                return Terminal.writeRaw(command.help)
             }
             if options.has("worker") { return await Worker.run() }
             let plan = try Plan(options)
@@ -42,10 +42,10 @@ enum FlotillaSimulate {
             var exploration = Exploration(plan)
             guard try exploration.run() else { exit(1) }
         } catch let error as UsageError {
-            Terminal.writeLine("\(error)", to: .error)
+            Style.writeLine("\(error)", to: .error)
             exit(UsageError.exitCode)
         } catch {
-            Terminal.writeLine(Style.red("Failed:") + " \(error)", to: .error)
+            Style.writeLine(Style.red("Failed:") + " \(error)", to: .error)
             exit(1)
         }
     }

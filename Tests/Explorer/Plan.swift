@@ -55,8 +55,8 @@ struct Plan {
 
     func list() {
         for instance in cases {
-            Terminal.writeLine(Style.bold("\(instance.scenario), seed \(instance.seed)"))
-            Terminal.write(Self.schedule(of: instance))
+            Style.writeLine(Style.bold("\(instance.scenario), seed \(instance.seed)"))
+            Terminal.writeRaw(Self.schedule(of: instance))
         }
     }
 
@@ -70,9 +70,9 @@ struct Plan {
         // Before anything asks for it.
         setenv("FLOTILLA_LOG", "debug", 1)
         let instance = ScenarioCase(scenarios[0].name, seed: seeds.lowerBound, load: load, faults: faults)
-        Terminal.writeLine("The faults of \(instance.scenario), seed \(instance.seed):\n" + Self.schedule(of: instance))
+        Style.writeLine("The faults of \(instance.scenario), seed \(instance.seed):\n" + Self.schedule(of: instance))
         let result = try await scenarios[0].run(instance)
-        Terminal.writeLine(
+        Style.writeLine(
             "Passed: \(result.elapsed) of virtual time, \(result.steps) steps, "
                 + "trace hash \(String(result.traceHash, radix: 16))")
     }

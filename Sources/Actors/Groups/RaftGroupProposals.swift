@@ -183,7 +183,9 @@ extension RaftGroup {
                 case .forwarded:
                     item.appendedIn = nil
                     // A leader that cannot commit would append it each time.
-                    item.retryAt = now.advanced(by: settings.proposalRetryInterval * (1 << min(item.sendings, 4)))
+                    let first = settings.proposalRetryInterval
+                    item.retryAt = now.advanced(
+                        by: Backoff.delay(from: first, after: Int(item.sendings), upTo: first * 16))
                     item.sendings += 1
                 case .refused:
                     // Sent when a leader is known, or at the next tick.

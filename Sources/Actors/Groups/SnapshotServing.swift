@@ -21,7 +21,7 @@ struct SnapshotQueue {
     private var reading: Set<Item> = []
     /// Nodes whose connection has enough to send for now.
     var blocked: Set<NodeID> = []
-    var bucket: TokenBucket?
+    var limiter: RateLimiter?
     var timer: TimerToken?
     /// The loop is to come back when it has looked at its sockets.
     var isTurnScheduled = false
@@ -35,9 +35,7 @@ struct SnapshotQueue {
     private static let burst: Duration = .milliseconds(4)
 
     init(bytesPerSecond: Int?, now: MonotonicTime) {
-        bucket = bytesPerSecond.map { rate in
-            TokenBucket(rate: rate, burst: max(Int(Double(rate) * (Self.burst / .seconds(1))), 1), now: now)
-        }
+        limiter = bytesPerSecond.map { RateLimiter(rate: Double($0), burst: Self.burst, now: now) }
     }
 
     mutating func add(_ item: Item) {
@@ -76,7 +74,7 @@ struct SnapshotQueue {
         guard let position = chunks.firstIndex(where: { $0.item == item }) else { return }
         chunks[position].pieces.removeFirst()
         if chunks[position].pieces.isEmpty { chunks.remove(at: position) }
-        bucket?.spend(piece.bytes.count, now: now)
+        limiter?.take(piece.bytes.count, at: now)
     }
 
     mutating func forget(_ node: NodeID) {
@@ -116,8 +114,8 @@ extension GroupScheduler {
         guard serving.timer == nil, !serving.isTurnScheduled else { return }
         var sent = 0
         while let (item, piece) = serving.nextPiece {
-            if let delay = serving.bucket?.delay(now: loop.now) {
-                serving.timer = loop.schedule(at: loop.now.advanced(by: delay)) { [weak self] in
+            if let next = serving.limiter?.next, next > loop.now {
+                serving.timer = loop.schedule(at: next) { [weak self] in
                     self?.assumeOnLoop { scheduler in
                         scheduler.serving.timer = nil
                         scheduler.serveSnapshots()

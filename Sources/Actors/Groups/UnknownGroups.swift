@@ -21,7 +21,7 @@ struct UnknownGroupBackoff {
     private static let delayMax: Duration = .seconds(64)
 
     init(after previous: UnknownGroupBackoff?, now: MonotonicTime) {
-        delay = min((previous?.delay ?? Self.delayMin / 2) * 2, Self.delayMax)
+        delay = previous.map { Backoff.delay(from: $0.delay, after: 1, upTo: Self.delayMax) } ?? Self.delayMin
         until = now.advanced(by: min(delay, Self.silenceMax))
         wakesAt = now.advanced(by: delay)
     }

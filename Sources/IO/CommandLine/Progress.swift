@@ -22,7 +22,7 @@ package final class Progress: Sendable {
         state.withLock { state in
             let clear = state.hasLiveLine ? "\r\u{1B}[2K" : ""
             state.hasLiveLine = false
-            Terminal.write(clear + text + "\n", to: stream)
+            Terminal.writeRaw(clear + text + "\n", to: stream)
         }
     }
 
@@ -43,19 +43,19 @@ package final class Progress: Sendable {
                 guard text != state.lastText || !state.hasLiveLine else { return }
                 state.lastText = String(text)
                 state.hasLiveLine = true
-                return Terminal.write("\r\u{1B}[2K" + text, to: stream)
+                return Terminal.writeRaw("\r\u{1B}[2K" + text, to: stream)
             }
             let now = ContinuousClock.now
             if let last = state.lastPlain, now - last < Self.plainInterval { return }
             state.lastPlain = now
-            Terminal.writeLine("          " + text(), to: stream)
+            Terminal.writeRaw("          " + text() + "\n", to: stream)
         }
     }
 
     /// Removes the changing line.
     package func clear() {
         state.withLock { state in
-            if state.hasLiveLine { Terminal.write("\r\u{1B}[2K", to: stream) }
+            if state.hasLiveLine { Terminal.writeRaw("\r\u{1B}[2K", to: stream) }
             state.hasLiveLine = false
         }
     }
@@ -68,7 +68,10 @@ package enum Style {
     package static func dim(_ text: String) -> String { wrap(text, "2") }
     package static func red(_ text: String) -> String { wrap(text, "31") }
     package static func green(_ text: String) -> String { wrap(text, "32") }
-    package static func yellow(_ text: String) -> String { wrap(text, "33") }
+    /// Writes a line that may have colors, and has no text from outside.
+    package static func writeLine(_ line: String, to stream: Terminal.Stream = .output) {
+        Terminal.writeRaw(line + "\n", to: stream)
+    }
     private static func wrap(_ text: String, _ code: String) -> String {
         isOn ? "\u{1B}[\(code)m\(text)\u{1B}[0m" : text
     }

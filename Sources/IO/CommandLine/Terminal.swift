@@ -34,8 +34,13 @@ package enum Terminal {
         return Int(size.ws_col)
     }
 
-    /// Writes all of `text`; what the reader no longer takes is dropped.
+    /// Writes text with its control characters escaped, since any part of it may come from outside.
     package static func write(_ text: String, to stream: Stream = .output) {
+        writeRaw(text.escapedForTerminals, to: stream)
+    }
+
+    /// Writes this program's own text, which may have colors. What the reader no longer takes is dropped.
+    package static func writeRaw(_ text: String, to stream: Stream = .output) {
         var text = text
         text.withUTF8 { buffer in
             var written = 0

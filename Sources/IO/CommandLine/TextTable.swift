@@ -13,7 +13,7 @@ package struct TextTable {
     package mutating func add(_ row: [String]) {
         precondition(
             row.count == header.count, "\(row.count) cells for \(header.count) columns: \(row)")
-        rows.append(row)
+        rows.append(row.map(\.printable))
     }
 
     /// Lines with two spaces between the columns and none at the end.

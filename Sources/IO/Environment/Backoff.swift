@@ -14,6 +14,18 @@ public struct Backoff: Sendable {
     /// For what is no member of the fleet, and may be away for longer.
     package init(upTo limit: Duration) { self.limit = limit }
 
+    /// The delay after `count` increases, without jitter.
+    package static func delay(from first: Duration, factor: Double = 2, after count: Int, upTo limit: Duration)
+        -> Duration
+    {
+        var (delay, left) = (first, count)
+        while left > 0, delay > .zero, delay < limit, factor > 1 {
+            delay = factor < limit / delay ? delay * factor : limit
+            left -= 1
+        }
+        return min(delay, limit)
+    }
+
     /// The next delay.
     public mutating func next(using generator: inout some RandomNumberGenerator) -> Duration {
         let whole = delay

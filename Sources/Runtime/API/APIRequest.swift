@@ -1,5 +1,5 @@
 package import FlotillaIO
-package import FlotillaRaft
+import FlotillaRaft
 package import FlotillaRuns
 package import FlotillaValues
 
@@ -54,16 +54,6 @@ extension HTTPRequest {
         }
     }
 
-    /// - Throws: 400, naming the first parameter that the route does not know: a misspelt filter must not list all.
-    package func allowQuery(_ names: String...) throws(Problem) { try allowQuery(names) }
-
-    package func allowQuery(_ names: [String]) throws(Problem) {
-        guard let unknown = query.map(\.name).filter({ !names.contains($0) }).min() else { return }
-        let known =
-            names.isEmpty ? "this path has no parameters" : "valid parameters: " + names.joined(separator: ", ")
-        throw .badRequest("unknown query parameter \(unknown); \(known)")
-    }
-
     /// Which workflows are meant: "attribute" may stand there more than once.
     package func filter() throws(Problem) -> WorkflowFilter {
         var filter = WorkflowFilter(type: text("type"))
@@ -101,14 +91,10 @@ extension HTTPRequest {
         return time.nanoseconds
     }
 
-    /// The same where the body may be left out.
-    package func optionalObject(allowing names: Set<String>) throws(Problem) -> JSONObject {
-        body.isEmpty ? JSONObject(documents: [:]) : try object(allowing: names)
-    }
-
-    /// The body as a JSON object with none but the members named.
+    /// The body as a JSON object. A member that is null counts as missing, unless it may be any JSON value.
+    /// - Parameter schema: the allowed members; nil allows any.
     /// - Throws: 400, naming what is wrong.
-    package func object(allowing names: Set<String>) throws(Problem) -> JSONObject {
+    package func object(_ schema: [String: Schema]?) throws(Problem) -> JSONObject {
         if let encoding = list("content-encoding"), encoding.lowercased() != "identity" {
             throw .unsupportedMedia("the body is encoded with \(encoding); send it without a content encoding")
         }
@@ -129,108 +115,34 @@ extension HTTPRequest {
         guard let members else { throw .badRequest("the body is not a JSON object") }
         var documents: [String: JSONText] = [:]
         for (name, document) in members {
-            guard names.contains(name) else {
-                throw .badRequest("unknown member \(name); valid members: \(names.sorted().joined(separator: ", "))")
+            if let schema, schema[name] == nil {
+                let known = schema.keys.sorted().joined(separator: ", ")
+                throw .badRequest("unknown member \(name); valid members: \(known)")
             }
             guard documents.updateValue(document, forKey: name) == nil else {
                 throw .badRequest("\(name) appears twice in the body")
             }
         }
-        return JSONObject(documents: documents)
-    }
-}
-
-/// The members of a JSON object; a member that is null counts as missing.
-package struct JSONObject: Sendable {
-    package let documents: [String: JSONText]
-
-    package var values: [String: JSONValue] { documents.compactMapValues { try? JSONValue(parsing: $0.bytes) } }
-
-    package subscript(name: String) -> JSONValue? { documents[name].flatMap { try? JSONValue(parsing: $0.bytes) } }
-
-    /// A member for code that keeps numbers as a `Double`.
-    /// - Throws: 400 where that would change one.
-    package func value(_ name: String) throws(Problem) -> JSONValue {
-        do throws(JSONError) {
-            return try (documents[name] ?? .null).value
-        } catch {
-            throw .badRequest("\(name): \(error.message)")
+        let object = JSONObject(documents: documents.filter { $0.value != .null || schema?[$0.key] ?? .any == .any })
+        if case .newRunID? = schema?["id"], let id = try object.string("id") {
+            do { try InternalID.checkNew(id) } catch { throw Problem(describing: error) }
         }
-    }
-
-    package func string(_ name: String) throws(Problem) -> String? {
-        switch self[name] {
-        case nil, .null?: return nil
-        case .string(let text)?: return text
-        case _?: throw .badRequest("\(name) is not a string")
-        }
-    }
-
-    /// An object of strings; nil where the member is missing.
-    package func texts(_ name: String) throws(Problem) -> [String: String]? {
-        let value = try self.value(name)
-        guard value != .null else { return nil }
-        guard case .object(let object) = value else {
-            throw .badRequest("\(name) is not an object of strings, such as {\"customer\": \"acme\"}")
-        }
-        var texts: [String: String] = [:]
-        for (key, value) in object {
-            guard case .string(let text) = value else { throw .badRequest("\(key) in \(name) is not a string") }
-            texts[key] = text
-        }
-        return texts
-    }
-
-    /// Nodes by their numbers; nil where the member is missing.
-    package func nodes(_ name: String) throws(Problem) -> [NodeID]? {
-        guard let value = self[name], value != .null else { return nil }
-        guard case .array(let elements) = value else {
-            throw .badRequest("\(name) is not a list of node IDs, such as [1, 2, 3]")
-        }
-        var nodes: [NodeID] = []
-        for element in elements {
-            guard case .integer(let number) = element, number > 0 else {
-                throw .badRequest("\(name) contains \(element.cell), which is not a node ID; IDs are positive integers")
-            }
-            nodes.append(NodeID(UInt64(number)))
-        }
-        return nodes
-    }
-
-    /// - Throws: 400 also for what is not a whole number from 1 on.
-    package func number(_ name: String) throws(Problem) -> UInt64? {
-        switch self[name] {
-        case nil, .null?: return nil
-        case .integer(let number)? where number >= 1: return UInt64(number)
-        case _?: throw .badRequest("\(name) must be a positive integer")
-        }
-    }
-
-    /// - Throws: 400 also for what is not a number from 1 to the type's largest.
-    package func version(_ name: String) throws(Problem) -> UInt32? {
-        switch self[name] {
-        case nil, .null?: return nil
-        case .integer(let number)? where number >= 1 && number <= Int64(UInt32.max):
-            return UInt32(number)
-        case _?: throw .badRequest("\(name) must be an integer from 1 to \(UInt32.max)")
-        }
-    }
-}
-
-extension JSONObject {
-    /// How moments may be written, for messages.
-    package static let momentForms = "2026-11-22T08:00:00Z, 2026-11-22T09:00+01:00 or 2026-11-22"
-
-    /// - Throws: 400 unless the member is a moment.
-    package func moment(_ name: String) throws(Problem) -> Int64 {
-        guard let text = try string(name), let time = WallTime(rfc3339: text) else {
-            throw .badRequest("\(name) is not a timestamp; use \(Self.momentForms)")
-        }
-        return time.nanoseconds
+        return object
     }
 }
 
 extension HTTPResponse {
+    package static let done = HTTPResponse(status: 204)
+
+    package func with(_ header: String, _ value: String) -> HTTPResponse {
+        HTTPResponse(status: status, headers: headers + [(header, value)], body: body)
+    }
+
+    /// The same response with the `Location` of a resource.
+    package func located(_ collection: String, _ name: String) -> HTTPResponse {
+        with("Location", collection + "/" + PercentEncoding.encode(name))
+    }
+
     package static func json(_ value: JSONValue, status: Int = 200) -> HTTPResponse {
         json(value.canonicalBytes, status: status)
     }

@@ -8,14 +8,16 @@ package import FlotillaWorkflows
 /// What the HTTP interface asks of a node. Every one of them may be asked of any node.
 package protocol NodeOperations: Sendable {
     var id: NodeID { get }
+
+    /// The running feature that has a type or conforms to a protocol. Waits until the node has started.
+    func feature<Operations>(_ type: Operations.Type) async throws -> Operations
+    func addFeatureMetrics(to page: inout MetricsPage) async throws
     /// - Returns: the run, and whether this call started it.
     func startWorkflow(
         _ start: WorkflowStart, id: String?, namespace: String
     ) async throws -> (info: WorkflowInfo, isNew: Bool)
     /// - Returns: nil if there is no such run.
     func describeWorkflow(_ id: String, namespace: String) async throws -> WorkflowDescription?
-    /// The tasks of a run that wait for a worker; none if its owner does not answer.
-    func queuedTasks(of run: WorkflowInfo, limit: Int) async throws -> [QueuedTasks]
     /// - Returns: nil if there is no such run.
     func listCheckpoints(
         _ key: String, of id: String, namespace: String, from start: UInt64, limit: Int

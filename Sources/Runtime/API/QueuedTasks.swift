@@ -1,3 +1,5 @@
+import FlotillaIO
+package import FlotillaRuns
 import FlotillaValues
 
 /// Tasks of one step of a run that no worker has taken yet. Only the run's owner knows them.
@@ -23,4 +25,9 @@ package struct QueuedTasks: Codable, Hashable, Sendable {
         return ("\(subject) for a worker of queue '\(queue)'" + (hasWorkers == false ? ", which has no workers" : ""))
             .printable
     }
+}
+
+package protocol QueuedTaskSource: Sendable {
+    /// The tasks of a run that wait for a worker; none if its owner does not answer.
+    func queuedTasks(of run: WorkflowInfo, limit: Int) async -> [QueuedTasks]
 }

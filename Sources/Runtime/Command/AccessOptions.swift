@@ -1,20 +1,34 @@
+import FlotillaAPI
 import FlotillaIO
 import FlotillaNode
 
 /// The options of `flotilla node run` about who may ask, and who did.
 enum AccessOptions {
+    static let allowHost = CommandDescription.Option.value(
+        "allow-host", "NAME,...", "host names that HTTP requests may use, beside localhost and IP addresses")
+
     static let options: [CommandDescription.Option] = [
         .value(
             "audit-log", "FILE",
             "log denied requests and operators' changes to this file, as JSON lines (default: none)"),
+        allowHost,
         .flag("open-metrics", "serve /metrics without authentication"),
         .value("jwks", "FILE", "accept JSON Web Tokens (JWT) signed by the keys in this JWK Set"),
         .value("issuer", "URL", "with --jwks: the required issuer (iss claim)"),
         .value("audience", "NAME", "with --jwks: the required audience (aud claim)"),
-        .value("role-claim", "NAME", "with --jwks: the claim that contains the role (default: role)"),
+        .value(
+            "role-claim", "NAME",
+            "with --jwks: the claim that contains the role, such as realm_access.roles (default: role)"),
     ].under("Authentication and audit")
 
+    static func hosts(_ options: ParsedOptions) throws(UsageError) -> [String] {
+        let hosts = (options.string("allow-host") ?? "").split { $0 == "," || $0 == " " }.map(String.init)
+        if let problem = BrowserGuard.problem(with: hosts) { throw options.fail("--allow-host: \(problem)") }
+        return hosts
+    }
+
     static func apply(_ options: ParsedOptions, to configuration: inout NodeConfiguration) throws(UsageError) {
+        configuration.allowedHosts = try hosts(options)
         configuration.auditLog = options.string("audit-log")
         configuration.showsMetrics = options.has("open-metrics")
         guard let keys = options.string("jwks") else {

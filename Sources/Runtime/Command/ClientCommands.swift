@@ -1,6 +1,7 @@
 import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaNode
 import FlotillaValues
 
 /// The commands that ask a node over HTTP.

@@ -1,6 +1,8 @@
 import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaServices
+import FlotillaTasks
 import FlotillaWorkflows
 
 /// All commands of the tool. Help, suggestions, shell completion and the reference pages are derived from it.

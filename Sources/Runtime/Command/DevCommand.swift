@@ -1,7 +1,9 @@
 import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaJobs
 import FlotillaNode
+import FlotillaServices
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -21,7 +23,7 @@ enum DevCommand {
             .value("data", "DIR", "data directory (default: \(directory))"),
             .flag("memory", "keep all data in memory; it is lost when the node stops"),
             .value("log-level", "LEVEL", "trace, debug, info, notice, warning, error or critical (default: notice)"),
-        ] + JobOptions.options.filter { $0.name == "jobs-allow" })
+        ] + JobSettings.options.filter { $0.name == "jobs-allow" })
 
     static func subcommand(
         workflows: [any RegisterableWorkflow], services: [FleetService], sample: String?

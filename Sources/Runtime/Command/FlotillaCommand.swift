@@ -1,6 +1,7 @@
 import FlotillaAPI
-public import FlotillaFeatures
+import FlotillaFeatures
 import FlotillaIO
+public import FlotillaServices
 import FlotillaValues
 public import FlotillaWorkflows
 import Glibc

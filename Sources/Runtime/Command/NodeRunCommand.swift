@@ -4,6 +4,7 @@ import FlotillaFeatures
 import FlotillaFleet
 import FlotillaIO
 import FlotillaNode
+import FlotillaServices
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -58,11 +59,6 @@ enum NodeRunCommand {
             ).under("Execution"),
             .value("labels", "KEY=VALUE,...", "labels of this node, such as zone=b").under("Fleet membership").alias(
                 "label"),
-            .flag(
-                "programs",
-                "allow services that run programs; anybody who may apply blueprints can then run any command with "
-                    + "this node's privileges"
-            ).under("Execution"),
             .value(
                 "certs", "DIR",
                 "enable mTLS with the certificates that 'flotilla certs' created for this node (default: none)"
@@ -85,7 +81,7 @@ enum NodeRunCommand {
             ).under("Observability"),
             NodeSettings.option,
         ] + AccessOptions.options + PayloadOptions.options + AdmissionOptions.options
-            + RetentionOptions.options + JobOptions.options
+            + RetentionOptions.options + Feature.settings.flatMap { $0.options }
             + PolicyCommands.options.under("Placement policy (only with --bootstrap)"))
 
     static func subcommand(workflows: [any RegisterableWorkflow], services: [FleetService]) -> Subcommand {
@@ -144,8 +140,7 @@ enum NodeRunCommand {
             (configuration.limits.inputBytesMax, configuration.limits.resultBytesMax) = (Int(most), Int(most))
         }
         configuration.admission = try AdmissionOptions.limits(options)
-        configuration.jobs = try JobOptions.settings(options)
-        configuration.runsPrograms = options.has("programs")
+        for type in Feature.settings { try configuration.features.apply(options, to: type) }
         try RetentionOptions.apply(options, to: &configuration)
         if let payloadFileLimit { configuration.payloadFileLimit = Int(payloadFileLimit) }
         configuration.advertise = options.string("advertise")
@@ -281,7 +276,7 @@ enum NodeRunCommand {
         }
         for warning in warnings {
             let isColored = Terminal.usesColor(.error)
-            Terminal.writeLine(
+            Style.writeLine(
                 isColored ? "\u{1B}[1;33m\(warning)\u{1B}[0m" : LogLines.remark(warning, level: .warning), to: .error)
         }
     }

@@ -33,6 +33,7 @@ enum ProxyCommands {
                 "directory with the ca.crt that signed the shards' certificates, and the proxy's certificate from "
                     + "'flotilla certs create-proxy' (default: the system's CAs, and plain HTTP)"),
             .flag("insecure", "listen beyond loopback without a certificate; tokens then travel unencrypted"),
+            AccessOptions.allowHost,
             .value(
                 "log-level", "LEVEL", "trace, debug, info, notice, warning, error or critical (default: info)"),
         ])
@@ -41,7 +42,7 @@ enum ProxyCommands {
     static func configuration(_ options: ParsedOptions) throws(UsageError) -> ProxyConfiguration {
         guard var listen = options.string("listen") else { throw options.fail("--listen is missing") }
         if listen.hasPrefix(":") { listen = "0.0.0.0" + listen }
-        var configuration = ProxyConfiguration(listen: listen, shards: [])
+        var configuration = ProxyConfiguration(listen: listen, shards: [], table: .all)
         try addShards(options, to: &configuration)
         if let text = options.string("probe-every") {
             guard let interval = DurationText.parse(text), interval >= .milliseconds(100) else {
@@ -56,6 +57,9 @@ enum ProxyCommands {
         }
         configuration.logger = LogLines.logger(level: level)
         try addCertificates(options, to: &configuration)
+        configuration.browsers = BrowserGuard(
+            hosts: try AccessOptions.hosts(options),
+            isLoopbackOnly: configuration.certificate == nil && !options.has("insecure"))
         guard configuration.certificate != nil || options.has("insecure") || NodeConfiguration.isLoopback(listen) else {
             throw options.fail(
                 "--listen \(listen) can be reached from other machines, and without TLS tokens and data travel "

@@ -1,6 +1,7 @@
 import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaTasks
 import FlotillaValues
 import FlotillaWorkflows
 

@@ -1,44 +1,119 @@
 package import FlotillaAPI
+package import FlotillaFleet
+package import FlotillaIO
+package import FlotillaRaft
+package import FlotillaRouting
+import FlotillaValues
 package import FlotillaWorkflows
 
-/// Something that stands on workflows as a user's own code does, and has a face of its own: a folder beside this file, and a
-/// line in each of the two lists here.
+/// Something that is built on workflows and has its own interface. The node knows it only by its line in `Feature.all`.
 package struct Feature: Sendable {
-    /// The workflows that every node can run for the feature.
-    package var workflows: @Sendable (FeatureParts) -> [any RegisterableWorkflow] = { _ in [] }
-    /// Answers over HTTP; nil for paths that are not the feature's.
-    package var routes: @Sendable (_ node: any FeatureOperations, _ path: [String]) -> [HTTPAPI.Route]?
-    /// Who may ask what of the routes; what is not named here is for administrators.
-    package var access: [AccessRule] = []
-    package var commands: [Subcommand]
-    /// What it adds to a node's metrics.
-    package var figures: @Sendable (_ node: any FeatureOperations, inout MetricsPage) async throws -> Void = { _, _ in }
+    /// The workflows that every node runs for the feature.
+    package let workflows: [any RegisterableWorkflow]
+    package let routes: [Route]
+    package let commands: [Subcommand]
+    package let settings: (any FeatureSetting.Type)?
+    /// Creates what the feature runs on a node; nil if its workflows are all that it needs.
+    package let start: (@Sendable (FeatureContext) throws -> any RunningFeature)?
 
-    package static let all = [schedules, objects, jobs, tasks, graphs, services, dashboard]
-}
-
-/// What a node gives to the workflows of its features.
-package struct FeatureParts: Sendable {
-    package var deliveries: DeliveryDesk
-
-    package init(deliveries: DeliveryDesk) { self.deliveries = deliveries }
-}
-
-/// The requests that the features' routes make of a node.
-package protocol FeatureOperations: ScheduleOperations, ObjectOperations, JobOperations,
-    TaskOperations, GraphOperations, ServiceOperations
-{}
-
-extension HTTPAPI {
-    /// All that a node answers over HTTP.
-    package init(node: any NodeOperations & FeatureOperations, access: AccessControl? = nil) {
-        self.init(
-            node: node, features: Feature.all.map { feature in { feature.routes(node, $0) } },
-            figures: Feature.all.map { feature in { try await feature.figures(node, &$0) } }, access: access)
+    package init(
+        workflows: [any RegisterableWorkflow] = [], routes: [Route], commands: [Subcommand] = [],
+        settings: (any FeatureSetting.Type)? = nil,
+        start: (@Sendable (FeatureContext) throws -> any RunningFeature)? = nil
+    ) {
+        (self.workflows, self.routes, self.commands) = (workflows, routes, commands)
+        (self.settings, self.start) = (settings, start)
     }
 }
 
-extension AccessTable {
-    /// All that a node answers.
-    package static let all = AccessTable(features: Feature.all.flatMap { $0.access })
+/// What a node gives to its features.
+package struct FeatureContext: Sendable {
+    /// Also leads to the node's core, engines and directory.
+    package let router: WorkflowRouter
+    package let settings: FeatureSettings
+    package let logger: FlotillaLogger
+    /// Where peers connect.
+    package let address: String
+    /// A node that is silent for longer counts as lost.
+    package let failureTimeout: Duration
+    /// Nil if the environment cannot send HTTP requests.
+    package let sender: (any HTTPSender)?
+    /// Thousandths of a CPU, and bytes; zero if unknown.
+    package let capacity: (processors: Int, memory: UInt64)
+
+    package init(
+        router: WorkflowRouter, settings: FeatureSettings, logger: FlotillaLogger, address: String,
+        failureTimeout: Duration, sender: (any HTTPSender)?, capacity: (processors: Int, memory: UInt64)
+    ) {
+        (self.router, self.settings, self.logger, self.address) = (router, settings, logger, address)
+        (self.failureTimeout, self.sender, self.capacity) = (failureTimeout, sender, capacity)
+    }
+}
+
+/// A feature on a node that has started. Routes find it by `NodeOperations.feature`.
+package protocol RunningFeature: Sendable {
+    /// The requests of other nodes that it answers.
+    var answers: [NodeAnswer] { get }
+    /// For the node's status.
+    var warnings: [String] { get }
+    /// Whether it runs nothing that a hold of the fleet waits for.
+    var isIdle: Bool { get }
+
+    /// Its background work, until the task is cancelled.
+    func run() async
+    /// Hands its work over when the node shuts down. The task is cancelled already.
+    func stop(until deadline: MonotonicTime) async
+    /// Called on the loop.
+    func tick()
+    /// Called on the loop.
+    func managementDidChange(_ change: ManagementChange)
+    func addMetrics(to page: inout MetricsPage) async
+    /// - Parameter nodes: those that have just answered.
+    func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async
+}
+
+extension RunningFeature {
+    package var warnings: [String] { [] }
+    package var isIdle: Bool { true }
+    package func run() async {}
+    package func stop(until deadline: MonotonicTime) async {}
+    package func tick() {}
+    package func managementDidChange(_ change: ManagementChange) {}
+    package func addMetrics(to page: inout MetricsPage) async {}
+    package func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {}
+}
+
+/// The settings of one feature.
+package protocol FeatureSetting: Sendable {
+    /// Of `flotilla node run`.
+    static var options: [CommandDescription.Option] { get }
+    /// What is wrong with the settings; nil if nothing is.
+    var problem: String? { get }
+
+    init()
+    mutating func apply(_ options: ParsedOptions) throws(UsageError)
+    /// Adds the limits of the feature's workflows.
+    func limit(_ admission: inout AdmissionLimits)
+}
+
+/// The settings of all features, by type.
+package struct FeatureSettings: Sendable {
+    private var values: [ObjectIdentifier: any FeatureSetting] = [:]
+
+    package init() {}
+
+    package subscript<Setting: FeatureSetting>(type: Setting.Type) -> Setting {
+        get { values[ObjectIdentifier(type)] as? Setting ?? Setting() }
+        set { values[ObjectIdentifier(type)] = newValue }
+    }
+
+    package func value(of type: any FeatureSetting.Type) -> any FeatureSetting {
+        values[ObjectIdentifier(type)] ?? type.init()
+    }
+
+    package mutating func apply(_ options: ParsedOptions, to type: any FeatureSetting.Type) throws(UsageError) {
+        var value = value(of: type)
+        try value.apply(options)
+        values[ObjectIdentifier(type)] = value
+    }
 }

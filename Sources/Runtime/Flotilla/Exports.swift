@@ -4,8 +4,11 @@
 @_exported public import FlotillaCommands
 @_exported public import FlotillaFeatures
 @_exported public import FlotillaFleet
+@_exported public import FlotillaJobs
 @_exported public import FlotillaNode
 @_exported public import FlotillaRuns
+@_exported public import FlotillaServices
+@_exported public import FlotillaTasks
 @_exported public import FlotillaValues
 @_exported public import FlotillaWorkflows
 

@@ -105,6 +105,7 @@ final class ClientService: Sendable {
             guard !start.id.isEmpty else {
                 throw WorkflowError(.invalidName, "a client's start request must include a workflow ID")
             }
+            try InternalID.checkNew(start.id)
             let wanted = WorkflowStart(
                 start.type, version: start.version, input: try canonical(start.input), attributes: start.attributes)
             try wanted.checkIsForUsers()

@@ -1,4 +1,5 @@
 import FlotillaActors
+import FlotillaFeatures
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
@@ -32,14 +33,10 @@ final class GroupMachines: Sendable {
     /// Groups led here that are to add a member.
     let confirmations = ConfirmationQuestions()
 
-    /// Rings when the services that the fleet runs have changed, or which nodes there are.
-    let serviceChanges = Bell()
-
+    /// They hear of changes of the management state while the node runs.
+    let features = Lock<[any RunningFeature]>([])
     /// Rings when groups are to confirm that a node has left them.
     let departures = Bell()
-
-    /// Rings when management says something else of services, or of the nodes that run them.
-    let serviceAttention = Bell()
 
     /// Rings when `isHeld` may have changed.
     let holdChanges = Bell()
@@ -92,14 +89,13 @@ final class GroupMachines: Sendable {
                     "the fleet uses feature level \(view.featureLevel), and this binary supports \(level.supported): "
                         + "start the node with a newer one"))
         }
-        if change.hasServices || change.isStructural { serviceChanges.ring() }
+        for feature in features.withLock({ $0 }) { feature.managementDidChange(change) }
         let tokenOffset = membership.withLock { known in
             if let me = known.identity, view.nodes[me.node]?.instance == me.instance { known.isRegistered = true }
             return known.identity?.tokenOffset ?? 0
         }
         if change.isStructural { holdChanges.ring() }
         guard let core = core.value else { return }
-        if change.hasServices || change.hasNodes { serviceAttention.ring() }
         guard change.isStructural else { return runsDidChange(in: change.reported, view) }
         if change.hasNodes {
             // The nodes that a rescue has abandoned are never dialed.

@@ -1,8 +1,10 @@
 import FlotillaAPI
 import FlotillaActors
-public import FlotillaFeatures
+import FlotillaFeatures
 import FlotillaIO
+import FlotillaJobs
 public import FlotillaRaft
+public import FlotillaServices
 import FlotillaValues
 public import FlotillaWorkflows
 
@@ -15,7 +17,6 @@ public final class Node: Sendable {
     public let configuration: NodeConfiguration
     private let givenEnvironment: NodeEnvironment?
     let workflows: [any RegisterableWorkflow]
-    private let registeredServices: [FleetService]
     let access: NodeAccess
     let logger: FlotillaLogger
     private let phase = Lock(Phase.new)
@@ -51,9 +52,10 @@ public final class Node: Sendable {
         _ configuration: NodeConfiguration, workflows: [any RegisterableWorkflow], services: [FleetService],
         environment: NodeEnvironment? = nil
     ) {
+        var configuration = configuration
+        configuration.features[ServiceSettings.self].registered = services
         self.configuration = configuration
         self.workflows = workflows
-        registeredServices = services
         givenEnvironment = environment
         access = NodeAccess(configuration)
         logger = configuration.logger
@@ -113,7 +115,7 @@ public final class Node: Sendable {
         // Before the data is read, which may take long.
         let http = try await HTTPFront.start(
             on: address, loop: environment.loop, tls: security?.http,
-            api: HTTPAPI(node: self, access: access.control))
+            api: HTTPAPI(node: self, table: .all, access: access.control))
         do {
             try await serve(environment, security, http)
         } catch {
@@ -128,11 +130,8 @@ public final class Node: Sendable {
         var start = NodeStart(
             configuration: configuration, environment: environment, store: store, security: security)
         do {
-            let deliveries = DeliveryDesk(configuration, environment)
-            let features = Feature.all.flatMap { $0.workflows(FeatureParts(deliveries: deliveries)) }
             let services = try await start.run(
-                workflows: workflows + features, services: registeredServices, deliveries: deliveries,
-                httpAddress: http?.address, access: access)
+                workflows: workflows + Feature.all.flatMap(\.workflows), httpAddress: http?.address, access: access)
             started.succeed(services)
             http?.open()
             do {

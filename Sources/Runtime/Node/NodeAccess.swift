@@ -16,11 +16,16 @@ final class NodeAccess: Sendable {
     /// Everybody may do everything on a node without certificates.
     init(_ configuration: NodeConfiguration) {
         known = KnownTokens(node: configuration.id.rawValue, hearing: hearing)
-        var control = AccessControl(table: .all, directory: configuration.certificates.map { [known] _ in known })
+        var control = AccessControl(directory: configuration.certificates.map { [known] _ in known })
         control.trustsUnnamed = configuration.certificates?.acceptsPlain ?? false
+        control.browsers = BrowserGuard(
+            hosts: configuration.allowedHosts,
+            isLoopbackOnly: configuration.certificates == nil && !configuration.allowsInsecureListening)
         control.showsMetrics = configuration.showsMetrics
         control.issuer = configuration.tokenIssuer.map {
-            OutsideIssuer(keysFile: $0.keys, issuer: $0.name, audience: $0.audience, roleClaim: $0.roleClaim)
+            OutsideIssuer(
+                keysFile: $0.keys, issuer: $0.name, audience: $0.audience, roleClaim: $0.roleClaim,
+                logger: configuration.logger)
         }
         control.audit = configuration.auditLog.map { path in
             AuditLog(

@@ -172,7 +172,7 @@ extension NodeServices {
 
     /// Asks the members of clusters, each node once.
     func view(_ state: ManagementState, asking clusters: [ExecutionCluster]) async -> FleetView {
-        var view = FleetView(state: state, observation: await observe(state))
+        var view = FleetView(state: state, observation: await core.observe(state))
         view.management = try? await managementGroup.membership()
         var questions: [NodeID: [GroupID]] = [:]
         for cluster in clusters {

@@ -1,5 +1,5 @@
 public import FlotillaActors
-public import FlotillaFeatures
+package import FlotillaFeatures
 public import FlotillaFleet
 public import FlotillaIO
 public import FlotillaRaft
@@ -73,6 +73,11 @@ public struct NodeConfiguration: Sendable {
     /// Whether the node may listen on a non-loopback address without `certificates`. Anyone who can reach such a node
     /// has full control of it.
     public var allowsInsecureListening = false
+    /// The host names by which the HTTP API is reached, beside localhost and IP addresses.
+    ///
+    /// A node that has no `certificates` and listens on loopback refuses other names, which prevents DNS rebinding.
+    /// Any other node does so if this list is not empty.
+    public var allowedHosts: [String] = []
     /// How long a node can be unreachable before its runs fail over to other nodes.
     public var executorFailureTimeout: Duration = .seconds(1)
     /// How long a stopping node tries to hand over leadership and workflows before it stops anyway.
@@ -81,12 +86,7 @@ public struct NodeConfiguration: Sendable {
     public var limits = WorkflowLimits()
     /// The admission control limits, above which this node rejects starts and messages.
     public var admission = AdmissionLimits()
-    /// The concurrency limits, rate limits and allowed destinations of the jobs that this node delivers.
-    public var jobs = JobSettings()
-    /// Whether the node runs the external programs that service blueprints name.
-    ///
-    /// Anyone who can change a blueprint can then run any program on this machine, with the privileges of this process.
-    public var runsPrograms = false
+    package var features = FeatureSettings()
     /// The encoding of inputs, results and messages: plain JSON, compressed or encrypted.
     ///
     /// All nodes need the same keys. You can change the encoding between restarts. See `PayloadCoding`.
@@ -201,7 +201,9 @@ public struct NodeConfiguration: Sendable {
             }
         }
         if let problem = retentionPolicy.problem { throw NodeError(.invalidConfiguration, problem) }
-        if let problem = jobs.problem { throw NodeError(.invalidConfiguration, problem) }
+        for type in Feature.settings {
+            if let problem = features.value(of: type).problem { throw NodeError(.invalidConfiguration, problem) }
+        }
         if let problem = admission.problem { throw NodeError(.invalidConfiguration, problem) }
         for (key, value) in labels where !(1...128).contains(key.utf8.count) || value.utf8.count > 256 {
             throw NodeError(

@@ -12,8 +12,7 @@ extension Node {
         let running = try await running()
         let start = running.core.loop.now
         if let last = running.lastFacts.withLock({ $0 }), last.time.duration(to: start) < maxAge { return last.facts }
-        var facts = await running.gatherFacts()
-        for service in try await services.status() { facts.serviceProblems[service.name] = service.problem }
+        let facts = await running.gatherFacts()
         // A cancelled request has gathered nothing, which would look like a lost majority.
         try Task.checkCancellation()
         running.lastFacts.withLock { [facts] in $0 = (start, facts) }
@@ -26,7 +25,6 @@ extension NodeServices {
     private struct Answers: Sendable {
         var inspections: [GroupInspection]?
         var machine: MachineStatus?
-        var queues: ListQueues.Reply?
     }
 
     /// How often an open request checks whether its node has gone silent.
@@ -42,14 +40,15 @@ extension NodeServices {
             return await group.reduce(into: [NodeID: Answers]()) { $0[$1.0] = $1.1 }
         }.sorted { $0.key < $1.key }
         // Observed afterwards: nodes that share no group exchange heartbeats rarely, and would appear silent.
-        var view = FleetView(state: state, observation: await observe(state))
+        var view = FleetView(state: state, observation: await core.observe(state))
         view.management = try? await core.hosted[ManagementState.group]?.membership()
         for (node, answer) in answers {
             if let inspections = answer.inspections { view.add(inspections, of: node) }
         }
-        return FleetFacts(
-            view: view, machines: answers.compactMap(\.value.machine),
-            queues: TaskQueues(answers.compactMap(\.value.queues), limits: [:]).loads)
+        var facts = FleetFacts(view: view, machines: answers.compactMap(\.value.machine), queues: [])
+        let nodes = answers.filter { $0.value.machine != nil || $0.value.inspections != nil }.map(\.key)
+        for feature in features { await feature.addFacts(to: &facts, asking: nodes) }
+        return facts
     }
 
     /// - Returns: nil as soon as the node is silent. A frozen node keeps its connections open, so its requests would
@@ -59,8 +58,7 @@ extension NodeServices {
             group.addTask {
                 async let inspections = try? self.ask(InspectGroups(groups: groups), of: node)
                 async let machine = try? self.ask(InspectMachine(), of: node)
-                async let queues = try? self.ask(ListQueues(), of: node)
-                return await Answers(inspections: inspections, machine: machine, queues: queues)
+                return await Answers(inspections: inspections, machine: machine)
             }
             group.addTask { [core] in
                 while (try? await core.loop.sleep(for: Self.silenceCheckInterval)) != nil {

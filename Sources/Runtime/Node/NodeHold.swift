@@ -1,4 +1,5 @@
 import FlotillaActors
+import FlotillaFeatures
 public import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
@@ -70,8 +71,8 @@ extension NodeServices {
     }
 
     var holdAnswer: NodeAnswer {
-        NodeAnswer(to: InspectHold.self) { [engines, keeper] _ in
-            engines.isHeld && engines.executionCount == 0 && keeper.runningCount == 0
+        NodeAnswer(to: InspectHold.self) { [engines, features] _ in
+            engines.isHeld && engines.executionCount == 0 && features.allSatisfy(\.isIdle)
         }
     }
 

@@ -1,6 +1,6 @@
 public import FlotillaFeatures
 import FlotillaRouting
-package import FlotillaValues
+import FlotillaValues
 
 // Durable objects, by any node.
 
@@ -26,19 +26,4 @@ extension Node {
         try await router.state(of: object, key)
     }
 
-    // MARK: For the HTTP interface
-
-    package func callObject(
-        _ object: String, _ key: String, _ method: String, input: JSONValue, callID: String?, wait: Duration
-    ) async throws -> (id: String, answer: ObjectCall.Answer?) {
-        let router = try await router
-        let callID = callID ?? router.randomName()
-        let answer = try await router.call(
-            object, version: nil, key, ObjectCall(method: method, input: input), callID: callID, timeout: wait)
-        return (callID, answer)
-    }
-
-    package func objectState(_ object: String, _ key: String) async throws -> JSONValue? {
-        try await router.read(object, key)
-    }
 }

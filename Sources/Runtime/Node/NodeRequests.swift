@@ -97,7 +97,7 @@ extension NodeServices {
         if let mistake = directory.mistake { status.warnings.append(mistake) }
         if let warning = machines.checkpoints.warning { status.warnings.append(warning) }
         if let warning = view.policyWarning { status.warnings.append(warning) }
-        if let warning = deliveries.warning { status.warnings.append(warning) }
+        status.warnings += features.flatMap(\.warnings)
         if let security { status.warnings += security.warnings(at: core.loop.wallNow) }
         status.warnings += damagedFiles.map {
             "\($0) holds damaged entries and is no longer used: delete it when you no longer need it"
@@ -217,7 +217,6 @@ extension NodeServices {
                 name: "log_damages", help: "Writes whose entries were found damaged when the log was opened.",
                 value: UInt64(damagedWrites)),
         ]
-        counters += serviceManager.counters
         let load = gate.load
         counters += [
             NodeCounter(

@@ -28,18 +28,6 @@ extension NodeServices {
         }
     }
 
-    /// What this node sees of the fleet.
-    func observe(_ state: ManagementState) async -> FleetObservation {
-        let core = core
-        return await core.onLoop {
-            var observation = FleetObservation(now: core.loop.wallNow.nanoseconds)
-            for node in state.nodes.keys where node != core.node {
-                observation.silence[node] = core.silence(of: node)?.clampedNanoseconds
-            }
-            return observation
-        }
-    }
-
     // MARK: Voters
 
     /// How often the management leader looks at its voters: so much later than it could a lost one is replaced.
@@ -50,7 +38,7 @@ extension NodeServices {
         await whileManaging(every: Self.voterCheckInterval, "change the voters of the management group") { members in
             let state = self.directory.state
             let voters = ManagementVoters(
-                state: state, observation: await self.observe(state), caughtUp: Set(members.caughtUp),
+                state: state, observation: await self.core.observe(state), caughtUp: Set(members.caughtUp),
                 leader: self.core.node)
             let changes = voters.changes
             guard !changes.isEmpty else { return }

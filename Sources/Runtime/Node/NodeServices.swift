@@ -24,16 +24,13 @@ final class NodeServices: Sendable {
     let address: String
     let machines: GroupMachines
     let workflows: [any RegisterableWorkflow]
-    let deliveries: DeliveryDesk
     let engines: EngineTable
     let router: WorkflowRouter
     let gate: AdmissionGate
-    let tasks: TaskExchange
+    let features: [any RunningFeature]
     let failedRuns: FailedRuns
     /// The facts that were gathered last, and when.
     let lastFacts = Lock<(time: MonotonicTime, facts: FleetFacts)?>(nil)
-    let serviceManager: ServiceManager
-    let keeper: ServiceKeeper
     let backupSource: BackupSource
     let backups: BackupDesk
     private let retentionClock: RetentionClock
@@ -60,7 +57,7 @@ final class NodeServices: Sendable {
     init(
         configuration: NodeConfiguration, environment: NodeEnvironment, core: NodeCore, identity: NodeIdentity,
         store: NodeStore, address: String, machines: GroupMachines, workflows: [any RegisterableWorkflow],
-        services: [FleetService], deliveries: DeliveryDesk, httpAddress: String?, clientService: ClientService?,
+        httpAddress: String?, clientService: ClientService?,
         security: NodeSecurity?, access: NodeAccess
     ) throws {
         self.security = security
@@ -77,7 +74,6 @@ final class NodeServices: Sendable {
         self.address = address
         self.machines = machines
         self.workflows = workflows
-        self.deliveries = deliveries
         logger = configuration.logger
         gate = AdmissionGate(
             configuration.allAdmission, now: { [loop = environment.loop] in loop.now }, memory: environment.memory)
@@ -97,21 +93,14 @@ final class NodeServices: Sendable {
         router = WorkflowRouter(
             core: core, engines: engines, directory: machines.directory,
             placements: PlacementView(core: core, directory: machines.directory), random: environment.random)
-        tasks = TaskExchange(router, logger: configuration.logger)
         failedRuns = FailedRuns(
             types: Set(workflows.map(\.definition.type.name)), now: { [loop = core.loop] in loop.now }, logger: logger)
         engines.tools.add(failedRuns)
-        engines.tools.add(tasks)
-        engines.tools.add(tasks as any BodyLender)
-        if configuration.jobs.sender == .leader {
-            engines.tools.add(LeaderDelivery(router, desk: deliveries, logger: logger))
-        }
-        serviceManager = ServiceManager(
-            core: core, directory: machines.directory, attention: machines.serviceAttention,
-            failureTimeout: configuration.executorFailureTimeout, logger: configuration.logger)
-        keeper = try ServiceKeeper(
-            services, configuration, address: address, capacity: environment.capacity, machines: machines,
-            core: core)
+        let context = FeatureContext(
+            router: router, settings: configuration.features, logger: logger, address: address,
+            failureTimeout: configuration.executorFailureTimeout, sender: environment.sender,
+            capacity: environment.capacity)
+        features = try Feature.all.compactMap { try $0.start?(context) }
         server = RequestServer(logger: configuration.logger)
         (joinQuestions, joinInbox) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(Self.joinInboxLimit))
         engines.caller.set { [weak self] shared, name, input, updateID in
@@ -127,6 +116,7 @@ final class NodeServices: Sendable {
     /// - Throws: `NodeError` where the fleet has come to use what this binary does not support.
     func run() async throws {
         let joinInbox = joinInbox
+        machines.features.withLock { $0 = features }
         await core.setJoinHandler { _ = joinInbox.yield($0) }
         core.setMembersHandler { [duties = machines.duties] in duties.note($0) }
         core.setSuccessorHandler { [attention = machines.pendingHosting] in attention.mark($0) }
@@ -138,7 +128,7 @@ final class NodeServices: Sendable {
             machines.checkpoints.retry(now: core.loop.now)
             noteMistake()
             access.hearing.tick(core)
-            serviceManager.tick()
+            for feature in features { feature.tick() }
             backupSource.expire()
         }
         try await withThrowingDiscardingTaskGroup { group in
@@ -157,12 +147,10 @@ final class NodeServices: Sendable {
                 ).run()
             }
             group.addTask { await self.server.run(self.answering) }
-            group.addTask { await self.tasks.run() }
-            group.addTask { await self.keeper.run { try await self.ask($0, of: $1) } }
+            for feature in features { group.addTask { await feature.run() } }
             group.addTask { await self.keepVoters() }
             group.addTask { await self.keepFeatureLevel() }
             group.addTask { await Rebalancer(self).run() }
-            group.addTask { await self.serviceManager.run { try await self.ask(InspectServices(), of: $0) } }
             group.addTask {
                 await DepartureKeeper(core: self.core, machines: self.machines, logger: self.logger).run()
             }
@@ -222,13 +210,15 @@ final class NodeServices: Sendable {
         joinInbox.finish()
         engines.close(NodeError(.stopped, "the node is shutting down"))
         let deadline = core.loop.now.advanced(by: configuration.handoverTimeLimit)
-        async let servicesEnd: Void = keeper.close(until: deadline) { try await self.ask($0, of: $1) }
-        await handOverRuns(until: deadline)
-        await servicesEnd
+        await withDiscardingTaskGroup { group in
+            for feature in features { group.addTask { await feature.stop(until: deadline) } }
+            await handOverRuns(until: deadline)
+        }
         await core.handOver(until: deadline)
         await core.stop()
         retentionClock.close()
         engines.tools.removeAll()
+        machines.features.withLock { $0 = [] }
     }
 
     var directory: FleetDirectory { machines.directory }
@@ -238,10 +228,7 @@ final class NodeServices: Sendable {
         AnsweringNode(
             core: core, engines: engines, reports: machines.reportCollector, load: environment.load,
             machine: { await self.machine() },
-            answers: tasks.answers + [
-                serviceManager.answer, keeper.answer, LeaderDelivery(router, desk: deliveries, logger: logger).answer,
-                holdAnswer, resetTimeAnswer, backupAnswer,
-            ] + backupSource.answers)
+            answers: features.flatMap(\.answers) + [holdAnswer, resetTimeAnswer, backupAnswer] + backupSource.answers)
     }
 
     var groupAccess: NodeGroupAccess {

@@ -35,7 +35,7 @@ struct NodeStart {
 
     /// - Parameter httpAddress: where the HTTP interface listens; nil where there is none.
     mutating func run(
-        workflows: [any RegisterableWorkflow], services: [FleetService], deliveries: DeliveryDesk, httpAddress: String?,
+        workflows: [any RegisterableWorkflow], httpAddress: String?,
         access: NodeAccess
     ) async throws -> NodeServices {
         // Before anything begins: a name that is registered twice would be noticed by the first run.
@@ -106,7 +106,7 @@ struct NodeStart {
         return try NodeServices(
             configuration: configuration, environment: environment, core: core, identity: identity,
             store: store, address: address, machines: machines, workflows: workflows,
-            services: services, deliveries: deliveries, httpAddress: httpAddress,
+            httpAddress: httpAddress,
             clientService: clients, security: security, access: access)
     }
 

@@ -178,7 +178,7 @@ extension Node {
 
 // MARK: For the HTTP interface
 
-extension Node: NodeOperations, FeatureOperations {
+extension Node: NodeOperations {
     func startWorkflow(
         _ start: WorkflowStart, id: String?, namespace: String
     ) async throws -> (info: WorkflowInfo, isNew: Bool) {

@@ -30,7 +30,7 @@ actor Rebalancer {
 
     private func check() async throws {
         let state = services.directory.state
-        var observation = await services.observe(state)
+        var observation = await services.core.observe(state)
         observation.caughtUp = await caughtUp(state, observation)
         let scene = RebalanceScene(state, observation)
         let now = services.core.loop.now

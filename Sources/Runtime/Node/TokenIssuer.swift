@@ -6,15 +6,15 @@ import FlotillaValues
 ///
 /// Tokens must be signed with RS256, ES256 or EdDSA.
 public struct TokenIssuer: Hashable, Sendable {
-    /// The path of the issuer's public keys: a JWK Set, as served at its `jwks_uri`. A token with an unknown key makes
-    /// the node reload the file.
+    /// The path of the issuer's public keys: a JWK Set, as served at its `jwks_uri`. The node reloads the file when it
+    /// changes.
     public var keys: String
     /// The exact value that a token's `iss` claim must have.
     public var name: String
     /// A value that a token's `aud` claim must contain.
     public var audience: String
-    /// The claim that holds the role: reader, writer, operator or admin. If the claim is a list, the most privileged
-    /// role applies.
+    /// The claim that holds the role: reader, writer, operator or admin. If the claim is a list or has several
+    /// words, the most privileged role applies. Dots name a nested claim, as in "realm_access.roles".
     public var roleClaim: String
 
     /// Creates the settings of an issuer.
@@ -31,6 +31,7 @@ public struct TokenIssuer: Hashable, Sendable {
 extension NodeConfiguration {
     /// What can be known before anybody comes with a token.
     func validateAccess() throws(NodeError) {
+        if let problem = BrowserGuard.problem(with: allowedHosts) { throw NodeError(.invalidConfiguration, problem) }
         if let tokenIssuer {
             guard certificates != nil else {
                 throw NodeError(

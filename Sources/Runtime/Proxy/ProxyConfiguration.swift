@@ -1,3 +1,4 @@
+package import FlotillaAPI
 package import FlotillaIO
 
 /// What a proxy stands in front of, and how it is reached.
@@ -5,6 +6,9 @@ package struct ProxyConfiguration: Sendable {
     /// "host:port"; port 0 takes a free one.
     package var listen: String
     package var shards: [Shard]
+    /// The routes of the shards' nodes.
+    package var table: RouteTable
+    package var browsers = BrowserGuard()
     package var rule = ShardMap.Rule.ring
     /// The shards that took new ids before, and their weights then; nil where nothing has changed.
     package var former: [ShardMap.Member]?
@@ -19,7 +23,9 @@ package struct ProxyConfiguration: Sendable {
     package var certificate: (path: String, key: String)?
     package var logger = FlotillaLogger.silent
 
-    package init(listen: String, shards: [Shard]) { (self.listen, self.shards) = (listen, shards) }
+    package init(listen: String, shards: [Shard], table: RouteTable) {
+        (self.listen, self.shards, self.table) = (listen, shards, table)
+    }
 
     /// - Throws: what keeps the shards from being used together.
     package func check() throws(ProxyError) { _ = try maps() }

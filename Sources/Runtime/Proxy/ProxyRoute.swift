@@ -1,4 +1,4 @@
-import FlotillaFeatures
+package import FlotillaAPI
 import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
@@ -10,7 +10,7 @@ package enum ProxyRoute: Hashable, Sendable {
     case one(name: String)
     /// The same for what begins with the first call, wherever that arrives.
     case object(name: String)
-    case creation(Creation)
+    case creation(ShardKey.Creation)
     /// What all shards have. With pages, where each goes on.
     case all(isPaged: Bool)
     /// What is asked of the shard that the path names.
@@ -18,61 +18,31 @@ package enum ProxyRoute: Hashable, Sendable {
     /// What a deployment keeps for itself, such as its nodes.
     case unknown
 
-    package struct Creation: Hashable, Sendable {
-        /// The member of the body that holds the name.
-        package var nameMember = "id"
-        /// The proxy may choose the name.
-        package var makesNames = true
-        /// The same name and content again are the same thing.
-        package var isRepeatable = true
-        /// The body may be a list of them.
-        package var takesBatches = false
-    }
-
-    package init(_ method: String, _ path: [String]) {
+    /// - Parameter route: of the request in the nodes' table; nil if it has none.
+    package init(_ path: [String], _ route: Route?) {
         switch path {
         case ["health"], ["health", "ready"]: self = .ready
         case ["health", "live"]: self = .live
         case ["metrics"]: self = .metrics
         case ["shards"]: self = .shards
         case _ where path.first == "shards": self = .shard(path[1])
-        // Jobs have a second address, which is that of another system.
-        case _ where path.first == "jobs": self = Self.resource(method, "jobs", Array(path.dropFirst()), isFormer: true)
-        case _ where path.first == "v1" && path.count > 1:
-            self = Self.resource(method, path[1], Array(path.dropFirst(2)), isFormer: false)
-        default: self = .unknown
+        default: self = route.map { Self($0, $0.arguments(in: path)) } ?? .unknown
         }
     }
 
-    /// - Parameter path: what follows the kind of thing.
-    private static func resource(_ method: String, _ kind: String, _ path: [String], isFormer: Bool) -> ProxyRoute {
-        let isNew = method == "POST" && path.isEmpty
-        switch kind {
-        case "workflows" where isNew, "graphs" where isNew: return .creation(Creation())
-        case "graphs": return path.first.map { .one(name: name(ofWorkflow: $0)) } ?? .unknown
-        case "workflows":
-            return path.first.map { .one(name: name(ofWorkflow: $0)) } ?? .all(isPaged: method != "DELETE")
-        case "jobs" where isNew: return .creation(Creation(takesBatches: !isFormer))
-        case "jobs" where path.isEmpty || method == "POST" && path == ["retry"]: return .all(isPaged: !isFormer)
-        case "jobs": return .one(name: path[0])
-        case "schedules" where isNew:
-            return .creation(Creation(nameMember: "name", makesNames: false, isRepeatable: false))
-        case "schedules": return path.first.map { .one(name: $0) } ?? .all(isPaged: false)
-        case "objects" where path.count >= 2:
-            let name = ObjectID.text(path[0], path[1])
-            return path.count == 3 && method == "POST" ? .object(name: name) : .one(name: name)
-        case "awakeables" where !path.isEmpty:
-            return .one(name: AwakeableToken(path[0]).map { name(ofWorkflow: $0.run.workflowID) } ?? path[0])
-        case "workflow-count", "workflow-versions", "job-destinations": return .all(isPaged: false)
-        default: return .unknown
+    private init(_ route: Route, _ arguments: [String]) {
+        switch route.shard {
+        case .deployment: self = .unknown
+        case .run: self = .one(name: InternalID.givenName(of: arguments[0]))
+        case .name: self = .one(name: arguments[0])
+        case .object:
+            let name = ObjectNames.id(arguments[0], arguments[1])
+            self = route.method == "POST" ? .object(name: name) : .one(name: name)
+        case .awakeable:
+            self = .one(name: InternalID.givenName(of: AwakeableToken(arguments[0])?.run.workflowID ?? arguments[0]))
+        case .creation(let creation): self = .creation(creation)
+        case .all(let isPaged): self = .all(isPaged: isPaged)
         }
-    }
-
-    /// The name that a run was created by: jobs and schedules are workflows whose ids hold it.
-    package static func name(ofWorkflow id: String) -> String {
-        let id = ExecutionID.run(of: id) ?? id
-        let name = ScheduleWorkflow.name(of: id) ?? id
-        return JobID.job(name) ?? name
     }
 
     /// Whether a deployment may have made the id by itself: those of children, of a schedule's runs and of forks. They

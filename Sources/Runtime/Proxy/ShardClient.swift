@@ -1,4 +1,3 @@
-import FlotillaFeatures
 package import FlotillaIO
 
 /// Why a shard has not answered.

@@ -52,7 +52,7 @@ package struct ShardMoves {
                     // Children are where their parents are, and what a shard has named itself is found in any.
                     for run in answer["workflows"]?.elements ?? [] where run["parent"] == nil {
                         guard let id = run["id"]?.text, GeneratedID(id) == nil else { continue }
-                        let home = map.home(of: ProxyRoute.name(ofWorkflow: id))
+                        let home = map.home(of: InternalID.givenName(of: id))
                         if home != shard { counts[home, default: 0] += 1 }
                     }
                     after = answer["next"]?.text

@@ -18,7 +18,7 @@ extension ShardProxy {
     }
 
     func createBatch(
-        _ documents: [JSONText], _ request: ShardRequest, _ creation: ProxyRoute.Creation
+        _ documents: [JSONText], _ request: ShardRequest, _ creation: ShardKey.Creation
     ) async throws(Problem) -> HTTPResponse {
         guard documents.count <= Self.batchMax else {
             throw .badRequest("jobs must be a list of 1 to \(Self.batchMax) jobs")

@@ -7,7 +7,7 @@ import FlotillaValues
 // makes a name that belongs to a shard that answers.
 
 extension ShardProxy {
-    func create(_ request: HTTPRequest, _ creation: ProxyRoute.Creation) async throws(Problem) -> HTTPResponse {
+    func create(_ request: HTTPRequest, _ creation: ShardKey.Creation) async throws(Problem) -> HTTPResponse {
         var inner = ShardRequest(request, by: name)
         inner.isRepeatable = creation.isRepeatable
         guard let document = try? JSONText(parsing: request.body), document.bytes.first == UInt8(ascii: "{") else {
@@ -39,7 +39,7 @@ extension ShardProxy {
     // MARK: Named by the client
 
     private func create(
-        _ name: String, in namespace: JSONText?, _ request: ShardRequest, _ creation: ProxyRoute.Creation
+        _ name: String, in namespace: JSONText?, _ request: ShardRequest, _ creation: ShardKey.Creation
     ) async throws(Problem) -> HTTPResponse {
         let places = try await placesForNew(name, in: namespace, request)
         for (index, place) in places.enumerated() {
@@ -81,7 +81,7 @@ extension ShardProxy {
     // MARK: Named here
 
     private func createNew(
-        _ members: [String: JSONText], in shard: String?, _ request: ShardRequest, _ creation: ProxyRoute.Creation
+        _ members: [String: JSONText], in shard: String?, _ request: ShardRequest, _ creation: ShardKey.Creation
     ) async throws(Problem) -> HTTPResponse {
         var failures: [ShardFailure] = []
         for place in shard.map({ [$0] }) ?? anyOrder() {
@@ -127,7 +127,7 @@ enum NewName: Hashable {
     /// - Throws: where it is to come after jobs of other shards, since a job waits for those of its own deployment
     ///   only.
     init(
-        of members: [String: JSONText], _ creation: ProxyRoute.Creation, _ map: ShardMap
+        of members: [String: JSONText], _ creation: ShardKey.Creation, _ map: ShardMap
     ) throws(Problem) {
         let before = members["after"]?.elements.compactMap { (try? $0.value)?.text } ?? []
         let shards = Set(before.map(map.home))
@@ -143,7 +143,7 @@ enum NewName: Hashable {
                         + "one in that shard")
             }
             self = .given(name)
-        case .null where creation.makesNames: self = .open(shard: shards.first)
+        case .null where creation.isRepeatable: self = .open(shard: shards.first)
         case _: self = .unreadable
         }
     }

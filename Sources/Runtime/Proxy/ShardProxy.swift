@@ -11,6 +11,8 @@ package final class ShardProxy: Sendable {
     /// In the order of the configuration.
     package let shards: [ShardClient]
     let movesNamed: Bool
+    private let table: RouteTable
+    private let browsers: BrowserGuard
     let loop: any Loop
     /// How it is called in `Via`: another name for each process, so that a request that comes back is known.
     let name: String
@@ -28,7 +30,7 @@ package final class ShardProxy: Sendable {
         shards = configuration.shards.map {
             ShardClient($0, loop: loop, sender: sender, logger: configuration.logger)
         }
-        movesNamed = configuration.movesNamed
+        (movesNamed, table, browsers) = (configuration.movesNamed, configuration.table, configuration.browsers)
         self.loop = loop
         name = "flotilla-proxy-" + String(UInt32.random(in: .min ... .max), radix: 16)
     }
@@ -50,8 +52,13 @@ package final class ShardProxy: Sendable {
             throw Problem(
                 "loop", "Proxy loop", status: 508, "a shard of this proxy has the proxy's own address")
         }
-        let route = ProxyRoute(request.method, request.segments)
-        switch route {
+        try request.checkPath()
+        let segments = Array(request.segments.dropFirst(request.segments.first == "shards" ? 2 : 0))
+        let route = try? table.route(request.method, segments)
+        try browsers.check(request, need: route?.need)
+        // Merging rewrites the query, so a shard would not see every mistake in it.
+        try route?.checkQuery(of: request)
+        switch ProxyRoute(request.segments, route) {
         case .live: return .json(.object(["status": "live"]))
         case .ready: return try ready()
         case .shards: return .json(description)
@@ -68,6 +75,7 @@ package final class ShardProxy: Sendable {
             inner.path.removeFirst(2)
             return try await passOn(inner, to: shard)
         case .unknown:
+            do { _ = try table.route(request.method, segments) } catch { if error.status == 405 { throw error } }
             throw .notFound(
                 "this proxy has no route \(request.path): resources of a single fleet are at paths such as "
                     + "/shards/NAME/v1/nodes")

@@ -36,7 +36,9 @@ package struct ShardRequest: Sendable {
         // The server leaves the body out, and says how long it is.
         method = request.method == "HEAD" ? "GET" : request.method
         (path, query, body) = (request.segments, request.query, request.body)
-        headers = Self.endToEnd(request.headers).filter { !["host", "expect"].contains($0.name) }
+        headers = Self.endToEnd(request.headers).filter { !["host", "expect", "sec-fetch-site"].contains($0.name) }
+        // The proxy has checked the origin. A node could not, since the page's origin is the proxy's.
+        if request.header("origin") != nil { headers.append(("Sec-Fetch-Site", "same-origin")) }
         headers.append(("Via", "1.1 \(proxy)"))
         isRepeatable = ["GET", "PUT", "DELETE", "OPTIONS"].contains(method)
         // Without a word of it nodes wait for the answers of updates and objects, and for the next part of a stream.

@@ -1,9 +1,21 @@
 package import FlotillaActors
 package import FlotillaFleet
+import FlotillaIO
 import FlotillaRaft
 import FlotillaValues
 
 extension NodeCore {
+    /// What this node sees of the fleet.
+    package func observe(_ state: ManagementState) async -> FleetObservation {
+        await onLoop { [self] in
+            var observation = FleetObservation(now: loop.wallNow.nanoseconds)
+            for other in state.nodes.keys where other != node {
+                observation.silence[other] = silence(of: other)?.clampedNanoseconds
+            }
+            return observation
+        }
+    }
+
     /// Lets management decide; together or not at all.
     /// - Throws: `NodeError` with `refused` and the reason.
     package func manage(_ operations: [ManagementOperation]) async throws {

@@ -8,6 +8,8 @@ package enum ObjectNames {
     package static let typePrefix = "object."
     /// The query that reads an object's state.
     package static let stateQuery = "state"
+
+    package static func id(_ name: String, _ key: String) -> String { "\(typePrefix)\(name)/\(key)" }
 }
 
 extension Run {

@@ -1,3 +1,4 @@
+import FlotillaIO
 import FlotillaValues
 
 /// The retry count, backoff and timeouts of a step.
@@ -74,10 +75,10 @@ public struct RetryPolicy: Sendable {
     /// The pause behind an attempt.
     /// - Parameter chance: from 0 to 1.
     package func pause(after attempt: Int, chance: Double) -> Duration {
-        var nanoseconds = Double(max(0, delay.clampedNanoseconds))
-        let most = Double(max(0, delayMax.clampedNanoseconds))
-        for _ in 1..<max(1, min(attempt, 1_000)) where nanoseconds < most { nanoseconds *= max(1, factor) }
-        let part = min(nanoseconds, most) * (1 - max(0, min(1, jitter)) * chance)
+        let (first, most) = (max(0, delay.clampedNanoseconds), max(0, delayMax.clampedNanoseconds))
+        let whole = Backoff.delay(
+            from: .nanoseconds(first), factor: factor, after: min(attempt, 1_000) - 1, upTo: .nanoseconds(most))
+        let part = whole / .nanoseconds(1) * (1 - max(0, min(1, jitter)) * chance)
         return .nanoseconds(Int64(min(part, 9e18)))
     }
 }

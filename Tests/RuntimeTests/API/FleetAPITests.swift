@@ -5,6 +5,7 @@ import Testing
 @testable import FlotillaFeatures
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("The fleet over HTTP")
 struct FleetAPITests {

@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaFleet
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("HTTPAPI")
 struct HTTPAPITests {

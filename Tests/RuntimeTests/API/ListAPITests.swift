@@ -7,6 +7,7 @@ import Testing
 @testable import FlotillaFeatures
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Attributes, counts and waits over HTTP")
 struct ListAPITests {

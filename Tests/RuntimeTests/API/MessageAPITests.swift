@@ -4,6 +4,7 @@ import Testing
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Messages over HTTP")
 struct MessageAPITests {

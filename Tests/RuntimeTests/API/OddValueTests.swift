@@ -7,6 +7,7 @@ import Testing
 @testable import FlotillaNode
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// Values that nobody means, in every place of every route: each is answered, and the node lives.
 @Suite("What comes from outside reaches no trap", .timeLimit(.minutes(5))) struct OddValueTests {

@@ -4,14 +4,17 @@ import Testing
 
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
+@testable import FlotillaNode
+@testable import FlotillaTasks
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("The API's description of itself")
 struct OpenAPITests {
-    private static let rules = AccessTable.all.rules.filter { $0.method != AccessTable.clientMethod }
+    private static let rules = RouteTable.all.routes
 
     private func ask(
-        _ rule: AccessRule, _ query: [(name: String, value: String)] = [], body: String = ""
+        _ rule: Route, _ query: [(name: String, value: String)] = [], body: String = ""
     ) async -> HTTPResponse {
         let token = TaskToken(workflowID: "a", node: NodeID(1), secret: [UInt8](repeating: 1, count: 16)).text
         let path = rule.path.replacing("{token}", with: token).replacing(/{[a-z]+}/, with: "1")
@@ -22,8 +25,7 @@ struct OpenAPITests {
 
     @Test("every route has a description of its own, and what it refers to is there")
     func complete() throws {
-        for rule in Self.rules { #expect(rule.description != nil, "\(rule.method) \(rule.path): what does it say?") }
-        let names = Self.rules.compactMap(\.description?.name)
+        let names = Self.rules.map(\.name)
         #expect(Set(names).count == names.count)
         let document = OpenAPI.document(of: .all)
         let text = String(decoding: document.canonicalBytes, as: UTF8.self)
@@ -45,13 +47,12 @@ struct OpenAPITests {
             return Set(list.split(separator: ", ").map(String.init))
         }
         for rule in Self.rules {
-            let description = try #require(rule.description)
-            guard !description.isFormer else { continue }
+            guard !rule.traits.contains(.former) else { continue }
             let query = known(await ask(rule, [("zz", "1")])) ?? []
-            #expect(Set(description.query.keys.map(Schema.name)) == query, "\(rule.method) \(rule.path)")
-            let needed = description.query.keys.filter { !$0.hasSuffix("?") }.map { (name: $0, value: "1") }
+            #expect(Set(rule.query.keys.map(Schema.name)) == query, "\(rule.method) \(rule.path)")
+            let needed = rule.query.keys.filter { !$0.hasSuffix("?") }.map { (name: $0, value: "1") }
             let body = known(await ask(rule, needed, body: #"{"zz":1}"#))
-            #expect(description.body.map { Set($0.keys.map(Schema.name)) } == body, "\(rule.method) \(rule.path)")
+            #expect(rule.body.map { Set($0.keys.map(Schema.name)) } == body, "\(rule.method) \(rule.path)")
         }
     }
 
@@ -60,7 +61,7 @@ struct OpenAPITests {
         var seen = 0
         for rule in Self.rules where rule.method == "GET" {
             let response = await ask(rule)
-            guard case .json(let schema)? = rule.description?.answers[response.status] else { continue }
+            guard case .json(let schema)? = rule.answers[response.status] else { continue }
             let problem = schema.problem(of: try JSONValue(parsing: response.body), at: rule.path)
             #expect(problem == nil)
             seen += 1

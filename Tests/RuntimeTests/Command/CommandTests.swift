@@ -5,6 +5,7 @@ import Testing
 @testable import FlotillaAPI
 @testable import FlotillaCommands
 @testable import FlotillaFeatures
+@testable import FlotillaJobs
 @testable import FlotillaNode
 @testable import FlotillaValues
 @testable import FlotillaWorkflows

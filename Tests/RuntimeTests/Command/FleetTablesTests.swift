@@ -5,6 +5,7 @@ import Testing
 @testable import FlotillaCommands
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Tables of the fleet")
 struct FleetTablesTests {

@@ -7,6 +7,7 @@ import Glibc
 import Testing
 
 @testable import FlotillaCommands
+@testable import FlotillaJobs
 @testable import FlotillaNode
 
 @Suite("Settings of flotilla node run")

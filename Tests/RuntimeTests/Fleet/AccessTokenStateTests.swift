@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Tokens in the management state")
 struct AccessTokenStateTests {

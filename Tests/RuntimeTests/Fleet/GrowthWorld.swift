@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 /// An upgraded fleet that follows its plans: learners catch up, leaders are elected and transferred, and runs move.
 struct GrowthWorld {

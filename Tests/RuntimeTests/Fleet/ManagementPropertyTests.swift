@@ -6,6 +6,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Random management commands", .timeLimit(.minutes(5)))
 struct ManagementPropertyTests {

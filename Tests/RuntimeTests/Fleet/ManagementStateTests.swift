@@ -5,6 +5,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("The management state", .timeLimit(.minutes(5)))
 struct ManagementStateTests {

@@ -4,6 +4,7 @@ import FlotillaSimulation
 import Testing
 
 @testable import FlotillaFleet
+@testable import RuntimeTestSupport
 
 @Suite("Voters of the management group", .timeLimit(.minutes(5)))
 struct ManagementVotersTests {

@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Limits of queues in the management state")
 struct QueueLimitsStateTests {

@@ -5,6 +5,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("The rebalancer's plan", .timeLimit(.minutes(10)))
 struct RebalanceTests {

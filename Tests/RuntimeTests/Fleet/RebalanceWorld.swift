@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 /// A fleet that does what the rebalancer plans, period by period: learners catch up, runs move, empty clusters seal
 /// their logs. It checks each plan on the way.
@@ -191,12 +192,4 @@ private final class IDs {
     var random: SeededGenerator
     init(_ random: SeededGenerator) { self.random = random }
     func next() -> ClusterID { ClusterID(high: random.next(), low: random.next()) }
-}
-
-extension ManagementBench {
-    /// An empty report that follows on what was heard.
-    static func report(of id: ClusterID, _ state: ManagementState) -> WorkflowReport {
-        let after = state.clusters[id]?.reportedThrough ?? .zero
-        return WorkflowReport(cluster: id, after: after, through: after.next)
-    }
 }

@@ -2,6 +2,7 @@ import FlotillaIO
 import Testing
 
 @testable import FlotillaFeatures
+@testable import FlotillaJobs
 
 /// Who may deliver when, in a time that the test makes.
 @Suite("The gate of deliveries")

@@ -3,7 +3,9 @@ import Testing
 
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
+@testable import FlotillaJobs
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 /// Asks a fake node over HTTP.
 private struct Caller {

@@ -2,6 +2,7 @@ import FlotillaIO
 import Testing
 
 @testable import FlotillaFeatures
+@testable import FlotillaJobs
 
 /// Against the vectors of the reference libraries of Standard Webhooks.
 @Suite("Signatures of webhooks")

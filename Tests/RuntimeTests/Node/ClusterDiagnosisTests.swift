@@ -4,6 +4,7 @@ import Testing
 @testable import FlotillaActors
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("What is said of a cluster that is stuck")
 struct ClusterDiagnosisTests {

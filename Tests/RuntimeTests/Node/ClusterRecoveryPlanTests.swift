@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("What it means to found a cluster anew")
 struct ClusterRecoveryPlanTests {

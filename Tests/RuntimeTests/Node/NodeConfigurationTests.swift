@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 @Suite struct NodeConfigurationTests {
     @Test("data lives in ./flotilla_data/{node id} by default, in a directory where one is named, or in memory")
@@ -222,7 +223,3 @@ private let waiting = Workflow("waiting", version: 1) { (number: Int, context: W
 private func entries(_ directory: String) -> Int {
     (try? PosixFileSystem().list(directory).count) ?? -1
 }
-
-func temporaryPath() -> String { "/tmp/flotilla-test-\(UInt64.random(in: .min ... .max))" }
-
-func removeTree(_ path: String) { try? FileManager.default.removeItem(atPath: path) }

@@ -9,6 +9,7 @@ import Testing
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// Nodes with certificates, over loopback sockets.
 @Suite("Nodes with certificates", .timeLimit(.minutes(3)))

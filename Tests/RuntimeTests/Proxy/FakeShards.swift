@@ -1,6 +1,7 @@
 import FlotillaIO
 import Foundation
 
+@testable import FlotillaNode
 @testable import FlotillaProxy
 @testable import FlotillaValues
 
@@ -165,7 +166,7 @@ struct ProxyDesk {
     init(_ names: String..., change: (inout ProxyConfiguration) -> Void = { _ in }) throws {
         var configuration = ProxyConfiguration(
             listen: "127.0.0.1:0",
-            shards: try names.map { try Shard("\($0)=http://\($0.prefix(1))1,http://\($0.prefix(1))2") })
+            shards: try names.map { try Shard("\($0)=http://\($0.prefix(1))1,http://\($0.prefix(1))2") }, table: .all)
         change(&configuration)
         proxy = try ShardProxy(configuration, loop: clock, sender: shards)
     }

@@ -5,6 +5,7 @@ import Testing
 @testable import FlotillaProxy
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// Proxies and nodes in this process, over loopback sockets.
 @Suite("A proxy in front of nodes", .timeLimit(.minutes(3)))
@@ -50,10 +51,34 @@ struct ProxyNodeTests {
         return (answer.status, String(decoding: answer.body, as: UTF8.self), value)
     }
 
+    @Test("the proxy refuses another site's page and a foreign host name, and its own page passes the nodes' gate")
+    func browsers() async throws {
+        try await withShards(["a"]) { shards async throws in
+            try await withProxy(ProxyConfiguration(listen: "127.0.0.1:0", shards: shards, table: .all)) {
+                proxy async throws in
+                for (header, status) in [
+                    (("Origin", "https://other.example"), 403), (("Host", "other.example"), 421),
+                    (("Origin", "http://\(proxy.address)"), 201),
+                ] {
+                    for path in ["/v1/workflows", "/shards/a/v1/workflows"] {
+                        let answer = try await onThread("test") {
+                            try HTTPClient.send(
+                                method: "POST", url: "http://\(proxy.address)\(path)",
+                                body: Array(#"{"type":"doubling","input":1}"#.utf8), headers: [header],
+                                timeout: .seconds(60))
+                        }
+                        #expect(answer.status == status, "\(path) with \(header)")
+                    }
+                }
+            }
+        }
+    }
+
     @Test("workflows, schedules, results, streams and lists of three deployments are those of one")
     func whole() async throws {
         try await withShards(["a", "b", "c"]) { shards async throws in
-            try await withProxy(ProxyConfiguration(listen: "127.0.0.1:0", shards: shards)) { proxy async throws in
+            try await withProxy(ProxyConfiguration(listen: "127.0.0.1:0", shards: shards, table: .all)) {
+                proxy async throws in
                 var places: Set<String> = []
                 for number in 0..<12 {
                     let body: JSONValue = [
@@ -94,7 +119,7 @@ struct ProxyNodeTests {
     @Test("one of two proxies stops, and the other one answers for the same runs")
     func twoProxies() async throws {
         try await withShards(["a", "b"]) { shards async throws in
-            let configuration = ProxyConfiguration(listen: "127.0.0.1:0", shards: shards)
+            let configuration = ProxyConfiguration(listen: "127.0.0.1:0", shards: shards, table: .all)
             try await withProxy(configuration) { second async throws in
                 try await withProxy(configuration) { first async throws in
                     for number in 0..<5 {
@@ -120,7 +145,8 @@ struct ProxyNodeTests {
                     await ready.wait()
                 }
             }
-            let configuration = ProxyConfiguration(listen: "127.0.0.1:0", shards: living + (try await address.wait()))
+            let configuration = ProxyConfiguration(
+                listen: "127.0.0.1:0", shards: living + (try await address.wait()), table: .all)
             try await withProxy(configuration) { proxy async throws in
                 #expect(try await ask(proxy, "GET", "/v1/workflow-count").value["unavailable"] == nil)
                 ready.open()
@@ -149,7 +175,7 @@ struct ProxyNodeTests {
             try files.write(try files.files(name, made.certificate, made.key), overwrites: false)
         }
         try await withShards(["a"], certificates: folder) { shards async throws in
-            var configuration = ProxyConfiguration(listen: "127.0.0.1:0", shards: shards)
+            var configuration = ProxyConfiguration(listen: "127.0.0.1:0", shards: shards, table: .all)
             configuration.authorities = "\(folder)/ca.crt"
             configuration.certificate = ("\(folder)/proxy.crt", "\(folder)/proxy.key")
             try await withProxy(configuration) { proxy async throws in

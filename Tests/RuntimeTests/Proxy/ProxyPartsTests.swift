@@ -2,7 +2,9 @@ import FlotillaIO
 import FlotillaRaft
 import Testing
 
+@testable import FlotillaAPI
 @testable import FlotillaCommands
+@testable import FlotillaNode
 @testable import FlotillaProxy
 @testable import FlotillaRuns
 @testable import FlotillaValues
@@ -42,7 +44,7 @@ struct ProxyPartsTests {
             ("GET", ["jobs"], .all(isPaged: false)), ("GET", ["v1", "policy"], .unknown), ("GET", [], .unknown),
         ]
         for (method, path, route) in cases {
-            #expect(ProxyRoute(method, path) == route, "\(method) \(path)")
+            #expect(ProxyRoute(path, try? RouteTable.all.route(method, path)) == route, "\(method) \(path)")
         }
     }
 

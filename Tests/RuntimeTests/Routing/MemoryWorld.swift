@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 /// Groups in memory, and a network that loses what it likes: before it is applied, or the answer.
 final class MemoryWorld: MigrationAccess {

@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Moving many runs and slots", .timeLimit(.minutes(5)))
 struct MigrationPortionTests {

@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// Groups in memory that this node leads, and receivers that answer when the test lets them.
 private final class SendingWorld: OutboxAccess {

@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Slots that clusters owe others", .timeLimit(.minutes(5)))
 struct RunMigratorSlotTests {

@@ -7,6 +7,7 @@ import Testing
 @testable import FlotillaFleet
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Runs that clusters owe others", .timeLimit(.minutes(5)))
 struct RunMigratorTests {

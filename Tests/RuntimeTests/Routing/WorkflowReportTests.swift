@@ -3,6 +3,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Reports of workflows", .timeLimit(.minutes(5)))
 struct WorkflowReportTests {

@@ -4,6 +4,7 @@ import FlotillaValues
 import Testing
 
 @testable import FlotillaFeatures
+@testable import FlotillaServices
 
 @Suite("Blueprints as people write them") struct BlueprintFileTests {
     private func read(_ text: String) throws -> BlueprintFile { try BlueprintFile(parsing: Array(text.utf8)) }

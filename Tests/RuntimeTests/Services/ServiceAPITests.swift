@@ -4,6 +4,8 @@ import Testing
 
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
+@testable import FlotillaServices
+@testable import RuntimeTestSupport
 
 @Suite("Services over HTTP, in tables and metrics")
 struct ServiceAPITests {
@@ -88,7 +90,7 @@ struct ServiceAPITests {
     @Test("metrics tell how many are wanted and ready")
     func figures() async throws {
         var page = MetricsPage()
-        try await node.serviceFigures().add(to: &page)
+        node.addFeatureMetrics(to: &page)
         #expect(page.text.contains("flotilla_service_instances_wanted{service=\"web\"} 2\n"))
         #expect(page.text.contains("flotilla_service_instances_ready{service=\"web\"} 1\n"))
     }

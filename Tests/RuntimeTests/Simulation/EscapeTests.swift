@@ -2,6 +2,8 @@ import FlotillaSimulation
 import Glibc
 import Testing
 
+@testable import RuntimeTestSupport
+
 /// What a simulation does about tasks that would leave it.
 ///
 /// Tests that need to notice them do not run under the thread sanitizer, where nobody does.

@@ -4,6 +4,8 @@ import FlotillaSimulation
 import Glibc
 import Testing
 
+@testable import RuntimeTestSupport
+
 /// Runs a scenario with one node's disk.
 private func withDisk(
     seed: UInt64 = 1,

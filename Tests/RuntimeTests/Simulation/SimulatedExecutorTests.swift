@@ -3,6 +3,8 @@ import FlotillaRaft
 import FlotillaSimulation
 import Testing
 
+@testable import RuntimeTestSupport
+
 @Suite struct SimulatedExecutorTests {
     @Test(
         "an actor on a simulated loop is entered from the loop's callbacks, and from nowhere else")

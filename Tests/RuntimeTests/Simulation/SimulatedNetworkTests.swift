@@ -3,6 +3,8 @@ import FlotillaRaft
 import FlotillaSimulation
 import Testing
 
+@testable import RuntimeTestSupport
+
 /// Two nodes with one connection between them, from 1 to 2.
 private struct Pair: Sendable {
     let world: SimulationWorld

@@ -4,6 +4,8 @@ import FlotillaSimulation
 import Glibc
 import Testing
 
+@testable import RuntimeTestSupport
+
 /// Actors, tasks, timers, frames and disks of two nodes, mixed as much as a small scenario can.
 @Sendable private func busyScenario(_ world: SimulationWorld) async throws -> [String] {
     let a = world.start(NodeID(1))

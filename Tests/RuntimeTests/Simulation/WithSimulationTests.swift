@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// What users write: nothing but the two products is imported here.
 @Suite struct WithSimulationTests {

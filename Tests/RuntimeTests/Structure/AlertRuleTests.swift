@@ -5,6 +5,7 @@ import Testing
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
 @testable import FlotillaFleet
+@testable import RuntimeTestSupport
 
 /// What `promtool` cannot check: that the rules fit the metrics and the runbooks. A rule with a wrong name never fires.
 @Suite("The alert rules for Prometheus")

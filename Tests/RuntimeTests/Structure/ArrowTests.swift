@@ -11,8 +11,13 @@ import Testing
     private static let middle: Set = ["FlotillaValues", "FlotillaRuns", "FlotillaFleet", "FlotillaWorkflows"]
     private static let upper: Set = [
         "FlotillaRouting", "FlotillaAPI", "FlotillaFeatures", "FlotillaClients", "FlotillaNode", "FlotillaProxy",
-        "FlotillaCommands",
+        "FlotillaCommands", "FlotillaJobs", "FlotillaTasks", "FlotillaServices",
     ]
+    private static let features: Set = [
+        "FlotillaRouting", "FlotillaAPI", "FlotillaFeatures", "FlotillaJobs", "FlotillaTasks", "FlotillaServices",
+    ]
+    /// Jobs, tasks and services do not import each other.
+    private static let belowFeatures = below.union(middle).union(["FlotillaRouting", "FlotillaAPI", "FlotillaFeatures"])
 
     /// What may be imported below a folder; the first match counts, so inner folders come first.
     private static let allowed: [(folder: String, modules: Set<String>)] = [
@@ -34,17 +39,19 @@ import Testing
         ),
         ("Sources/Runtime/Routing/", below.union(middle)),
         ("Sources/Runtime/API/", below.union(middle).union(["Glibc"])),
+        ("Sources/Runtime/Features/Jobs/", belowFeatures),
+        ("Sources/Runtime/Features/Tasks/", belowFeatures),
+        ("Sources/Runtime/Features/Services/", belowFeatures),
         ("Sources/Runtime/Features/", below.union(middle).union(["FlotillaRouting", "FlotillaAPI", "CDashboard"])),
         ("Sources/Runtime/Client/", below.union(["FlotillaValues", "FlotillaRuns", "FlotillaWorkflows"])),
         (
             "Sources/Runtime/Node/",
-            below.union(middle).union(
-                ["FlotillaRouting", "FlotillaAPI", "FlotillaFeatures", "FlotillaClients", "Glibc"])
+            below.union(middle).union(features).union(["FlotillaClients"])
         ),
-        ("Sources/Runtime/Proxy/", below.union(middle).union(["FlotillaAPI", "FlotillaFeatures"])),
+        ("Sources/Runtime/Proxy/", below.union(middle).union(["FlotillaAPI"])),
         (
             "Sources/Runtime/Command/",
-            below.union(middle).union(["FlotillaAPI", "FlotillaFeatures", "FlotillaNode", "FlotillaProxy", "Glibc"])
+            below.union(middle).union(features).union(["FlotillaNode", "FlotillaProxy", "Glibc"])
         ),
         ("Sources/Runtime/Flotilla/", below.union(middle).union(upper)),
         (

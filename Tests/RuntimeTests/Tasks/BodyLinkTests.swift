@@ -2,6 +2,7 @@ import FlotillaIO
 import Testing
 
 @testable import FlotillaFeatures
+@testable import FlotillaTasks
 @testable import FlotillaValues
 
 struct BodyLinkTests {

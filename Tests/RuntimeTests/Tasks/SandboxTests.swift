@@ -5,6 +5,7 @@ import Glibc
 import Testing
 
 @testable import FlotillaFeatures
+@testable import FlotillaTasks
 
 /// Whether bubblewrap is installed, and this machine lets it make a sandbox.
 private let hasBubblewrap: Bool = {

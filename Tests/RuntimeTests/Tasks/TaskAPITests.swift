@@ -3,7 +3,9 @@ import Testing
 
 @testable import FlotillaAPI
 @testable import FlotillaFeatures
+@testable import FlotillaTasks
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Tasks over HTTP") struct TaskAPITests {
     private func ask(
@@ -88,7 +90,7 @@ import Testing
     @Test("a token of some queues takes tasks of those alone")
     func queues() async throws {
         let directory = FakeAccessDirectory()
-        let access = AccessControl(table: .all, directory: directory)
+        let access = AccessControl(directory: directory)
         let token = directory.make(.worker)
         for (queue, status) in [("mail", 200), ("media", 403)] {
             var request = HTTPRequest("POST", "/v1/workers/w/poll", bearer: token)

@@ -1,6 +1,8 @@
 import FlotillaIO
 import Testing
 
+@testable import RuntimeTestSupport
+
 @Suite("Promises and sleeps", .timeLimit(.minutes(5)))
 struct PromiseTests {
     @Test("a value that came first is found, and the first value wins")

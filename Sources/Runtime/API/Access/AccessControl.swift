@@ -22,43 +22,47 @@ package struct AccessControl: Sendable {
     package var showsMetrics = false
     package var issuer: OutsideIssuer?
     package var audit: AuditLog?
-    package let table: AccessTable
+    package var browsers = BrowserGuard()
 
-    package init(table: AccessTable, directory: (any AccessDirectory)?) {
-        (self.table, self.directory) = (table, directory)
-    }
+    package init(directory: (any AccessDirectory)?) { self.directory = directory }
 
     // MARK: Requests
 
-    /// Lets `handler` answer if the sender may ask, in their name.
-    package func answer(_ request: HTTPRequest, by handler: HTTPAPI.Handler) async throws -> HTTPResponse {
-        let method = request.method == "HEAD" ? "GET" : request.method
-        let need = table.need(method, request.segments)
-        guard let role = role(for: need) else { return try await handler(request) }
-        let caller = try admit(as: role, method, request.path) { () throws(Problem) in try Credentials(request) }
-        let isChange = method != "GET" && role.includes(.operator)
+    /// Runs `handler` in the name of the request's sender, if they may use the route.
+    package func answer(
+        _ request: HTTPRequest, _ route: Route, by handler: () async throws -> HTTPResponse
+    ) async throws -> HTTPResponse {
+        do throws(Problem) {
+            try browsers.check(request, need: route.need)
+        } catch {
+            let path = route.need == .itsOwnToken ? route.path : request.path
+            audit?.refused(try? caller(Credentials(request)), route.method, path, error)
+            throw error
+        }
+        guard let role = role(for: route.need) else { return try await handler() }
+        let caller = try admit(as: role, route.method, request.path) { () throws(Problem) in try Credentials(request) }
         do {
-            let response = try await Caller.$current.withValue(caller) {
-                try await CommandPrincipal.$current.withValue(caller.name) { try await handler(request) }
-            }
-            if isChange { audit?.changed(caller, method, request.path, status: response.status) }
+            var response = try await caller.run(handler)
+            if route.isAudited { audit?.changed(caller, route.method, request.path, status: response.status) }
+            caller.redact(&response.body)
             return response
         } catch {
-            if isChange {
-                audit?.changed(caller, method, request.path, status: Problem(describing: error).status)
-            }
+            let problem = Problem(describing: error)
+            if problem.status == 403 { audit?.refused(caller, route.method, request.path, problem) }
+            if route.isAudited { audit?.changed(caller, route.method, request.path, status: problem.status) }
             throw error
         }
     }
 
-    /// The same for what a binary client asks.
+    /// The same for a request of the binary client. An unknown request needs an administrator.
     /// - Throws: `Problem`, whose detail says why.
-    package func answer<Answer: Sendable>(
-        client name: String, _ credentials: Credentials, by body: () async throws -> Answer
-    ) async throws -> Answer {
-        guard let role = role(for: table.need(AccessTable.clientMethod, [name])) else { return try await body() }
-        let caller = try admit(as: role, AccessTable.clientMethod, name) { credentials }
-        return try await CommandPrincipal.$current.withValue(caller.name) { try await body() }
+    package func answer(
+        client name: String, _ credentials: Credentials, by handler: () async throws -> [UInt8]
+    ) async throws -> [UInt8] {
+        let caller = try admit(as: RouteTable.clientRoles[name] ?? .admin, "CLIENT", name) { credentials }
+        var answer = try await caller.run(handler)
+        caller.redact(&answer)
+        return answer
     }
 
     /// - Returns: nil where nobody has to say who they are.
@@ -127,6 +131,12 @@ package struct AccessControl: Sendable {
         guard !known.hasEnded(at: directory.now.nanoseconds) else {
             throw .unauthenticated(
                 "token \(known.idText) has expired: create a new one with 'flotilla token create'", isInvalid: true)
+        }
+        // Anybody who could reach a node without certificates could have created it.
+        guard !known.creator.isEmpty || trustsUnnamed else {
+            throw .unauthenticated(
+                "token \(known.idText) was created without authentication, so it is not accepted: create a new one "
+                    + "with 'flotilla token create' and an admin certificate", isInvalid: true)
         }
         return Caller(name: known.principal, role: known.role, queues: known.queues)
     }

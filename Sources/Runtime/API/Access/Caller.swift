@@ -1,4 +1,6 @@
+import FlotillaActors
 package import FlotillaIO
+import FlotillaWorkflows
 
 /// Who has sent a request.
 package struct Caller: Hashable, Sendable {
@@ -16,6 +18,19 @@ package struct Caller: Hashable, Sendable {
 
     package init(name: String, role: CertificateRole, queues: [String] = []) {
         (self.name, self.role, self.queues) = (name, role, queues)
+    }
+
+    /// Runs `body` in this caller's name.
+    func run<Result>(_ body: () async throws -> Result) async rethrows -> Result {
+        guard self != .anybody else { return try await body() }
+        return try await Caller.$current.withValue(self) {
+            try await CommandPrincipal.$current.withValue(name) { try await body() }
+        }
+    }
+
+    /// Hides awakeable tokens from readers, since a token is the permission to complete its awakeable.
+    func redact(_ response: inout [UInt8]) {
+        if role == .reader { AwakeableToken.mask(in: &response) }
     }
 }
 

@@ -3,24 +3,26 @@ package import FlotillaValues
 
 /// Lets in whoever has a JSON Web Token of a company's own sign-in service.
 package final class OutsideIssuer: Sendable {
-    /// The file is read again for a key that it does not have, and not more often than this.
-    private static let rereadInterval: Duration = .seconds(10)
-
     private struct State {
         var keys: TokenIssuerKeys?
-        var readAt: WallTime?
+        /// Of the file when it was last read; the outer nil until then.
+        var stamp: FileStamp??
     }
 
     private let keysFile: String
     private let issuer: String
     private let audience: String
     private let roleClaim: String
+    private let logger: FlotillaLogger
     private let state = Lock(State())
 
     /// - Parameters:
     ///   - keysFile: the path of a JWK Set.
-    ///   - roleClaim: names the claim that holds a role, or a list of which the strongest counts.
-    package init(keysFile: String, issuer: String, audience: String, roleClaim: String) {
+    ///   - roleClaim: names the claim that holds the roles, of which the strongest counts. Dots lead into objects.
+    package init(
+        keysFile: String, issuer: String, audience: String, roleClaim: String, logger: FlotillaLogger = .silent
+    ) {
+        self.logger = logger
         (self.keysFile, self.issuer, self.audience, self.roleClaim) = (keysFile, issuer, audience, roleClaim)
     }
 
@@ -33,12 +35,15 @@ package final class OutsideIssuer: Sendable {
     package func caller(_ token: String, now: WallTime) throws(Problem) -> Caller {
         let claims: JSONValue
         do throws(TokenError) {
-            claims = try verify(token, now)
+            guard let keys = currentKeys() else { throw .unknownKey }
+            claims = try keys.verify(token, issuer: issuer, audience: audience, now: now)
         } catch {
             throw .unauthenticated(error.description, isInvalid: true)
         }
         let subject = claims["sub"]?.text ?? ""
-        let names = claims[roleClaim].map { $0.text.map { [$0] } ?? $0.elements.compactMap(\.text) } ?? []
+        // Auth0 names claims by URLs, which have dots; Keycloak nests them. A scope is a list of words.
+        let claim = claims[roleClaim] ?? roleClaim.split(separator: ".").reduce(claims) { $0?[String($1)] }
+        let names = claim?.text?.split(separator: " ").map(String.init) ?? claim?.elements.compactMap(\.text) ?? []
         // A worker's queues are named by tokens of the fleet alone.
         let roles: [CertificateRole] = [.admin, .operator, .writer, .reader]
         guard let role = roles.first(where: { names.contains($0.rawValue) }) else {
@@ -49,25 +54,25 @@ package final class OutsideIssuer: Sendable {
         return Caller(name: "issuer:\(subject.prefix(200))", role: role)
     }
 
-    private func verify(_ token: String, _ now: WallTime) throws(TokenError) -> JSONValue {
-        do throws(TokenError) {
-            return try keys(now, isMissingOne: false).verify(token, issuer: issuer, audience: audience, now: now)
-        } catch .unknownKey {
-            return try keys(now, isMissingOne: true).verify(token, issuer: issuer, audience: audience, now: now)
-        }
-    }
-
-    /// Issuers change their keys: a file that cannot be read leaves those that are known.
-    private func keys(_ now: WallTime, isMissingOne: Bool) throws(TokenError) -> TokenIssuerKeys {
-        let keys = state.withLock { state in
-            let age = state.readAt.map { Duration.nanoseconds(now.nanoseconds - $0.nanoseconds) }
-            if state.keys == nil || isMissingOne, age.map({ $0 < .zero || $0 >= Self.rereadInterval }) ?? true {
-                state.readAt = now
-                state.keys = (try? Self.readKeys(keysFile)) ?? state.keys
+    /// Checks the file for every token, which costs far less than the signature. A withdrawn key thus stops working
+    /// at once.
+    private func currentKeys() -> TokenIssuerKeys? {
+        state.withLock { state in
+            let stamp = FileStamp(keysFile)
+            guard state.stamp != .some(stamp) else { return state.keys }
+            state.stamp = .some(stamp)
+            do {
+                state.keys = try Self.readKeys(keysFile)
+            } catch let error as TokenKeysError where error.isEmptySet {
+                state.keys = nil
+                logger.error(
+                    "the issuer has no usable keys; refusing its tokens", ["file": keysFile, "reason": "\(error)"])
+            } catch {
+                // Perhaps it is being written.
+                logger.error(
+                    "the issuer's keys cannot be read; keeping the old ones", ["file": keysFile, "reason": "\(error)"])
             }
             return state.keys
         }
-        guard let keys else { throw .unknownKey }
-        return keys
     }
 }

@@ -2,14 +2,17 @@ package import FlotillaValues
 
 /// The description of all routes that `GET /openapi.json` answers: https://spec.openapis.org/oas/v3.1.0
 package enum OpenAPI {
-    package static func document(of table: AccessTable) -> JSONValue {
+    package static func document(of table: RouteTable) -> JSONValue {
         var paths: [String: [String: JSONValue]] = [:]
         var schemas: [String: Schema] = [:]
         Schema.problem.addNamed(to: &schemas)
-        for rule in table.rules {
-            guard let description = rule.description else { continue }
-            paths[rule.path, default: [:]][rule.method.lowercased()] = operation(rule, description)
-            for schema in description.schemas { schema.addNamed(to: &schemas) }
+        for route in table.routes {
+            paths[route.path, default: [:]][route.method.lowercased()] = operation(route)
+            for schema in Array(route.query.values) + route.members.values { schema.addNamed(to: &schemas) }
+            for answer in route.answers.values {
+                if case .json(let schema) = answer { schema.addNamed(to: &schemas) }
+                if case .jsonOrEvents(let schema) = answer { schema.addNamed(to: &schemas) }
+            }
         }
         return [
             "openapi": "3.1.0",
@@ -36,42 +39,45 @@ package enum OpenAPI {
         ]
     }
 
-    private static func operation(_ rule: AccessRule, _ description: RouteDescription) -> JSONValue {
-        let problem = JSONValue.string("#/components/responses/" + (description.isFormer ? "FormerProblem" : "Problem"))
-        var responses = errors(of: rule).mapValues { JSONValue.object(["$ref": problem, "description": .string($0)]) }
-        if rule.need.isGuarded {
+    private static func operation(_ route: Route) -> JSONValue {
+        let problem = JSONValue.string(
+            "#/components/responses/" + (route.traits.contains(.former) ? "FormerProblem" : "Problem"))
+        var responses = errors(of: route).mapValues { JSONValue.object(["$ref": problem, "description": .string($0)]) }
+        if route.need.isGuarded {
             // The same for all routes: they are not asked yet.
             let refused: JSONValue = "#/components/responses/Problem"
             responses["401"] = ["$ref": refused, "description": "A token or a client certificate is required."]
             responses["403"] = ["$ref": refused, "description": "The caller's role does not allow the request."]
         }
-        for (status, answer) in description.answers { responses["\(status)"] = response(answer) }
+        for (status, answer) in route.answers { responses["\(status)"] = response(answer) }
         var operation: [String: JSONValue] = [
-            "operationId": .string(description.name), "summary": .string(description.summary),
-            "description": .string("For \(rule.need)."), "responses": .object(responses),
+            "operationId": .string(route.name), "summary": .string(route.summary),
+            "description": .string("For \(route.need)."), "responses": .object(responses),
         ]
-        var parameters = rule.parameters.map { parameter($0, in: "path", .text) }
-        for (name, schema) in description.query.sorted(by: { $0.key < $1.key }) {
+        var parameters = route.pathParameters.map { parameter($0, in: "path", .text) }
+        for (name, schema) in route.query.sorted(by: { $0.key < $1.key }) {
             parameters.append(parameter(name, in: "query", schema))
         }
         if !parameters.isEmpty { operation["parameters"] = .array(parameters) }
-        if let body = description.body, !body.isEmpty {
+        if let body = route.body, !body.isEmpty {
             operation["requestBody"] = [
-                "required": .bool(description.needsBody || body.keys.contains { !$0.hasSuffix("?") }),
-                "content": ["application/json": ["schema": Schema.members(body).json(isClosed: !description.isFormer)]],
+                "required": .bool(route.traits.contains(.needsBody) || body.keys.contains { !$0.hasSuffix("?") }),
+                "content": [
+                    "application/json": ["schema": Schema.members(body).json(isClosed: !route.traits.contains(.former))]
+                ],
             ]
         }
         // Without certificates nobody has to say who they are.
-        if rule.need.isGuarded { operation["security"] = [["token": []], .object([:])] }
+        if route.need.isGuarded { operation["security"] = [["token": []], .object([:])] }
         return .object(operation)
     }
 
     /// What may be wrong, by status.
-    private static func errors(of rule: AccessRule) -> [String: String] {
+    private static func errors(of route: Route) -> [String: String] {
         var errors = [
             "400": "The request is invalid.", "default": "Any other error. The response says whether to retry.",
         ]
-        if !rule.parameters.isEmpty { errors["404"] = "The resource does not exist." }
+        if !route.pathParameters.isEmpty { errors["404"] = "The resource does not exist." }
         return errors
     }
 
@@ -82,7 +88,7 @@ package enum OpenAPI {
         ]
     }
 
-    private static func response(_ answer: RouteDescription.Answer) -> JSONValue {
+    private static func response(_ answer: Route.Answer) -> JSONValue {
         switch answer {
         case .nothing: ["description": "Done."]
         case .json(let schema):

@@ -5,6 +5,8 @@ package indirect enum Schema: Hashable, Sendable, ExpressibleByDictionaryLiteral
     /// What users made: any JSON.
     case any
     case text
+    /// A text that a client chooses as the ID of a new run.
+    case newRunID
     /// RFC 3339 in UTC.
     case moment
     /// Such as "30s".
@@ -53,7 +55,7 @@ package indirect enum Schema: Hashable, Sendable, ExpressibleByDictionaryLiteral
     func json(isClosed: Bool = false) -> JSONValue {
         switch self {
         case .any: return .object([:])
-        case .text: return ["type": "string"]
+        case .text, .newRunID: return ["type": "string"]
         case .moment: return ["type": "string", "format": "date-time"]
         case .duration:
             return ["type": "string", "pattern": #"^([0-9]+(\.[0-9]{1,6})?(ms|s|m|h|d|w))+$"#, "examples": ["30s"]]
@@ -88,7 +90,7 @@ package indirect enum Schema: Hashable, Sendable, ExpressibleByDictionaryLiteral
     /// All that it refers to, by name.
     func addNamed(to schemas: inout [String: Schema]) {
         switch self {
-        case .any, .text, .moment, .duration, .whole, .count, .number, .flag, .choice: break
+        case .any, .text, .newRunID, .moment, .duration, .whole, .count, .number, .flag, .choice: break
         case .list(let part), .map(let part), .orNull(let part): part.addNamed(to: &schemas)
         case .members(let members): for member in members.values { member.addNamed(to: &schemas) }
         case .named(let name, let schema):
@@ -97,5 +99,14 @@ package indirect enum Schema: Hashable, Sendable, ExpressibleByDictionaryLiteral
         }
     }
 
+    /// The same members without the "?".
+    package static func byName(_ members: [String: Schema]) -> [String: Schema] {
+        Dictionary(uniqueKeysWithValues: members.map { (name($0.key), $0.value) })
+    }
+
     package static func name(_ key: String) -> String { key.hasSuffix("?") ? String(key.dropLast()) : key }
+}
+
+extension [String: Schema] {
+    package static func + (one: Self, other: Self) -> Self { one.merging(other) { $1 } }
 }

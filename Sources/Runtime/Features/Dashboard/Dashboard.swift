@@ -6,13 +6,19 @@ extension Feature {
     /// Web pages that show the fleet and its runs. They hold no data, so whoever reaches the node may load them; what they
     /// show they ask of the other routes, in the name of whoever looks.
     package static let dashboard = Feature(
-        routes: { DashboardRoutes.routes(for: $1) },
-        access: [
-            AccessRule("GET", "/", .nothing).says(
-                "readDashboard", "The dashboard.", answers: [200: .text(["text/html"])]),
-            AccessRule("GET", "/dashboard/{file}", .nothing).says(
-                "readDashboardFile", "A file of the dashboard.", answers: [200: .text(DashboardRoutes.kinds)]),
-        ], commands: [])
+        routes: [
+            Route(
+                "GET /", .nothing, "readDashboard", "The dashboard.", traits: .ignoresQuery,
+                answers: [200: .text(["text/html"])]
+            ) {
+                try DashboardRoutes.answer($0.request, "index.html")
+            },
+            Route(
+                "GET /dashboard/{file}", .nothing, "readDashboardFile", "A file of the dashboard.",
+                traits: .ignoresQuery,
+                answers: [200: .text(DashboardRoutes.kinds)]
+            ) { try DashboardRoutes.answer($0.request, $0[0]) },
+        ])
 }
 
 /// The dashboard's files.
@@ -42,15 +48,7 @@ package enum DashboardRoutes {
         return files
     }()
 
-    static func routes(for path: [String]) -> [HTTPAPI.Route]? {
-        switch path.count {
-        case 0: [("GET", { try answer($0, "index.html") })]
-        case 2 where path[0] == "dashboard": [("GET", { try answer($0, path[1]) })]
-        default: nil
-        }
-    }
-
-    private static func answer(_ request: HTTPRequest, _ name: String) throws -> HTTPResponse {
+    fileprivate static func answer(_ request: HTTPRequest, _ name: String) throws -> HTTPResponse {
         guard let bytes = files[name] else { throw Problem.notFound("the dashboard has no file '\(name)'") }
         // Nodes of two versions may stand behind one address, so the browser asks each time whether its copy is good.
         let tag = "\"\(bytes.withUnsafeBytes { CRC32C.checksum($0) })\""

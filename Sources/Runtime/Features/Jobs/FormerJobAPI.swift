@@ -1,46 +1,83 @@
-package import FlotillaAPI
+import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 package import FlotillaValues
 
 /// Jobs as users of scheduled-db know them, at /jobs: its requests, answers and errors, so that they only change the
 /// address. What receivers get is what that one sent, and the headers of all jobs.
-package struct FormerJobRoutes: Sendable {
-    package let node: any JobOperations
+struct FormerJobRoutes: Sendable {
+    private let node: any JobOperations
 
     /// A list is cut here.
     private static let listLimit = 1_000
     /// So many of a list are read at the same time.
     private static let breadth = 50
 
-    package func routes(for path: [String]) -> [HTTPAPI.Route]? {
-        guard path.first == "jobs" else { return nil }
-        switch path.count {
-        case 1: return [("GET", telling(list)), ("POST", telling(create))]
-        case 2:
-            return [
-                ("GET", telling { _ in .json(FormerJobJSON.value(try await node.job(path[1]))) }),
-                (
-                    "DELETE",
-                    telling { _ in
-                        try await node.deleteJob(path[1])
-                        return HTTPResponse(status: 204)
-                    }
-                ),
-            ]
-        case 3 where path[2] == "status":
-            return [("GET", telling { _ in .json(FormerJobJSON.state(try await node.job(path[1]))) })]
-        case 3 where path[2] == "executions":
-            return [("GET", telling { _ in .json(try await executions(path[1])) })]
-        case 3 where path[2] == "cancel": return [("POST", telling { try await cancel(path[1], $0) })]
-        default: return nil
-        }
-    }
+    static let all: [Route] = [
+        Route(
+            "GET /jobs", .reader, "listFormerJobs", "Lists jobs by status.", shard: .all(isPaged: false),
+            query: ["status": .choice(FormerJobJSON.statuses.keys.sorted())], traits: .former,
+            returns: ["jobs": .list(state), "total": .whole], handler: telling { try await $0.list($1.request) }),
+        Route(
+            "POST /jobs", .writer, "createFormerJob", "Creates a job in the format of scheduled-db.",
+            shard: .creation(.init()),
+            body: [
+                "type": .choice(["unico", "recurrente"]), "webhook_url": .text, "id?": .text, "payload?": .any,
+                "timestamp?": .any, "cron_expression?": .text, "last_date?": .any,
+            ], traits: .former, returns: job, handler: telling { try await $0.create($1.request) }),
+        Route(
+            "GET /jobs/{id}", .reader, "describeFormerJob", "Returns a job.", shard: .name, traits: .former,
+            returns: job,
+            handler: telling { .json(FormerJobJSON.value(try await $0.node.job($1[0]))) }),
+        Route(
+            "DELETE /jobs/{id}", .writer, "deleteFormerJob", "Cancels and deletes a job.", shard: .name,
+            traits: .former,
+            handler: telling { jobs, call in
+                try await jobs.node.deleteJob(call[0])
+                return .done
+            }),
+        Route(
+            "GET /jobs/{id}/status", .reader, "readFormerJobStatus", "Returns a job's status and attempts.",
+            shard: .name,
+            traits: .former, returns: state,
+            handler: telling { .json(FormerJobJSON.state(try await $0.node.job($1[0]))) }),
+        Route(
+            "GET /jobs/{id}/executions", .reader, "listFormerJobExecutions", "Returns a job's attempts.", shard: .name,
+            traits: .former, returns: ["job_id": .text, "attempts": attempts],
+            handler: telling { .json(try await $0.executions($1[0])) }),
+        Route(
+            "POST /jobs/{id}/cancel", .writer, "cancelFormerJob", "Cancels a job that has not been delivered.",
+            shard: .name, body: ["reason?": .text], traits: .former,
+            returns: ["job_id": .text, "status": .text, "cancelled_at": .orNull(.whole)],
+            handler: telling { try await $0.cancel($1[0], $1.request) }),
+    ]
+
+    private static let job = Schema.named(
+        "FormerJob",
+        [
+            "id": .text, "created_at": .whole, "webhook_url": .text, "type": .text, "timestamp?": .whole,
+            "cron_expression?": .text, "last_date?": .whole, "payload?": .any,
+        ])
+
+    private static let attempts = Schema.list([
+        "attempt_num": .whole, "start_time": .whole, "end_time": .whole, "node_id": .text, "status": .text,
+        "response_time_ms": .whole, "http_status?": .whole, "error_message?": .text,
+    ])
+
+    private static let state = Schema.named(
+        "FormerJobStatus",
+        [
+            "job_id": .text, "status": .text, "attempt_count": .whole, "created_at": .whole, "attempts": attempts,
+            "first_attempt_at?": .whole, "last_attempt_at?": .whole, "cancelled_at?": .whole, "completed_at?": .whole,
+        ])
 
     /// Errors as that system told them.
-    private func telling(_ handler: @escaping HTTPAPI.Handler) -> HTTPAPI.Handler {
-        { request in
+    private static func telling(_ handler: @escaping @Sendable (Self, Call) async throws -> HTTPResponse)
+        -> Route.Handler
+    {
+        { call in
             do {
-                return try await handler(request)
+                return try await handler(Self(node: call.node.jobOperations), call)
             } catch {
                 let problem = Problem(describing: error)
                 var members: [String: JSONValue] = ["error": .string(problem.detail)]
@@ -55,8 +92,7 @@ package struct FormerJobRoutes: Sendable {
 
     private func create(_ request: HTTPRequest) async throws -> HTTPResponse {
         // As before, members that nobody knows say nothing.
-        let given = (try? JSONText(parsing: request.body))?.members ?? [:]
-        let body = try request.object(allowing: Set(given.keys))
+        let body = try request.object(nil)
         guard let kind = try body.string("type").flatMap(JobOrder.Envelope.init) else {
             throw Problem.badRequest("type must be unico or recurrente")
         }
@@ -109,7 +145,7 @@ package struct FormerJobRoutes: Sendable {
 
     private func cancel(_ id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
         // As before, a body that makes no sense is none.
-        let reason = (try? request.optionalObject(allowing: ["reason"]).string("reason")) ?? ""
+        let reason = (try? request.object(nil).string("reason")) ?? ""
         let state = FormerJobJSON.state(try await node.changeJob(id, .cancel, reason: reason))
         return .json(
             .object([

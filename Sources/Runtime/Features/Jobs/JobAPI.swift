@@ -1,15 +1,6 @@
-package import FlotillaAPI
+import FlotillaAPI
 import FlotillaIO
 package import FlotillaValues
-
-extension Feature {
-    /// HTTP requests that are sent at certain times until they are answered.
-    package static let jobs = Feature(
-        workflows: { [JobWorkflow.workflow($0.deliveries)] },
-        routes: { JobRoutes(node: $0).routes(for: $1) ?? FormerJobRoutes(node: $0).routes(for: $1) },
-        access: JobRoutes.access + FormerJobRoutes.access,
-        commands: JobCommands.all, figures: { try await $0.deliveryFigures().add(to: &$1) })
-}
 
 package protocol JobOperations: Sendable {
     /// - Returns: the job, and whether this call created it.
@@ -20,13 +11,18 @@ package protocol JobOperations: Sendable {
     func changeJob(_ id: String, _ action: JobAction, reason: String) async throws -> JobDescription
     func retryJobs(_ filter: JobFilter, after: String?, limit: Int) async throws -> (count: Int, next: String?)
     func deleteJob(_ id: String) async throws
-    func jobDestinations() async throws -> [JobDestination]
-    func deliveryFigures() async throws -> DeliveryFigures
+}
+
+package protocol JobDestinationSource: Sendable {
+    var jobDestinations: [JobDestination] { get }
+}
+
+extension NodeOperations {
+    var jobOperations: any JobOperations { get async throws { try await feature((any JobOperations).self) } }
 }
 
 /// Jobs over HTTP.
-package struct JobRoutes: Sendable {
-    package let node: any JobOperations
+enum JobRoutes {
 
     private static let batchMax = 1_000
     /// Of a batch, so many are created at the same time.
@@ -34,54 +30,156 @@ package struct JobRoutes: Sendable {
     /// How many dead jobs one request retries; whoever wants more retried asks again.
     private static let retryLimit = 1_000
 
-    package func routes(for path: [String]) -> [HTTPAPI.Route]? {
-        if path == ["v1", "job-destinations"] { return [("GET", destinations)] }
-        guard path.starts(with: ["v1", "jobs"]) else { return nil }
-        switch path.count {
-        case 2: return [("GET", list), ("POST", create)]
-        case 3:
-            return [("GET", { try await describe(path[2], $0) }), ("DELETE", { try await delete(path[2], $0) })]
-                + (path[2] == "retry" ? [("POST", retryAll)] : [])
-        case 4:
-            guard let action = JobAction(rawValue: path[3]) else { return nil }
-            return [("POST", { try await change(path[2], action, $0) })]
-        default: return nil
+    static let all = jobs + actions
+
+    private static let jobs: [Route] = [
+        Route(
+            "GET /v1/jobs", .reader, "listJobs", "Lists jobs, or recurring jobs with recurring=1.",
+            shard: .all(isPaged: true), query: filter + ["recurring?": .bit, "limit?": .count(HTTPAPI.listLimitMax)],
+            returns: ["jobs": .list(description), "next": .orNull(.text)]
+        ) { call in
+            let page = try await call.node.jobOperations.jobs(
+                filter(of: call.request), isRecurring: call.request.flag("recurring"),
+                after: call.request.text("after"),
+                limit: call.limit)
+            return .json(
+                .object([
+                    "jobs": .array(page.jobs.map(JobJSON.value)), "next": page.next.map(JSONValue.string) ?? .null,
+                ]))
+        },
+        Route(
+            "POST /v1/jobs", .writer, "createJob",
+            "Creates a job, or each job in the list 'jobs'. Returns 200 if a job with this ID and content already "
+                + "exists, or with the results of the list.", shard: .creation(.init(takesBatches: true)),
+            body: JobJSON.schema.filter { $0.key != "url" } + [
+                "url?": .text, "jobs?": .list(.members(JobJSON.schema)),
+            ],
+            traits: .needsBody,
+            answers: [
+                200: .json(
+                    description.optional.with(["jobs?": .list(["status": .whole, "id?": .text, "detail?": .text])])),
+                201: .json(description),
+            ], handler: create),
+        Route(
+            "POST /v1/jobs/retry", .operator, "retryJobs",
+            "Retries up to 1,000 dead-lettered jobs. Pass 'next' as 'after' to continue.", shard: .all(isPaged: true),
+            query: filter, returns: ["retried": .whole, "next": .orNull(.text)]
+        ) { call in
+            let filter = try filter(of: call.request)
+            guard filter.status == nil || filter.status == .dead else {
+                throw Problem.badRequest("only dead-lettered jobs can be retried; omit status")
+            }
+            let (count, next) = try await call.node.jobOperations.retryJobs(
+                filter, after: call.request.text("after"), limit: retryLimit)
+            return .json(.object(["retried": .integer(Int64(count)), "next": next.map(JSONValue.string) ?? .null]))
+        },
+        Route(
+            "GET /v1/jobs/{id}", .reader, "describeJob", "Returns a job and its attempts.", shard: .name,
+            returns: description
+        ) {
+            .json(JobJSON.value(try await $0.node.jobOperations.job($0[0])))
+        },
+        Route("DELETE /v1/jobs/{id}", .writer, "deleteJob", "Cancels and deletes a job.", shard: .name) { call in
+            try await call.node.jobOperations.deleteJob(call[0])
+            return .done
+        },
+        Route(
+            "GET /v1/job-destinations", .reader, "listJobDestinations",
+            "Returns the state of each destination on this node.", shard: .all(isPaged: false),
+            returns: [
+                "destinations": .list([
+                    "destination": .text, "down": .flag, "failures": .whole, "running": .whole, "waiting": .whole,
+                    "triesInSeconds?": .whole,
+                ])
+            ]
+        ) { call in
+            let destinations = try await call.node.feature((any JobDestinationSource).self).jobDestinations
+            return .json(.object(["destinations": .array(destinations.map(JobJSON.value))]))
+        },
+    ]
+
+    private static let actions: [Route] = JobAction.allCases.map { action in
+        Route(
+            "POST /v1/jobs/{id}/\(action)", action == .cancel ? .writer : .operator, "\(action)Job",
+            summary(of: action),
+            shard: .name, body: ["reason?": .text], returns: description
+        ) { call in
+            let job = try await call.node.jobOperations.changeJob(
+                call[0], action, reason: call.body.string("reason") ?? "")
+            return .json(JobJSON.value(job))
         }
+    }
+
+    private static func summary(of action: JobAction) -> String {
+        switch action {
+        case .cancel: "Cancels a job that has not been delivered."
+        case .pause: "Pauses a job."
+        case .resume: "Resumes a paused job."
+        case .retry: "Retries a dead-lettered job."
+        }
+    }
+
+    private static let filter: [String: Schema] = [
+        "status?": .choice(JobStatus.allCases.map(\.rawValue)), "destination?": .text, "madeBy?": .text,
+        "tenant?": .text, "attribute?": .list(.text), "after?": .text,
+    ]
+
+    private static let description = Schema.named(
+        "Job",
+        [
+            "id": .text, "status": .choice(JobStatus.allCases.map(\.rawValue)), "url": .text, "createdAt": .moment,
+            "due?": .moment, "finishedAt?": .moment, "tenant?": .text, "attributes?": .map(.text), "method?": .text,
+            "attempts?": .list([
+                "time": .moment, "milliseconds": .whole, "node": .whole, "status?": .whole, "error?": .text,
+                "answer?": .text, "sameAnswer?": .flag,
+            ]),
+            "nextAttemptAt?": .moment, "problem?": .text, "text?": .text, "base64?": .text, "next?": .list(.moment),
+            "recent?": .list(.text), "made?": .whole, "until?": .moment, "cron?": .text, "timeZone?": .text,
+            "every?": .duration,
+        ])
+
+    private static func filter(of request: HTTPRequest) throws -> JobFilter {
+        var filter = JobFilter(destination: request.text("destination"))
+        filter.status = try request.text("status").map(JobJSON.status)
+        (filter.madeBy, filter.tenant) = (request.text("madeBy"), request.text("tenant"))
+        filter.attributes = try request.attributes()
+        return filter
     }
 
     // MARK: Creating
 
-    private func create(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let body = try request.object(allowing: JobJSON.members.union(["jobs"]))
+    private static let members = Schema.byName(JobJSON.schema)
+
+    private static func create(_ call: Call) async throws -> HTTPResponse {
+        let body = call.body
         guard let batch = body.documents["jobs"] else {
-            let (job, isNew) = try await create(body, trace: request.trace)
-            var response = HTTPResponse.json(JobJSON.value(job), status: isNew ? 201 : 200)
-            response.headers.append((name: "Location", value: "/v1/jobs/" + PercentEncoding.encode(job.id)))
-            return response
+            let (job, isNew) = try await create(body, call)
+            return .json(JobJSON.value(job), status: isNew ? 201 : 200).located("/v1/jobs", job.id)
         }
-        guard body.documents.count == 1 else { throw Problem.badRequest("a batch must have no member other than jobs") }
+        guard body.documents.count(where: { $0.value != .null }) == 1 else {
+            throw Problem.badRequest("a batch must have no member other than jobs")
+        }
         let documents = batch.elements
-        guard (1...Self.batchMax).contains(documents.count) else {
-            throw Problem.badRequest("jobs must be a list of 1 to \(Self.batchMax) jobs")
+        guard (1...batchMax).contains(documents.count) else {
+            throw Problem.badRequest("jobs must be a list of 1 to \(batchMax) jobs")
         }
-        return .json(.object(["jobs": .array(await create(documents, trace: request.trace))]))
+        return .json(.object(["jobs": .array(await create(documents, call))]))
     }
 
-    private func create(_ body: JSONObject, trace: TraceContext?) async throws -> (job: JobDescription, isNew: Bool) {
-        try await node.createJob(try JobJSON.job(body), id: try body.string("id"), trace: trace)
+    private static func create(_ body: JSONObject, _ call: Call) async throws -> (job: JobDescription, isNew: Bool) {
+        try await call.node.jobOperations.createJob(JobJSON.job(body), id: body.string("id"), trace: call.request.trace)
     }
 
     /// One answer for each, in their order. A job that comes after others is created when those before it are.
-    private func create(_ documents: [JSONText], trace: TraceContext?) async -> [JSONValue] {
+    private static func create(_ documents: [JSONText], _ call: Call) async -> [JSONValue] {
         var answers: [JSONValue] = []
         while answers.count < documents.count {
-            var portion = documents[answers.count...].prefix(Self.breadth)
+            var portion = documents[answers.count...].prefix(breadth)
             let waiting = portion.dropFirst().firstIndex { $0.members["after"] != nil }
             if let waiting { portion = portion[..<waiting] }
             answers += await withTaskGroup(of: (Int, JSONValue).self) { group in
                 for (index, document) in zip(portion.indices, portion) {
-                    group.addTask { (index, await answer(document, trace: trace)) }
+                    group.addTask { (index, await answer(document, call)) }
                 }
                 var made: [(Int, JSONValue)] = []
                 for await answer in group { made.append(answer) }
@@ -91,10 +189,10 @@ package struct JobRoutes: Sendable {
         return answers
     }
 
-    private func answer(_ document: JSONText, trace: TraceContext?) async -> JSONValue {
+    private static func answer(_ document: JSONText, _ call: Call) async -> JSONValue {
         do {
             let request = HTTPRequest(method: "POST", path: "/v1/jobs", segments: [], query: [], body: document.bytes)
-            let (job, isNew) = try await create(try request.object(allowing: JobJSON.members), trace: trace)
+            let (job, isNew) = try await create(request.object(members), call)
             return .object(["status": .integer(isNew ? 201 : 200), "id": .string(job.id)])
         } catch {
             let problem = Problem(describing: error)
@@ -102,56 +200,4 @@ package struct JobRoutes: Sendable {
         }
     }
 
-    // MARK: Everything else
-
-    private func list(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery(Self.filterNames + ["recurring", "limit", "after"])
-        let page = try await node.jobs(
-            try filter(request), isRecurring: try request.flag("recurring"), after: request.text("after"),
-            limit: try request.number("limit", in: 1...HTTPAPI.listLimitMax) ?? HTTPAPI.listLimitDefault)
-        return .json(
-            .object(["jobs": .array(page.jobs.map(JobJSON.value)), "next": page.next.map(JSONValue.string) ?? .null]))
-    }
-
-    private static let filterNames = ["status", "destination", "madeBy", "tenant", "attribute"]
-
-    private func filter(_ request: HTTPRequest) throws -> JobFilter {
-        var filter = JobFilter(destination: request.text("destination"))
-        filter.status = try request.text("status").map(JobJSON.status)
-        (filter.madeBy, filter.tenant) = (request.text("madeBy"), request.text("tenant"))
-        filter.attributes = try request.attributes()
-        return filter
-    }
-
-    private func retryAll(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery(Self.filterNames + ["after"])
-        let filter = try filter(request)
-        guard filter.status == nil || filter.status == .dead else {
-            throw Problem.badRequest("only dead-lettered jobs can be retried; omit status")
-        }
-        let (count, next) = try await node.retryJobs(filter, after: request.text("after"), limit: Self.retryLimit)
-        return .json(.object(["retried": .integer(Int64(count)), "next": next.map(JSONValue.string) ?? .null]))
-    }
-
-    private func describe(_ id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        return .json(JobJSON.value(try await node.job(id)))
-    }
-
-    private func change(_ id: String, _ action: JobAction, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let reason = try request.optionalObject(allowing: ["reason"]).string("reason") ?? ""
-        return .json(JobJSON.value(try await node.changeJob(id, action, reason: reason)))
-    }
-
-    private func delete(_ id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        try await node.deleteJob(id)
-        return HTTPResponse(status: 204)
-    }
-
-    private func destinations(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        return .json(.object(["destinations": .array(try await node.jobDestinations().map(JobJSON.value))]))
-    }
 }

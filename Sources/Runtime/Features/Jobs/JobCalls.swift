@@ -1,4 +1,5 @@
 import FlotillaActors
+import FlotillaFeatures
 import FlotillaIO
 package import FlotillaRouting
 import FlotillaRuns
@@ -13,7 +14,7 @@ package enum JobAction: String, CaseIterable, Sendable {
 // Jobs, by any node. One that is due once is a run of `JobWorkflow`; one that is due again and again a schedule, which
 // starts such runs.
 
-extension WorkflowRouter {
+extension WorkflowRouter: JobOperations {
     /// - Parameter id: nil makes one.
     /// - Returns: the job, and whether this call created it.
     package func createJob(
@@ -177,13 +178,14 @@ extension WorkflowRouter {
         }
     }
 
-    package func jobs(_ filter: JobFilter, after: String?, limit: Int) async throws -> JobPage {
+    package func jobs(_ filter: JobFilter, isRecurring: Bool, after: String?, limit: Int) async throws -> JobPage {
+        if isRecurring { return try await recurringJobs(after: after, limit: limit) }
         let page = try await list(filter.runs, after: after, limit: limit)
         return JobPage(jobs: page.runs.map(JobDescription.init), next: page.next)
     }
 
     /// Those that are due again and again.
-    package func recurringJobs(after: String?, limit: Int) async throws -> JobPage {
+    private func recurringJobs(after: String?, limit: Int) async throws -> JobPage {
         let filter = WorkflowFilter(
             type: ScheduleWorkflow.typeName, attributes: [JobAttribute.recurs: JobAttribute.yes])
         let page = try await list(filter, after: after, limit: limit)

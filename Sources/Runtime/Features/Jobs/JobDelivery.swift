@@ -33,7 +33,9 @@ extension JobOrder {
         }
         if !body.isEmpty {
             let isJSON = (try? JSONText(parsing: body)) != nil
-            add("Content-Type", isJSON ? "application/json" : bytes == nil ? "text/plain" : "application/octet-stream")
+            add(
+                "Content-Type",
+                isJSON ? "application/json" : bytes == nil ? "text/plain; charset=utf-8" : "application/octet-stream")
         }
         add("User-Agent", "Flotilla/\(FlotillaVersion.current)")
         add("Idempotency-Key", key)

@@ -1,3 +1,4 @@
+public import FlotillaFeatures
 import FlotillaIO
 package import FlotillaRuns
 import FlotillaValues

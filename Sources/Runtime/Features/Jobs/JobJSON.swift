@@ -1,4 +1,5 @@
 package import FlotillaAPI
+import FlotillaFeatures
 package import FlotillaIO
 package import FlotillaValues
 
@@ -12,18 +13,16 @@ package enum JobJSON {
         "attempts?": .whole, "timeout?": .duration, "redirects?": .whole, "attributes?": .map(.text),
     ]
 
-    package static let members = Set(schema.keys.map(Schema.name))
-
     package static func job(_ body: JSONObject) throws -> Job {
         guard let url = try body.string("url") else { throw Problem.badRequest("url is missing") }
         var job = Job(url)
         job.method = try body.string("method")?.uppercased() ?? job.method
         job.body = try content(body)
         job.headers = try body.texts("headers") ?? [:]
-        job.secrets = try texts("secrets", body)
+        job.secrets = try body.list("secrets") ?? []
         job.time = try time(body)
         job.until = try body.moment(orNil: "until")
-        job.after = try texts("after", body)
+        job.after = try body.list("after") ?? []
         job.priority = try body.whole("priority") ?? job.priority
         job.tenant = try body.string("tenant") ?? ""
         job.attempts = try body.whole("attempts") ?? job.attempts
@@ -35,11 +34,11 @@ package enum JobJSON {
 
     /// What is sent: a document as JSON, a text as it is, or bytes.
     private static func content(_ body: JSONObject) throws -> [UInt8] {
-        let given = ["body", "text", "base64"].filter { body.documents[$0] != nil }
+        let given = body.given(of: "body", "text", "base64")
         guard given.count < 2 else {
             throw Problem.badRequest("\(given.joined(separator: " and ")) are mutually exclusive: a job has one body")
         }
-        if let document = body.documents["body"] { return document.bytes }
+        if given == ["body"] { return body.document("body").bytes }
         if let text = try body.string("text") { return Array(text.utf8) }
         guard let text = try body.string("base64") else { return [] }
         guard let bytes = Base64Text.decode(text) else { throw Problem.badRequest("base64 is not valid base64") }
@@ -47,12 +46,12 @@ package enum JobJSON {
     }
 
     private static func time(_ body: JSONObject) throws -> Job.Time {
-        let given = ["at", "delay", "cron", "every"].filter { body[$0] ?? .null != .null }
+        let given = ["at", "delay", "cron", "every"].filter { body[$0] != nil }
         guard given.count < 2 else {
             throw Problem.badRequest(
                 "\(given.joined(separator: " and ")) are mutually exclusive: a job has one due time")
         }
-        guard body["timeZone"] ?? .null == .null || given == ["cron"] else {
+        guard body["timeZone"] == nil || given == ["cron"] else {
             throw Problem.badRequest("timeZone requires cron")
         }
         if let at = try body.moment(orNil: "at") { return .at(at) }
@@ -63,16 +62,6 @@ package enum JobJSON {
             throw Problem.badRequest("every must be a whole number of seconds")
         }
         return .every(seconds: Int(every.components.seconds))
-    }
-
-    private static func texts(_ name: String, _ body: JSONObject) throws -> [String] {
-        guard let value = body[name], value != .null else { return [] }
-        let texts = value.elements.compactMap(\.text)
-        // Never with what stands there: it may be a secret.
-        guard case .array(let elements) = value, texts.count == elements.count else {
-            throw Problem.badRequest("\(name) is not a list of strings")
-        }
-        return texts
     }
 
     package static func status(_ name: String) throws -> JobStatus {
@@ -166,7 +155,7 @@ extension JSONObject {
     /// - Throws: 400 unless the member is missing or a whole number.
     package func whole(_ name: String) throws(Problem) -> Int? {
         switch self[name] {
-        case nil, .null?: return nil
+        case nil: return nil
         case .integer(let number)?: return Int(number)
         case _?: throw .badRequest("\(name) must be an integer")
         }

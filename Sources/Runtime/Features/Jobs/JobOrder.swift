@@ -105,33 +105,3 @@ package struct JobOrder: Codable, Hashable, Sendable {
         return (try? other.secrets(of: id, codec: codec)) == one
     }
 }
-
-/// What of a job nobody is shown.
-package struct JobSecrets: Codable, Hashable, Sendable {
-    package var headers: [String: String]
-    package var secrets: [String]
-    /// A hash of the job that they belong to.
-    package var binding: String
-
-    private static let hidden = "[hidden]"
-    /// Shorter ones would be found everywhere.
-    private static let bytesMin = 6
-
-    /// The text without the values of headers, which some servers repeat in their answers.
-    /// - Parameter isCut: it ends in the middle, perhaps of such a value.
-    package func hiding(_ text: String, isCut: Bool) -> String {
-        var text = text
-        // "Bearer abc" may come back as "abc".
-        let words = headers.values.flatMap { value in
-            [value] + value.split(separator: " ").map(String.init)
-        }.filter { $0.utf8.count >= Self.bytesMin }.sorted { ($0.utf8.count, $0) > ($1.utf8.count, $1) }
-        for word in words {
-            text = text.replacing(word, with: Self.hidden)
-            guard isCut else { continue }
-            let (start, end) = (Array(word.utf8), Array(text.utf8.suffix(word.utf8.count)))
-            let longest = (Self.bytesMin..<max(Self.bytesMin, start.count)).last { end.suffix($0) == start.prefix($0) }
-            if let longest { text = String(decoding: text.utf8.dropLast(longest), as: UTF8.self) + Self.hidden }
-        }
-        return text
-    }
-}

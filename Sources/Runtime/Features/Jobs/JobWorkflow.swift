@@ -10,18 +10,22 @@ package enum JobWorkflow {
     package static let step = "deliver"
 
     /// Returns the status of the answer.
-    package static func workflow(_ desk: DeliveryDesk) -> WorkflowDefinition {
+    package static var workflow: WorkflowDefinition {
         let workflow = Workflow(typeName, version: Int(version)) { (order: JobOrder, context) in
             try await waitForOthers(order, context)
             let run = context.execution.recorded
             let due = JobID.time(context.workflowID) ?? order.due(of: run)
             // A life may leave the sleep out, unless it is on record: the step waits for the last moments itself.
-            let isEarly = due - start.clampedNanoseconds > desk.loop.wallNow.nanoseconds
+            let isEarly = due - start.clampedNanoseconds > context.execution.environment.loop.wallNow.nanoseconds
             if isEarly || run.timers.count > 0 {
                 try await context.sleep(until: WallTime(nanoseconds: due), name: "due")
             }
             let log = try await context.step(step, retry: JobRetries.policy) { step in
                 if due > run.startedAt, step.attempt == 1 { try await waitAsOwner(until: due, context.execution) }
+                // The desk is gone only after the node has stopped.
+                guard let desk = context.execution.environment.context.tools.get(DeliveryDesk.self) else {
+                    throw CancellationError()
+                }
                 return try await JobDelivery(order: order, due: due, context: context, desk: desk).attempt(step)
             }
             return log.attempts.last?.status ?? 0
@@ -88,7 +92,7 @@ package enum JobWorkflow {
 
 /// Ids of jobs, and of the workflows that they are.
 package enum JobID {
-    private static let prefix = JobWorkflow.typeName + "/"
+    private static let prefix = InternalID.jobPrefix
     /// The name of a schedule has room for it.
     private static let bytesMax = 190
 

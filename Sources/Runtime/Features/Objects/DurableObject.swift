@@ -141,10 +141,8 @@ package enum ObjectID {
     private static let prefix = ObjectNames.typePrefix
 
     package static func type(_ name: String) -> String { prefix + name }
-    /// The workflow id of an object.
-    package static func text(_ name: String, _ key: String) -> String { "\(prefix)\(name)/\(key)" }
 
     package static func workflow(_ name: String, version: UInt32?, _ key: String) -> SharedWorkflow {
-        SharedWorkflow(id: text(name, key), type: type(name), version: version, input: Array("{}".utf8))
+        SharedWorkflow(id: ObjectNames.id(name, key), type: type(name), version: version, input: Array("{}".utf8))
     }
 }

@@ -21,9 +21,9 @@ extension WorkflowRouter {
     }
 
     /// - Returns: nil where there is no such object.
-    package func read(_ object: String, _ key: String) async throws -> JSONValue? {
+    package func objectState(_ object: String, _ key: String) async throws -> JSONValue? {
         do {
-            let id = ObjectID.text(object, key)
+            let id = ObjectNames.id(object, key)
             return try JSONValue(parsing: try await query(id, name: ObjectCall.read.name, input: Array("null".utf8)))
         } catch let error as WorkflowError where error.code == .notFound {
             return nil
@@ -49,7 +49,7 @@ extension WorkflowRouter {
 
     /// - Returns: nil where it was never called.
     package func state<State>(of object: DurableObject<State>, _ key: String) async throws -> State? {
-        guard let value = try await read(object.name, key) else { return nil }
+        guard let value = try await objectState(object.name, key) else { return nil }
         return try ObjectCall.decode(State.self, value, "the state of object '\(object.name)'")
     }
 }

@@ -1,12 +1,12 @@
 package import FlotillaAPI
 import FlotillaIO
+import FlotillaRouting
 package import FlotillaValues
 
 extension Feature {
     /// Workflows that are started at certain times. Whichever node it is, a schedule may be its to keep.
     package static let schedules = Feature(
-        workflows: { _ in [ScheduleWorkflow.workflow] }, routes: { ScheduleRoutes(node: $0).routes(for: $1) },
-        access: ScheduleRoutes.rules, commands: ScheduleCommands.all)
+        workflows: [ScheduleWorkflow.workflow], routes: ScheduleRoutes.all, commands: ScheduleCommands.all)
 }
 
 package protocol ScheduleOperations: Sendable {
@@ -17,35 +17,16 @@ package protocol ScheduleOperations: Sendable {
     func deleteSchedule(_ name: String) async throws
 }
 
-/// Schedules over HTTP.
-package struct ScheduleRoutes: Sendable {
-    package let node: any ScheduleOperations
+extension WorkflowRouter: ScheduleOperations {}
 
-    fileprivate static let verbs = ["pause", "resume", "trigger", "backfill"]
-
-    fileprivate static let rules: [AccessRule] =
-        [
-            AccessRule("GET", "/v1/schedules", .reader).says(
-                "listSchedules", "Lists schedules and their next firing times.", ["schedules": .list(description)]),
-            AccessRule("POST", "/v1/schedules", .operator).says(
-                "createSchedule", "Creates a schedule with 'cron' or 'everySeconds'.",
-                body: schedule.merging(["name": .text, "paused?": .flag]) { $1 }, answers: [201: .json(description)]),
-            AccessRule("GET", "/v1/schedules/{name}", .reader).says(
-                "describeSchedule", "Returns a schedule.", description),
-            AccessRule("PUT", "/v1/schedules/{name}", .operator).says(
-                "replaceSchedule", "Replaces a schedule's timing and workflow.", body: schedule, description),
-            AccessRule("DELETE", "/v1/schedules/{name}", .operator).says(
-                "deleteSchedule", "Deletes a schedule. Workflows that it started keep running.",
-                answers: [204: .nothing]),
-        ] + verbRules
-
-    private static let verbRules: [AccessRule] = verbs.map { verb in
-        AccessRule("POST", "/v1/schedules/{name}/\(verb)", .operator).says(
-            "\(verb)Schedule", "Applies an action to a schedule.",
-            body: verb == "pause" ? ["note?": .text] : verb == "backfill" ? ["from": .moment, "to": .moment] : [:],
-            description)
+extension Call {
+    fileprivate var schedules: any ScheduleOperations {
+        get async throws { try await node.feature((any ScheduleOperations).self) }
     }
+}
 
+/// Schedules over HTTP.
+enum ScheduleRoutes {
     private static let schedule: [String: Schema] = [
         "workflow": .text, "version?": .whole, "input?": .any, "attributes?": .map(.text), "cron?": .text,
         "timeZone?": .text, "everySeconds?": .whole, "jitterSeconds?": .whole,
@@ -60,76 +41,62 @@ package struct ScheduleRoutes: Sendable {
             "recent": .list(["time": .moment, "workflow": .text]), "note?": .text, "running?": .text, "problem?": .text,
         ]))
 
-    package func routes(for path: [String]) -> [HTTPAPI.Route]? {
-        guard path.starts(with: ["v1", "schedules"]) else { return nil }
-        switch path.count {
-        case 2: return [("GET", listSchedules), ("POST", createSchedule)]
-        case 3:
-            return [
-                ("GET", { try await describeSchedule(path[2], $0) }), ("PUT", { try await replace(path[2], $0) }),
-                ("DELETE", { try await deleteSchedule(path[2], $0) }),
-            ]
-        case 4 where Self.verbs.contains(path[3]):
-            return [("POST", { try await change(path[2], path[3], $0) })]
-        default: return nil
-        }
-    }
+    static let all: [Route] = [
+        Route(
+            "GET /v1/schedules", .reader, "listSchedules", "Lists schedules and their next firing times.",
+            shard: .all(isPaged: false), returns: ["schedules": .list(description)]
+        ) { .json(.object(["schedules": .array(try await $0.schedules.schedules().map(ScheduleJSON.value))])) },
+        Route(
+            "POST /v1/schedules", .operator, "createSchedule", "Creates a schedule with 'cron' or 'everySeconds'.",
+            shard: .creation(.init(nameMember: "name", isRepeatable: false)),
+            body: schedule + ["name": .text, "paused?": .flag], answers: [201: .json(description)]
+        ) { call in
+            guard let name = try call.body.string("name") else { throw Problem.badRequest("name is missing") }
+            let made = try await call.schedules.createSchedule(
+                name, ScheduleJSON.schedule(call.body), isPaused: call.body["paused"] == .bool(true))
+            return .json(ScheduleJSON.value(made), status: 201).located("/v1/schedules", name)
+        },
+        Route(
+            "GET /v1/schedules/{name}", .reader, "describeSchedule", "Returns a schedule.", shard: .name,
+            returns: description
+        ) {
+            .json(ScheduleJSON.value(try await $0.schedules.schedule($0[0])))
+        },
+        Route(
+            "PUT /v1/schedules/{name}", .operator, "replaceSchedule", "Replaces a schedule's timing and workflow.",
+            shard: .name, body: schedule, returns: description
+        ) { call in
+            let schedule = try ScheduleJSON.schedule(call.body)
+            return .json(ScheduleJSON.value(try await call.schedules.changeSchedule(call[0], .replace(schedule))))
+        },
+        Route(
+            "DELETE /v1/schedules/{name}", .operator, "deleteSchedule",
+            "Deletes a schedule. Workflows that it started keep running.", shard: .name
+        ) { call in
+            try await call.schedules.deleteSchedule(call[0])
+            return .done
+        },
+        action("pause", "Pauses a schedule.", ["note?": .text]) { .pause(note: try $0.string("note") ?? "") },
+        action("resume", "Resumes a paused schedule.") { _ in .resume },
+        action("trigger", "Fires a schedule now.") { _ in .trigger },
+        action("backfill", "Fires a schedule for a past period.", ["from": .moment, "to": .moment]) {
+            .backfill(from: try $0.moment("from"), to: try $0.moment("to"))
+        },
+    ]
 
-    private func listSchedules(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        return .json(.object(["schedules": .array(try await node.schedules().map(ScheduleJSON.value))]))
-    }
-
-    private func createSchedule(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let body = try request.object(allowing: ScheduleJSON.members.union(["name", "paused"]))
-        guard let name = try body.string("name") else { throw Problem.badRequest("name is missing") }
-        let made = try await node.createSchedule(
-            name, try ScheduleJSON.schedule(body), isPaused: body["paused"] == .bool(true))
-        var response = HTTPResponse.json(ScheduleJSON.value(made), status: 201)
-        response.headers.append((name: "Location", value: "/v1/schedules/" + PercentEncoding.encode(name)))
-        return response
-    }
-
-    private func describeSchedule(_ name: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        return .json(ScheduleJSON.value(try await node.schedule(name)))
-    }
-
-    private func replace(_ name: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let schedule = try ScheduleJSON.schedule(try request.object(allowing: ScheduleJSON.members))
-        return .json(ScheduleJSON.value(try await node.changeSchedule(name, .replace(schedule))))
-    }
-
-    private func deleteSchedule(_ name: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        try await node.deleteSchedule(name)
-        return HTTPResponse(status: 204)
-    }
-
-    private func change(_ name: String, _ verb: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let names: Set<String> = verb == "pause" ? ["note"] : verb == "backfill" ? ["from", "to"] : []
-        let body = try request.optionalObject(allowing: names)
-        let command: ScheduleCommand
-        switch verb {
-        case "pause": command = .pause(note: try body.string("note") ?? "")
-        case "resume": command = .resume
-        case "trigger": command = .trigger
-        default: command = .backfill(from: try body.moment("from"), to: try body.moment("to"))
-        }
-        return .json(ScheduleJSON.value(try await node.changeSchedule(name, command)))
+    private static func action(
+        _ verb: String, _ summary: String, _ body: [String: Schema] = [:],
+        _ command: @escaping @Sendable (JSONObject) throws -> ScheduleCommand
+    ) -> Route {
+        Route(
+            "POST /v1/schedules/{name}/\(verb)", .operator, "\(verb)Schedule", summary, shard: .name, body: body,
+            returns: description
+        ) { .json(ScheduleJSON.value(try await $0.schedules.changeSchedule($0[0], command($0.body)))) }
     }
 }
 
 /// Schedules as JSON.
 package enum ScheduleJSON {
-    package static let members: Set<String> = [
-        "workflow", "version", "input", "attributes", "cron", "timeZone", "everySeconds", "jitterSeconds", "overlap",
-        "catchUpSeconds",
-    ]
-
     package static func schedule(_ body: JSONObject) throws(Problem) -> Schedule {
         guard let workflow = try body.string("workflow") else {
             throw .badRequest("workflow is missing: the type of the workflow to start")

@@ -13,7 +13,7 @@ extension WorkflowRouter {
     ) async throws -> ScheduleDescription {
         let now = Schedule.wholeSeconds(core.loop.wallNow)
         try ScheduleWorkflow.checkName(name)
-        guard JobID.job(name) == nil else {
+        guard !name.hasPrefix(InternalID.jobPrefix) else {
             throw WorkflowError(.invalidName, "'\(name)' is reserved for the schedule of a job; choose another name")
         }
         try schedule.check(at: now)
@@ -23,7 +23,7 @@ extension WorkflowRouter {
 
     /// The same for a schedule that was checked.
     /// - Parameter attributes: of the schedule's own run.
-    func beginSchedule(
+    package func beginSchedule(
         _ name: String, _ schedule: Schedule, isPaused: Bool = false, at now: Int64, attributes: [String: String] = [:]
     ) async throws -> ScheduleState {
         var state = ScheduleState(name: name, schedule: schedule, anchor: now, last: now)
@@ -66,7 +66,8 @@ extension WorkflowRouter {
             let page = try await list(WorkflowFilter(type: ScheduleWorkflow.typeName), after: after, limit: 100)
             for info in page.runs where !info.status.isFinished {
                 // Those of jobs are shown as jobs.
-                guard let name = ScheduleWorkflow.name(of: info.workflowID), JobID.job(name) == nil else { continue }
+                guard let name = ScheduleWorkflow.name(of: info.workflowID), !name.hasPrefix(InternalID.jobPrefix)
+                else { continue }
                 do {
                     found.append(try await schedule(name))
                 } catch let error as WorkflowError where error.code == .notFound {
@@ -112,7 +113,7 @@ extension WorkflowRouter {
 
     private func naming<Result>(_ name: String, _ body: (_ id: String) async throws -> Result) async throws -> Result {
         do {
-            guard JobID.job(name) == nil else { throw WorkflowError(.notFound, "it is a job's") }
+            guard !name.hasPrefix(InternalID.jobPrefix) else { throw WorkflowError(.notFound, "it is a job's") }
             return try await body(ScheduleWorkflow.id(of: name))
         } catch let error as WorkflowError where error.code == .notFound {
             throw WorkflowError(.notFound, "there is no schedule '\(name)'; GET /v1/schedules lists them")

@@ -27,11 +27,11 @@ package enum ScheduleWorkflow {
     }
 
     /// The workflow id of a schedule.
-    package static func id(of name: String) -> String { "\(typeName)/\(name)" }
+    package static func id(of name: String) -> String { InternalID.schedulePrefix + name }
 
     /// - Returns: nil for other workflow ids, and for former executions of schedules.
     package static func name(of id: String) -> String? {
-        let prefix = "\(typeName)/"
+        let prefix = InternalID.schedulePrefix
         return id.hasPrefix(prefix) && !ExecutionID.isFormer(id) ? String(id.dropFirst(prefix.count)) : nil
     }
 

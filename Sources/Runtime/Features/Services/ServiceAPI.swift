@@ -1,15 +1,7 @@
-package import FlotillaAPI
+import FlotillaAPI
 package import FlotillaFleet
 import FlotillaIO
 import FlotillaValues
-
-extension Feature {
-    /// What a fleet keeps running.
-    package static let services = Feature(
-        routes: { ServiceRoutes(node: $0).routes(for: $1) },
-        access: ServiceRoutes.access, commands: ServiceCommands.all,
-        figures: { try await $0.serviceFigures().add(to: &$1) })
-}
 
 /// What operators do to the change of a service.
 package enum ServiceAction: String, CaseIterable, Sendable {
@@ -26,56 +18,113 @@ package enum ServiceAction: String, CaseIterable, Sendable {
 
 package protocol ServiceOperations: Sendable {
     /// What the fleet keeps, as this node has heard, and who is there.
-    func fleetServices() async throws -> (state: ManagementState, observation: ServiceObservation)
+    func fleetServices() async -> (state: ManagementState, observation: ServiceObservation)
     /// - Returns: the blueprint as it is kept, with its revision; that is 0 where it had no services, and is gone.
     func applyBlueprint(_ file: BlueprintFile) async throws -> Blueprint
     func steerService(_ name: String, _ action: ServiceAction, reason: String) async throws
-    func serviceFigures() async throws -> ServiceFigures
+}
+
+extension NodeOperations {
+    var serviceOperations: any ServiceOperations {
+        get async throws { try await feature((any ServiceOperations).self) }
+    }
 }
 
 /// Services over HTTP.
-package struct ServiceRoutes: Sendable {
-    package let node: any ServiceOperations
+enum ServiceRoutes {
+    static let all = services + actions
 
-    package func routes(for path: [String]) -> [HTTPAPI.Route]? {
-        guard path.starts(with: ["v1", "services"]) else { return nil }
-        switch path.count {
-        case 2: return [("GET", list), ("PUT", apply)]
-        case 3 where path[2] == "plan": return [("POST", plan)]
-        case 4 where path[3] == "endpoints": return [("GET", { try await endpoints(of: path[2], $0) })]
-        case 4:
-            guard let action = ServiceAction(rawValue: path[3]) else { return nil }
-            return [("POST", { try await steer(path[2], action, $0) })]
-        default: return nil
+    private static let services: [Route] = [
+        Route(
+            "GET /v1/services", .reader, "listServices", "Lists blueprints and their services.",
+            returns: ["blueprints": .list(blueprint), "services": .list(service)]
+        ) { call in
+            let (state, observation) = try await call.node.serviceOperations.fleetServices()
+            let blueprints = state.services.blueprints.sorted { $0.key < $1.key }.map { ServiceJSON.value($0.value) }
+            let services = ServiceStatus.all(of: state, observation).map(ServiceJSON.value)
+            return .json(.object(["blueprints": .array(blueprints), "services": .array(services)]))
+        },
+        // Whoever writes a blueprint may name programs.
+        Route(
+            "PUT /v1/services", .admin, "applyBlueprint", "Applies a blueprint.", body: file, traits: .parsesBody,
+            returns: blueprint, handler: apply),
+        Route(
+            "POST /v1/services/plan", .reader, "planBlueprint", "Returns what applying a blueprint would change.",
+            body: file, traits: .parsesBody, returns: ["steps": .list(.text)]
+        ) { call in
+            let (state, observation) = try await call.node.serviceOperations.fleetServices()
+            let steps = try ServicePlan(BlueprintFile(parsing: call.request.body), state, observation).steps
+            return .json(.object(["steps": .array(steps.map(JSONValue.string))]))
+        },
+        Route(
+            "GET /v1/services/{name}/endpoints", .reader, "listEndpoints",
+            "Returns the addresses of a service's instances.",
+            returns: [
+                "endpoints": .list([
+                    "instance": .whole, "node": .whole, "address": .text, "target?": .text, "port?": .whole,
+                ])
+            ]
+        ) { call in
+            let endpoints = try await known(call).addresses(of: call[0])
+            return .json(.object(["endpoints": .array(endpoints.map(ServiceJSON.value))]))
+        },
+    ]
+
+    private static let actions: [Route] = ServiceAction.allCases.map { action in
+        Route(
+            "POST /v1/services/{name}/\(action)", .operator, "\(action)Service", summary(of: action),
+            body: ["reason?": .text]
+        ) { call in
+            let reason = try call.body.string("reason") ?? ""
+            _ = try await known(call)
+            try await call.node.serviceOperations.steerService(call[0], action, reason: reason)
+            return .done
         }
     }
 
-    private func list(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let (state, observation) = try await node.fleetServices()
-        return .json(
-            .object([
-                "blueprints": .array(
-                    state.services.blueprints.sorted { $0.key < $1.key }.map { ServiceJSON.value($0.value) }),
-                "services": .array(ServiceStatus.all(of: state, observation).map(ServiceJSON.value)),
-            ]))
+    private static func summary(of action: ServiceAction) -> String {
+        switch action {
+        case .pause: "Pauses a service's rollout."
+        case .resume: "Resumes a paused rollout."
+        case .undo: "Rolls a service back to its previous version."
+        }
     }
 
-    private func plan(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let (state, observation) = try await node.fleetServices()
-        let steps = try ServicePlan(BlueprintFile(parsing: request.body), state, observation).steps
-        return .json(.object(["steps": .array(steps.map(JSONValue.string))]))
-    }
+    private static let blueprint = Schema.named(
+        "Blueprint", ["name": .text, "revision": .whole, "changedAt?": .moment])
 
-    private func apply(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        // Such as that of a page whose name leads here.
-        guard request.header("origin") == nil || Caller.current != .anybody else {
+    private static let service = Schema.named(
+        "Service",
+        [
+            "name": .text, "blueprint": .text, "version": .whole, "wanted": .whole, "ready": .whole, "paused": .flag,
+            "instances": .list([
+                "number": .whole, "node": .whole, "phase": .text, "since": .moment, "starts": .whole, "reason": .text,
+                "version?": .whole, "address?": .text, "trouble?": .text,
+            ]),
+            "note?": .text, "problem?": .text,
+        ])
+
+    /// What a blueprint is written as.
+    private static let file: [String: Schema] = [
+        "name?": .text, "revision?": .whole, "atomic?": .flag,
+        "services": .map([
+            "version?": .whole, "instances?": .any, "labels?": .map(.text), "spread?": .text, "near?": .any,
+            "apart?": .any, "processors?": .number, "memory?": .whole, "after?": .any, "command?": .list(.text),
+            "variables?": .map(.text), "health?": .any, "timeouts?": ["start?": .duration, "stop?": .duration],
+            "release?": [
+                "strategy?": .choice(["rolling", "canary", "blueGreen"]), "minAvailable?": .whole, "watch?": .duration,
+                "failuresMax?": .number,
+            ], "reconciling?": .choice(["conservative", "aggressive"]),
+        ]),
+    ]
+
+    private static func apply(_ call: Call) async throws -> HTTPResponse {
+        let request = call.request
+        // With --insecure a page passes the gate by DNS rebinding, and a job may be allowed to call this node.
+        guard request.header("origin") ?? request.header("webhook-id") == nil || Caller.current != .anybody else {
             throw Problem.forbidden(
-                "without certificates, a browser cannot apply blueprints, because they can run programs: use flotilla "
-                    + "service apply"
-            )
+                "without certificates, a browser or a job cannot apply blueprints, because they can run programs: use "
+                    + "flotilla service apply")
         }
         var file = try BlueprintFile(parsing: request.body)
         if let text = request.header("if-match") {
@@ -87,29 +136,17 @@ package struct ServiceRoutes: Sendable {
             }
             file.revision = revision
         }
-        let blueprint = try await node.applyBlueprint(file)
-        var response = HTTPResponse.json(ServiceJSON.value(blueprint))
-        response.headers.append((name: "ETag", value: "\"\(blueprint.revision)\""))
-        return response
+        let blueprint = try await call.node.serviceOperations.applyBlueprint(file)
+        return .json(ServiceJSON.value(blueprint)).with("ETag", "\"\(blueprint.revision)\"")
     }
 
-    private func endpoints(of name: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let services = try await node.fleetServices().state.services
-        guard services.releases[name] != nil else { throw Self.unknown(name) }
-        return .json(.object(["endpoints": .array(services.addresses(of: name).map(ServiceJSON.value))]))
-    }
-
-    private func steer(_ name: String, _ action: ServiceAction, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let reason = try request.optionalObject(allowing: ["reason"]).string("reason") ?? ""
-        guard try await node.fleetServices().state.services.releases[name] != nil else { throw Self.unknown(name) }
-        try await node.steerService(name, action, reason: reason)
-        return HTTPResponse(status: 204)
-    }
-
-    private static func unknown(_ name: String) -> Problem {
-        .notFound("there is no service \(name); GET /v1/services lists them")
+    /// - Throws: 404 unless the path names one of them.
+    private static func known(_ call: Call) async throws -> FleetServices {
+        let services = try await call.node.serviceOperations.fleetServices().state.services
+        guard services.releases[call[0]] != nil else {
+            throw Problem.notFound("there is no service \(call[0]); GET /v1/services lists them")
+        }
+        return services
     }
 }
 

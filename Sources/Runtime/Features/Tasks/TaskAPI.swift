@@ -1,4 +1,5 @@
 package import FlotillaAPI
+package import FlotillaFeatures
 package import FlotillaFleet
 import FlotillaIO
 import FlotillaValues
@@ -6,8 +7,7 @@ import FlotillaValues
 extension Feature {
     /// Tasks that workers do for runs: processes without a replica, in any language.
     package static let tasks = Feature(
-        routes: { TaskRoutes(node: $0).routes(for: $1) },
-        access: TaskRoutes.access, commands: WorkerCommands.all)
+        routes: TaskRoutes.all, commands: WorkerCommands.all, start: { NodeTasks($0.router, logger: $0.logger) })
 }
 
 package protocol TaskOperations: Sendable {
@@ -21,18 +21,22 @@ package protocol TaskOperations: Sendable {
     func finishTask(_ token: TaskToken, _ outcome: TaskOutcome?) async throws
     /// - Returns: the owner's bytes, where the request asks for them.
     func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8]
-    func taskQueues() async throws -> TaskQueues
+    func taskQueues() async -> TaskQueues
+    /// The tasks of a graph that wait for a worker.
+    func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks]
     /// - Parameter limits: without any, the queue has none from now on.
     func limitQueue(_ queue: String, _ limits: QueueLimits) async throws
 }
 
-/// What workers ask over HTTP. Each call may be sent again.
-package struct TaskRoutes: Sendable {
-    package let node: any TaskOperations
+extension Call {
+    var tasks: any TaskOperations { get async throws { try await node.feature((any TaskOperations).self) } }
+}
 
-    /// How long a question for tasks waits if it does not say, and at most.
+/// What workers ask over HTTP. Each call may be sent again.
+enum TaskRoutes {
+
+    /// How long a question for tasks waits if it does not say.
     private static let waitDefault: Duration = .seconds(20)
-    private static let waitMax: Duration = .seconds(60)
     /// How many tasks an answer has at most.
     private static let tasksMax = 100
     /// What a worker says of itself.
@@ -40,70 +44,55 @@ package struct TaskRoutes: Sendable {
         "name?": .text, "queue": .text, "tasks": .list(.text), "slots?": .whole, "running?": .whole,
         "labels?": .map(.text), "resources?": .map(.whole),
     ]
-    private static let profileNames = Set(profile.keys.map(Schema.name))
 
-    fileprivate static let access: [AccessRule] = [
-        AccessRule("GET", "/v1/workers", .reader).says(
-            "listWorkers", "Lists workers and the backlog of each queue.",
-            [
+    static let all: [Route] = [
+        Route(
+            "GET /v1/workers", .reader, "listWorkers", "Lists workers and the backlog of each queue.",
+            returns: [
                 "workers": .list([
                     "id": .text, "name": .text, "queue": .text, "tasks": .list(.text), "running": .whole,
                     "free": .whole,
                     "labels": .map(.text), "resources": .map(.whole), "status": .choice(["active", "suspect"]),
                 ]), "queues": .list(["name": .text, "waiting": .whole, "concurrency?": .whole, "rate?": .number]),
-            ]),
-        AccessRule("PUT", "/v1/queues/{name}", .operator).says(
-            "limitQueue",
-            "Sets a queue's concurrency limit and rate limit.",
-            body: ["concurrency?": .whole, "rate?": .number], answers: [204: .nothing]
-        ).needsBody(),
-        AccessRule("POST", "/v1/workers", .worker).says(
-            "registerWorker", "Registers a worker. Returns its ID and its polling and heartbeat intervals.",
-            body: profile.merging(["id?": .text]) { $1 },
-            ["id": .text, "pollSeconds": .whole, "heartbeatSeconds": .whole]),
-        AccessRule("POST", "/v1/workers/{id}/poll", .worker).says(
-            "pollTasks", "Polls for tasks. Returns immediately if any are available.", query: ["wait?": .duration],
-            body: profile,
-            [
+            ], handler: list),
+        Route(
+            "PUT /v1/queues/{name}", .operator, "limitQueue", "Sets a queue's concurrency limit and rate limit.",
+            body: ["concurrency?": .whole, "rate?": .number], traits: .needsBody, handler: limit),
+        Route(
+            "POST /v1/workers", .worker, "registerWorker",
+            "Registers a worker. Returns its ID and its polling and heartbeat intervals.",
+            body: profile + ["id?": .text],
+            returns: ["id": .text, "pollSeconds": .whole, "heartbeatSeconds": .whole], handler: register),
+        Route(
+            "POST /v1/workers/{id}/poll", .worker, "pollTasks",
+            "Polls for tasks. Returns immediately if any are available.",
+            query: ["wait?": .duration], body: profile,
+            returns: [
                 "tasks": .list([
                     "token": .text, "task": .text, "attempt": .whole, "idempotencyKey": .text,
                     "resources": .map(.whole), "input": .any, "progress?": .any,
                 ])
-            ]),
-        AccessRule("POST", "/v1/workers/{id}/heartbeat", .worker).says(
-            "heartbeatWorker", "Records heartbeats for tasks. 'cancel' lists the tasks that are no longer needed.",
-            body: profile.merging(["assignments?": .list(["token": .text, "progress?": .any])]) { $1 },
-            ["cancel": .list(.text)]),
-        AccessRule("POST", "/v1/tasks/{token}", .itsOwnToken).says(
-            "finishTask", "Reports a task's result, or releases the task.",
+            ], handler: poll),
+        Route(
+            "POST /v1/workers/{id}/heartbeat", .worker, "heartbeatWorker",
+            "Records heartbeats for tasks. 'cancel' lists the tasks that are no longer needed.",
+            body: profile + ["assignments?": .list(["token": .text, "progress?": .any])],
+            returns: ["cancel": .list(.text)], handler: beat),
+        Route(
+            "POST /v1/tasks/{token}", .itsOwnToken, "finishTask", "Reports a task's result, or releases the task.",
             body: [
                 "output?": .any, "failure?": ["message": .text, "type?": .text, "retryable?": .flag],
                 "released?": .flag,
-            ], answers: [204: .nothing]
-        ).needsBody(),
-        AccessRule("POST", "/v1/bodies/{token}", .itsOwnToken).says(
-            "exchangeWithBody",
+            ],
+            traits: .needsBody, handler: finish),
+        Route(
+            "POST /v1/bodies/{token}", .itsOwnToken, "exchangeWithBody",
             "Exchanges messages between a Swift workflow worker and the run's owner.",
-            body: ["offset": .whole, "bytes?": .text], ["bytes": .text]),
+            body: ["offset": .whole, "bytes?": .text], returns: ["bytes": .text], handler: exchange),
     ]
 
-    package func routes(for path: [String]) -> [HTTPAPI.Route]? {
-        switch path.count {
-        case 2 where path == ["v1", "workers"]: return [("GET", list), ("POST", register)]
-        case 4 where path.starts(with: ["v1", "workers"]) && path[3] == "poll":
-            return [("POST", { try await poll(path[2], $0) })]
-        case 4 where path.starts(with: ["v1", "workers"]) && path[3] == "heartbeat":
-            return [("POST", { try await beat(path[2], $0) })]
-        case 3 where path.starts(with: ["v1", "queues"]): return [("PUT", { try await limit(path[2], $0) })]
-        case 3 where path.starts(with: ["v1", "tasks"]): return [("POST", { try await finish(path[2], $0) })]
-        case 3 where path.starts(with: ["v1", "bodies"]): return [("POST", { try await exchange(path[2], $0) })]
-        default: return nil
-        }
-    }
-
-    private func list(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let known = try await node.taskQueues()
+    private static func list(_ call: Call) async throws -> HTTPResponse {
+        let known = try await call.tasks.taskQueues()
         return .json(
             .object([
                 "workers": .array(known.workers.map(TaskJSON.value)),
@@ -119,47 +108,46 @@ package struct TaskRoutes: Sendable {
             ]))
     }
 
-    private func limit(_ queue: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let body = try request.object(allowing: ["concurrency", "rate"])
+    private static func limit(_ call: Call) async throws -> HTTPResponse {
+        let queue = call[0]
+        let body = call.body
         var limits = QueueLimits(concurrency: try body.amount("concurrency"))
         switch body["rate"] {
-        case nil, .null?: break
+        case nil: break
         case .integer(let number)?: limits.rate = Double(number)
         case .number(let number)?: limits.rate = number
         case _?: throw Problem.badRequest("rate must be a number of tasks per second, such as 0.5")
         }
-        try await node.limitQueue(queue, limits)
-        return HTTPResponse(status: 204)
+        try await call.tasks.limitQueue(queue, limits)
+        return .done
     }
 
     /// Checks what the worker says of itself, and tells it the times that it has to keep.
-    private func register(_ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let body = try request.object(allowing: Self.profileNames.union(["id"]))
+    private static func register(_ call: Call) async throws -> HTTPResponse {
+        let body = call.body
         let id = try body.string("id") ?? "worker-\(String(UInt64.random(in: .min ... .max), radix: 36))"
         let worker = try worker(id, body)
-        _ = try await node.workerGoesOn(worker, [])
+        _ = try await call.tasks.workerGoesOn(worker, [])
         return .json(
             .object([
-                "id": .string(id), "pollSeconds": .integer(Self.waitDefault.components.seconds),
-                "heartbeatSeconds": .integer(TaskDesk.beatInterval.components.seconds),
+                "id": .string(id), "pollSeconds": .integer(waitDefault.components.seconds),
+                "heartbeatSeconds": .integer(OwnerTasks.beatInterval.components.seconds),
             ]))
     }
 
-    private func poll(_ id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery("wait")
-        var worker = try worker(id, try request.object(allowing: Self.profileNames))
+    private static func poll(_ call: Call) async throws -> HTTPResponse {
+        let id = call[0]
+        var worker = try worker(id, call.body)
         // An answer is whole in memory.
-        worker.slots = min(worker.slots, Self.tasksMax)
-        let wait = min(try request.duration("wait") ?? Self.waitDefault, Self.waitMax)
-        let tasks = try await node.tasks(for: worker, wait: worker.slots > 0 ? wait : .zero)
+        worker.slots = min(worker.slots, tasksMax)
+        let wait = try call.wait(default: waitDefault)
+        let tasks = try await call.tasks.tasks(for: worker, wait: worker.slots > 0 ? wait : .zero)
         return .json(JSONText.object(["tasks": .array(tasks.map(TaskJSON.value))]).bytes)
     }
 
-    private func beat(_ id: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
-        let body = try request.object(allowing: Self.profileNames.union(["assignments"]))
+    private static func beat(_ call: Call) async throws -> HTTPResponse {
+        let id = call[0]
+        let body = call.body
         let worker = try worker(id, body)
         var (beats, gone) = ([(token: TaskToken, progress: [UInt8]?)](), [String]())
         for assignment in body.documents["assignments"]?.elements ?? [] {
@@ -173,46 +161,46 @@ package struct TaskRoutes: Sendable {
             }
             beats.append((token, members["progress"]?.bytes))
         }
-        gone += try await node.workerGoesOn(worker, beats).map(\.text)
+        gone += try await call.tasks.workerGoesOn(worker, beats).map(\.text)
         return .json(.object(["cancel": .array(gone.map(JSONValue.string))]))
     }
 
-    private func finish(_ text: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
+    private static func finish(_ call: Call) async throws -> HTTPResponse {
+        let text = call[0]
         guard let token = TaskToken(text) else { throw Problem.notFound("'\(text.prefix(100))' is not a task token") }
-        let body = try request.object(allowing: ["output", "failure", "released"])
-        let named = ["output", "failure", "released"].filter { body.documents[$0] != nil }
+        let body = call.body
+        let named = body.given(of: "output", "failure", "released")
         guard named.count == 1 else {
             throw Problem.badRequest(
                 "specify exactly one of output, failure and released, not \(named.isEmpty ? "none" : "several")")
         }
         var outcome: TaskOutcome?
-        if let output = body.documents["output"] {
-            outcome = .done(output.bytes)
+        if named == ["output"] {
+            outcome = .done(body.document("output").bytes)
         } else if let failure = body.documents["failure"] {
             outcome = .failed(try TaskJSON.failure(failure))
         }
-        try await node.finishTask(token, outcome)
-        return HTTPResponse(status: 204)
+        try await call.tasks.finishTask(token, outcome)
+        return .done
     }
 
-    private func exchange(_ text: String, _ request: HTTPRequest) async throws -> HTTPResponse {
-        try request.allowQuery()
+    private static func exchange(_ call: Call) async throws -> HTTPResponse {
+        let text = call[0]
         guard let token = TaskToken(text) else {
             throw Problem.notFound("'\(text.prefix(100))' is not a workflow execution token")
         }
-        let body = try request.object(allowing: ["offset", "bytes"])
+        let body = call.body
         let sent = try body.string("bytes").map(Base64Text.decode)
         guard case .integer(let offset)? = body["offset"], sent != .some(nil) else {
             throw Problem.badRequest("specify an offset, and optionally bytes in base64")
         }
         let exchange = BodyExchange(offset: Int(offset), bytes: (sent ?? nil).map { LinkBytes($0) })
-        let bytes = try await node.exchangeWithBody(token, exchange)
+        let bytes = try await call.tasks.exchangeWithBody(token, exchange)
         return .json(try JSONCoding.encode(["bytes": LinkBytes(bytes)]))
     }
 
-    private func worker(_ id: String, _ body: JSONObject) throws -> TaskWorker {
-        let tasks = try body.names("tasks")
+    private static func worker(_ id: String, _ body: JSONObject) throws -> TaskWorker {
+        let tasks = try body.list("tasks")
         guard let queue = try body.string("queue"), let tasks, !tasks.isEmpty else {
             throw Problem.badRequest("queue or tasks is missing: send {\"queue\": \"media\", \"tasks\": [\"resize\"]}")
         }
@@ -246,7 +234,7 @@ enum TaskJSON {
             ], documents)
     }
 
-    static func value(_ known: TaskBroker.Known) -> JSONValue {
+    static func value(_ known: KeeperQueues.Known) -> JSONValue {
         let worker = known.worker
         let silence = known.silence
         return .object([
@@ -278,23 +266,10 @@ enum TaskJSON {
 }
 
 extension JSONObject {
-    /// A list of strings; nil where the member is missing.
-    fileprivate func names(_ name: String) throws(Problem) -> [String]? {
-        guard let value = self[name], value != .null else { return nil }
-        guard case .array(let elements) = value else { throw .badRequest("\(name) is not a list of strings") }
-        var names: [String] = []
-        for element in elements {
-            guard case .string(let text) = element else {
-                throw .badRequest("\(name) contains a value that is not a string")
-            }
-            names.append(text)
-        }
-        return names
-    }
 
     fileprivate func amount(_ name: String) throws(Problem) -> Int? {
         switch self[name] {
-        case nil, .null?: return nil
+        case nil: return nil
         case .integer(let number)? where (0...1_000_000).contains(number): return Int(number)
         case _?: throw .badRequest("\(name) must be a non-negative integer")
         }
@@ -302,7 +277,7 @@ extension JSONObject {
 
     /// An object of whole numbers; nil where the member is missing.
     fileprivate func amounts(_ name: String) throws(Problem) -> [String: Int]? {
-        guard let value = self[name], value != .null else { return nil }
+        guard let value = self[name] else { return nil }
         guard case .object(let object) = value else {
             throw .badRequest("\(name) is not an object of numbers, such as {\"gpu\": 1}")
         }

@@ -2,12 +2,12 @@ package import FlotillaFleet
 
 /// The known state of the fleet's queues.
 package struct TaskQueues: Sendable {
-    package var workers: [TaskBroker.Known]
+    package var workers: [KeeperQueues.Known]
     /// How many tasks wait, by the queues' names.
     package var lengths: [String: Int]
     package var limits: [String: QueueLimits]
 
-    package init(workers: [TaskBroker.Known], lengths: [String: Int], limits: [String: QueueLimits]) {
+    package init(workers: [KeeperQueues.Known], lengths: [String: Int], limits: [String: QueueLimits]) {
         (self.workers, self.lengths, self.limits) = (workers, lengths, limits)
     }
 

@@ -9,7 +9,7 @@ import FlotillaWorkflows
 
 /// A question about tasks, which any node answers.
 protocol TaskRequest: RemoteRequest {
-    func perform(on exchange: TaskExchange) async throws -> Reply
+    func perform(on exchange: NodeTasks) async throws -> Reply
 }
 
 /// Tells the keeper of queues what waits on a node.
@@ -24,12 +24,12 @@ struct OfferTasks: TaskRequest {
 
     struct Reply: Codable, Sendable {
         /// How many of the node's tasks are known there now.
-        var counts: TaskBoard.Counts
+        var counts: KeeperMatcher.Counts
     }
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
-        for number in withdrawn { exchange.broker.withdraw(number, of: node) }
-        return Reply(counts: exchange.broker.offer(offers, of: node, isAll: isAll))
+    func perform(on exchange: NodeTasks) async throws -> Reply {
+        for number in withdrawn { exchange.kept.withdraw(number, of: node) }
+        return Reply(counts: exchange.kept.offer(offers, of: node, isAll: isAll))
     }
 }
 
@@ -44,8 +44,8 @@ struct PollTasks: TaskRequest {
         var tasks: [TaskWork]
     }
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
-        let tasks = try await exchange.broker.tasks(for: worker, wait: wait) { await exchange.fetch($0, for: $1) }
+    func perform(on exchange: NodeTasks) async throws -> Reply {
+        let tasks = try await exchange.kept.tasks(for: worker, wait: wait) { await exchange.fetch($0, for: $1) }
         return Reply(tasks: tasks)
     }
 }
@@ -61,8 +61,8 @@ struct FetchTask: TaskRequest {
         var work: TaskWork?
     }
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
-        Reply(work: try await exchange.desk.fetch(number, for: worker))
+    func perform(on exchange: NodeTasks) async throws -> Reply {
+        Reply(work: try await exchange.owned.fetch(number, for: worker))
     }
 }
 
@@ -81,8 +81,8 @@ struct BeatTasks: TaskRequest {
         var unknown: [Int]
     }
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
-        Reply(unknown: beats.indices.filter { !exchange.desk.hear(beats[$0].digest, progress: beats[$0].progress) })
+    func perform(on exchange: NodeTasks) async throws -> Reply {
+        Reply(unknown: beats.indices.filter { !exchange.owned.hear(beats[$0].digest, progress: beats[$0].progress) })
     }
 }
 
@@ -99,9 +99,9 @@ struct FinishTask: TaskRequest {
         var isRecorded: Bool?
     }
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
+    func perform(on exchange: NodeTasks) async throws -> Reply {
         let news = outcome.map(TaskAssignment.News.outcome) ?? .released
-        return Reply(isRecorded: try await exchange.desk.finish(digest, news))
+        return Reply(isRecorded: try await exchange.owned.finish(digest, news))
     }
 }
 
@@ -112,7 +112,7 @@ struct ExchangeWithBody: TaskRequest {
     @Base64 var digest: [UInt8]
     var request: BodyExchange
 
-    func perform(on exchange: TaskExchange) async throws -> LinkBytes {
+    func perform(on exchange: NodeTasks) async throws -> LinkBytes {
         guard let link = exchange.links.withLock({ $0[digest] }) else { throw WorkflowError.bodyIsOver }
         link.noteContact()
         guard let bytes = request.bytes else { return LinkBytes(try await link.outgoing(from: request.offset)) }
@@ -127,14 +127,14 @@ package struct ListQueues: TaskRequest {
     package var patience: Duration { .seconds(3) }
 
     package struct Reply: Codable, Sendable {
-        var workers: [TaskBroker.Known]
+        var workers: [KeeperQueues.Known]
         var lengths: [String: Int]
     }
 
     package init() {}
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
-        Reply(workers: exchange.broker.workers, lengths: exchange.broker.lengths)
+    func perform(on exchange: NodeTasks) async throws -> Reply {
+        Reply(workers: exchange.kept.workers, lengths: exchange.kept.lengths)
     }
 }
 
@@ -146,8 +146,8 @@ struct ListQueuedTasks: TaskRequest {
     var limit: Int
     var patience: Duration { .seconds(1) }
 
-    func perform(on exchange: TaskExchange) async throws -> Reply {
-        Array(exchange.desk.queuedTasks(of: id).prefix(max(0, limit)))
+    func perform(on exchange: NodeTasks) async throws -> Reply {
+        Array(exchange.owned.queuedTasks(of: id).prefix(max(0, limit)))
     }
 }
 
@@ -157,8 +157,8 @@ struct HearWorker: TaskRequest {
     static let name = "hearWorker"
     var worker: TaskWorker
 
-    func perform(on exchange: TaskExchange) async throws -> Nothing {
-        exchange.broker.hear(of: worker)
+    func perform(on exchange: NodeTasks) async throws -> Nothing {
+        exchange.kept.hear(of: worker)
         return Nothing()
     }
 }

@@ -65,7 +65,7 @@ struct WorkerConnection: Sendable {
     func exchange(_ request: BodyExchange, _ token: String) async throws -> [UInt8] {
         let answer = try await post(
             "/v1/bodies/\(token)", JSONText(parsing: JSONCoding.encode(request)), wait: BodyExchange.wait,
-            limit: TaskDesk.beatInterval)
+            limit: OwnerTasks.beatInterval)
         return try JSONCoding.decode([String: LinkBytes].self, from: answer.bytes)["bytes"]?.wrappedValue ?? []
     }
 }

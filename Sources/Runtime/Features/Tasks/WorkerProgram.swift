@@ -132,14 +132,14 @@ struct WorkerProgram: Sendable {
     private func beat(_ work: Lock<Work>) async {
         while true {
             do {
-                try await Task.sleep(for: TaskDesk.beatInterval)
+                try await Task.sleep(for: OwnerTasks.beatInterval)
                 let tokens = work.withLock { Array($0.running.keys) }
                 guard !tokens.isEmpty else { continue }
                 // The link of a body says that it goes on.
                 let assignments = (bodies == nil ? tokens : []).map { JSONText.object(["token": .string($0)]) }
                 let answer = try await connection.post(
                     "/v1/workers/\(worker.id)/heartbeat", profile(current(work), ["assignments": .array(assignments)]),
-                    limit: TaskDesk.beatInterval)
+                    limit: OwnerTasks.beatInterval)
                 for token in answer.members["cancel"]?.elements ?? [] {
                     let text = try token.value.text ?? ""
                     work.withLock { $0.running[text] }?.fulfill(())

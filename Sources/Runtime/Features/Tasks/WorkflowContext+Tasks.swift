@@ -44,7 +44,7 @@ extension WorkflowContext {
         var policy = retry
         (policy.isCancelledWithRun, policy.hasGracePeriod) = (true, false)
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }
-        let ledger = TaskLedger()
+        let ledger = OwnerLedger()
         do {
             let output = try await self.step(step ?? name, retry: policy) { [offer] step in
                 let bytes = try await perform(offer, input: input, in: step, ledger)
@@ -65,10 +65,10 @@ extension WorkflowContext {
     }
 
     private func perform(
-        _ offer: TaskOffer, input: [UInt8], in step: StepContext, _ ledger: TaskLedger
+        _ offer: TaskOffer, input: [UInt8], in step: StepContext, _ ledger: OwnerLedger
     ) async throws -> [UInt8] {
-        if let exchange = execution.environment.context.tools.get(TaskExchange.self) {
-            return try await exchange.desk.perform(offer, input: input, for: workflowID, in: step, ledger)
+        if let exchange = execution.environment.context.tools.get(NodeTasks.self) {
+            return try await exchange.owned.perform(offer, input: input, for: workflowID, in: step, ledger)
         }
         guard let owner = execution.environment.owner as? BodyOwner else {
             throw WorkflowError(.unavailable, "this node does not dispatch tasks to workers")

@@ -1,3 +1,4 @@
+import FlotillaIO
 import FlotillaValues
 
 /// Something that needs an operator's attention. `flotilla status`, the dashboard and `/metrics` all show the list that

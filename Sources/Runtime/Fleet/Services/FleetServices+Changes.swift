@@ -29,7 +29,7 @@ extension FleetServices {
     package static let failuresMax = 10
 
     /// - Returns: whether anything changed.
-    mutating func apply(_ change: ServiceChange, time: Int64) throws(ManagementRefused) -> Bool {
+    package mutating func apply(_ change: ServiceChange, time: Int64) throws(ManagementRefused) -> Bool {
         switch change {
         case .apply(let blueprint): return try replace(with: blueprint, time: time)
         case .restore(let name, let revision, let reason): return restore(name, revision, reason, time: time)

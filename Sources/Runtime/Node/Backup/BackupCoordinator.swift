@@ -22,7 +22,7 @@ extension NodeServices {
         let deadline = core.loop.now.advanced(by: Self.beginTimeLimit)
         for attempt in 1... {
             let view = directory.state
-            let observation = await observe(view)
+            let observation = await core.observe(view)
             let live = view.nodes.keys.sorted().filter { !observation.isSilent($0, for: FleetStatus.silenceLimit) }
             let nodes = await askEach(live) { _ in PrepareCapture() }.filter { (try? $0.reply.get()) != nil }.map(
                 \.node)

@@ -82,7 +82,7 @@ package struct NodeGroupAccess: MigrationAccess {
     }
 
     package func pause(attempt: Int) async throws {
-        let whole = min(Self.pauseMin * (1 << min(attempt - 1, 10)), Self.pauseMax)
+        let whole = Backoff.delay(from: Self.pauseMin, after: attempt - 1, upTo: Self.pauseMax)
         // So that two that wait for each other do not keep step.
         try await core.loop.sleep(for: whole * (0.5 + Double(random() % 512) / 1_024))
     }

@@ -32,5 +32,10 @@ package enum TokenError: String, Error, CaseIterable, Sendable, CustomStringConv
 /// A file of keys that cannot be used.
 package struct TokenKeysError: Error, Hashable, Sendable, CustomStringConvertible {
     package var description: String
-    package init(_ description: String) { self.description = description }
+    /// The file is a JWK Set, and has no usable key.
+    package var isEmptySet: Bool
+
+    package init(_ description: String, isEmptySet: Bool = false) {
+        (self.description, self.isEmptySet) = (description, isEmptySet)
+    }
 }

@@ -37,8 +37,8 @@ package struct TokenIssuerKeys: Sendable {
         keys = members.compactMap(Self.key)
         guard !keys.isEmpty else {
             throw TokenKeysError(
-                "none of the issuer's \(members.count) keys is for RS256 (2048 bits or more), ES256 or EdDSA (Ed25519)"
-            )
+                "none of the issuer's \(members.count) keys is for RS256 (2048 bits or more), ES256 or EdDSA (Ed25519)",
+                isEmptySet: true)
         }
     }
 

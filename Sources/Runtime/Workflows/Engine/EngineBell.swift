@@ -111,7 +111,7 @@ package struct EngineRegistration {
     mutating func backoff(at now: MonotonicTime) -> Duration {
         let count = streak.map { $0.last.duration(to: now) < Self.streakGap ? $0.count + 1 : 1 } ?? 0
         streak = (now, count)
-        return count < 2 ? .zero : .seconds(1 << min(count - 2, 3))
+        return count < 2 ? .zero : Backoff.delay(from: .seconds(1), after: count - 2, upTo: .seconds(8))
     }
 
     package mutating func want() { isWanted = true }

@@ -6,6 +6,7 @@ import Testing
 @testable import FlotillaCommands
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Problems that follow from facts")
 struct FleetProblemTests {

@@ -5,6 +5,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Services in the management state")
 struct ServiceStateTests {

@@ -4,6 +4,7 @@ import Testing
 
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 /// How a member that lags gets the history that belongs to a snapshot.
 @Suite struct CheckpointCompanionTests {

@@ -5,6 +5,7 @@ import Testing
 
 @testable import FlotillaRuns
 @testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 /// A checkpoint store that is full, or fails.
 @Suite struct CheckpointJournalTests {

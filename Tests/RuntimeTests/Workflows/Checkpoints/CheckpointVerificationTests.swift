@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// `flotilla storage verify` and the history of checkpoints.
 @Suite struct CheckpointVerificationTests {

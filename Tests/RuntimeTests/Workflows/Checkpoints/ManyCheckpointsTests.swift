@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaNode
 @testable import FlotillaRuns
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 /// A run with more checkpoints than anyone wants in memory, on real nodes with real disks. FLOTILLA_CHECKPOINTS=100000
 /// for the long form, which prints what it took.

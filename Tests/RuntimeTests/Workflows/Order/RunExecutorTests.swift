@@ -2,6 +2,7 @@ import FlotillaIO
 import Testing
 
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 @Suite("The executor of a body") struct RunExecutorTests {
     /// Lets those go on that wait, the first first.

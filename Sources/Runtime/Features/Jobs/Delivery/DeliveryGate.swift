@@ -1,3 +1,4 @@
+import FlotillaFeatures
 package import FlotillaIO
 
 /// Which deliveries may go, and when: so many at a time, so many to each destination, at its pace, and none but one to a
@@ -30,32 +31,24 @@ package struct DeliveryGate: Sendable {
         package var tenant: String
         /// In nanoseconds since 1970.
         package var due: Int64
+
+        fileprivate func place(_ ticket: Ticket) -> FairPlace {
+            FairPlace(priority: priority, due: due, number: ticket)
+        }
     }
 
     package typealias Ticket = UInt64
 
-    private struct Waiting {
-        var ticket: Ticket
-        var due: Int64
-    }
-
-    /// Those of a destination that have the same priority and tenant, in the order in which they are due.
-    private struct Lane: Hashable {
-        var priority: Int
-        var tenant: String
-    }
-
     private struct Destination {
-        var lanes: [Lane: [Waiting]] = [:]
+        var line = FairQueue<Ticket>(.priorityFirst)
         var waitingCount = 0
         var running = 0
         var breaker = CircuitBreaker()
-        /// No request begins before.
-        var pacedUntil: MonotonicTime?
+        var pace: RateLimiter?
 
         /// Nothing would be forgotten with it.
         func isForgotten(at now: MonotonicTime) -> Bool {
-            waitingCount == 0 && running == 0 && breaker.failures == 0 && (pacedUntil.map { $0 <= now } ?? true)
+            waitingCount == 0 && running == 0 && breaker.failures == 0 && (pace.map { $0.next <= now } ?? true)
         }
     }
 
@@ -91,40 +84,28 @@ package struct DeliveryGate: Sendable {
         let isUp = !isDown(delivery.destination)
         guard free > 0, taken < limits.waitingMaxEach || isUp && taken < free else { return nil }
         lastTicket += 1
-        let lane = Lane(priority: delivery.priority, tenant: delivery.tenant)
-        let place = Waiting(ticket: lastTicket, due: delivery.due)
-        let index = Self.place(of: place, in: destinations[delivery.destination]?.lanes[lane] ?? [])
-        destinations[delivery.destination, default: Destination()].lanes[lane, default: []].insert(place, at: index)
+        destinations[delivery.destination, default: Destination()].line.insert(
+            lastTicket, at: delivery.place(lastTicket), of: delivery.tenant, last: turns[delivery.tenant] ?? 0)
         destinations[delivery.destination]?.waitingCount += 1
         wanted.insert(delivery.destination)
         waiting[lastTicket] = delivery
         return lastTicket
     }
 
-    private static func place(of new: Waiting, in line: [Waiting]) -> Int {
-        var (low, high) = (0, line.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if (line[middle].due, line[middle].ticket) < (new.due, new.ticket) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
-    }
-
     /// Who may go now; each has to `end`.
     package mutating func admit(at now: MonotonicTime) -> [Ticket] {
         var admitted: [Ticket] = []
-        while running.count < limits.atOnce, let (name, lane, ticket) = next(at: now) {
-            remove(ticket, lane, of: name)
+        while running.count < limits.atOnce, let ticket = next(at: now), let delivery = remove(ticket) {
+            let name = delivery.destination
             turnCount += 1
-            turns[lane.tenant] = turnCount
+            turns[delivery.tenant] = turnCount
+            for other in wanted { destinations[other]?.line.note(turnCount, of: delivery.tenant) }
             let isTrial = destinations[name]?.breaker.begin() ?? false
             destinations[name]?.running += 1
             if let rate = limits.perSecondEach {
-                destinations[name]?.pacedUntil = now.advanced(by: .nanoseconds(Int64(1e9 / rate)))
+                var pace = destinations[name]?.pace ?? RateLimiter(rate: rate, now: now)
+                pace.take(1, at: now)
+                destinations[name]?.pace = pace
             }
             running[ticket] = Running(destination: name, isTrial: isTrial)
             admitted.append(ticket)
@@ -133,41 +114,34 @@ package struct DeliveryGate: Sendable {
         return admitted
     }
 
-    private func next(at now: MonotonicTime) -> (destination: String, Lane, Ticket)? {
-        var best: (destination: String, lane: Lane, first: Waiting, turn: UInt64)?
+    private func next(at now: MonotonicTime) -> Ticket? {
+        var best: (turn: FairQueue<Ticket>.Turn, element: Ticket)?
         for name in wanted {
             guard let destination = destinations[name], destination.running < limits.atOnceEach,
-                destination.breaker.lets(at: now), destination.pacedUntil.map({ $0 <= now }) ?? true
+                destination.breaker.lets(at: now), destination.pace?.available(at: now) != 0,
+                let first = destination.line.first, best.map({ first.turn < $0.turn }) ?? true
             else { continue }
-            for (lane, line) in destination.lanes {
-                guard let first = line.first else { continue }
-                let turn = turns[lane.tenant] ?? 0
-                if let best {
-                    let order = (-lane.priority, turn, first.due, first.ticket)
-                    guard order < (-best.lane.priority, best.turn, best.first.due, best.first.ticket) else { continue }
-                }
-                best = (name, lane, first, turn)
-            }
+            best = first
         }
-        return best.map { ($0.destination, $0.lane, $0.first.ticket) }
+        return best?.element
     }
 
-    private mutating func remove(_ ticket: Ticket, _ lane: Lane, of name: String) {
-        waiting[ticket] = nil
-        var line = destinations[name]?.lanes.removeValue(forKey: lane) ?? []
-        if line.first?.ticket == ticket { line.removeFirst() } else { line.removeAll { $0.ticket == ticket } }
-        destinations[name]?.lanes[lane] = line.isEmpty ? nil : line
+    /// - Returns: nil if it does not wait.
+    private mutating func remove(_ ticket: Ticket) -> Delivery? {
+        guard let delivery = waiting.removeValue(forKey: ticket) else { return nil }
+        let name = delivery.destination
+        destinations[name]?.line.remove(delivery.place(ticket), of: delivery.tenant)
         destinations[name]?.waitingCount -= 1
         if destinations[name]?.waitingCount == 0 { wanted.remove(name) }
+        return delivery
     }
 
     /// A delivery is over, or is waited for no more.
     /// - Parameter isUp: whether the destination has answered; nil where this tells nothing.
     package mutating func end(_ ticket: Ticket, isUp: Bool?, at now: MonotonicTime) {
         let name: String
-        if let delivery = waiting[ticket] {
+        if let delivery = remove(ticket) {
             name = delivery.destination
-            remove(ticket, Lane(priority: delivery.priority, tenant: delivery.tenant), of: name)
         } else if let ended = running.removeValue(forKey: ticket) {
             name = ended.destination
             destinations[name]?.running -= 1
@@ -192,7 +166,7 @@ package struct DeliveryGate: Sendable {
             guard let destination = destinations[name], destination.running < limits.atOnceEach else { return nil }
             let isTried = destination.breaker.isDown && destination.breaker.opensAt == nil
             guard !isTried else { return nil }
-            return [destination.breaker.opensAt, destination.pacedUntil].compactMap(\.self).filter { $0 > now }.max()
+            return [destination.breaker.opensAt, destination.pace?.next].compactMap(\.self).filter { $0 > now }.max()
         }.min()
     }
 }
@@ -225,9 +199,5 @@ extension DeliveryGate {
     }
 
     /// When the first of those was due that wait; nil where nobody does.
-    package var oldestDue: Int64? {
-        wanted.compactMap { name in
-            destinations[name]?.lanes.values.compactMap { $0.first?.due }.min()
-        }.min()
-    }
+    package var oldestDue: Int64? { waiting.values.lazy.map(\.due).min() }
 }

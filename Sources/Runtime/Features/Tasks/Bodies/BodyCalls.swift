@@ -9,12 +9,12 @@ struct BodyCalls: Sendable {
     let run: Run
     let key: RunKey
     let environment: EngineEnvironment
-    let desk: TaskDesk
+    let owned: OwnerTasks
     let link: LentBody.Link
     let end: Promise<BodyEnd>
 
     /// The last attempt at each task whose step has no result yet.
-    private let attempts = Lock<[StepKey: (heart: StepHeart, ledger: TaskLedger)]>([:])
+    private let attempts = Lock<[StepKey: (heart: StepHeart, ledger: OwnerLedger)]>([:])
     /// Calls that take a while, by their numbers; the promise cancels one.
     private let open = Lock<[Int: Promise<Void>]>([:])
 
@@ -129,13 +129,13 @@ struct BodyCalls: Sendable {
         try offer.check(input: input, limit: environment.limits.inputBytesMax)
         let last = attempts.withLock { $0[step] }
         last?.ledger.settle(isRecorded: true)
-        let (heart, ledger) = (try execution.heart(of: step, attempt: attempt, after: last?.heart), TaskLedger())
+        let (heart, ledger) = (try execution.heart(of: step, attempt: attempt, after: last?.heart), OwnerLedger())
         attempts.withLock { $0[step] = (heart, ledger) }
         do {
             let context = execution.stepContext(step, attempt: attempt, heart)
             return .init(
                 value: LinkBytes(
-                    try await desk.perform(offer, input: input, for: key.workflowID.text, in: context, ledger)))
+                    try await owned.perform(offer, input: input, for: key.workflowID.text, in: context, ledger)))
         } catch let failure as TaskFailure {
             return .init(taskFailure: failure)
         } catch {

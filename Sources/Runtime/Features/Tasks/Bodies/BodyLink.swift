@@ -112,7 +112,7 @@ final class BodyLink<Incoming: Decodable & Sendable, Outgoing: Encodable & Senda
     func untilSilent() async throws {
         var last = loop.now
         while true {
-            try await loop.sleep(until: last.advanced(by: TaskDesk.silenceMax))
+            try await loop.sleep(until: last.advanced(by: OwnerTasks.silenceMax))
             guard let heard = heardAt.withLock({ $0 }), heard > last else { return }
             last = heard
         }

@@ -5,7 +5,7 @@ package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
-extension TaskExchange: BodyLender {
+extension NodeTasks: BodyLender {
     /// A body that only waits gives up its place on a worker sooner than its memory on a node.
     private static let restsAfterMax: Duration = .seconds(1)
 
@@ -43,7 +43,7 @@ final class LentBody: BodyLoan {
     private let key: RunKey
     private let queue: String
     private let environment: EngineEnvironment
-    private let exchange: TaskExchange
+    private let exchange: NodeTasks
     private let link: Link
     private let calls: BodyCalls
     private let end = Promise<BodyEnd>()
@@ -51,11 +51,11 @@ final class LentBody: BodyLoan {
 
     init(
         _ run: Run, _ key: RunKey, _ terms: BodyTerms, queue: String, _ environment: EngineEnvironment,
-        _ exchange: TaskExchange
+        _ exchange: NodeTasks
     ) {
         (self.run, self.key, self.queue, self.environment, self.exchange) = (run, key, queue, environment, exchange)
         link = Link(on: environment.loop, lineBytesMax: 4 * Command.sizeLimit)
-        calls = BodyCalls(run: run, key: key, environment: environment, desk: exchange.desk, link: link, end: end)
+        calls = BodyCalls(run: run, key: key, environment: environment, owned: exchange.owned, link: link, end: end)
         link.send(.terms(terms))
     }
 
@@ -141,18 +141,18 @@ final class LentBody: BodyLoan {
         if deaths?.count ?? 0 >= RunTraps.suspiciousDeaths { offer.needs.resources = [Self.trial: 1] }
         if run.semantics == .v2 { offer.needs.labels = [Self.semanticsLabel.name: Self.semanticsLabel.value] }
         if execution == nil { offer.priority = TaskOffer.priorities.upperBound }
-        let token = exchange.desk.makeToken(for: key.workflowID.text)
+        let token = exchange.owned.makeToken(for: key.workflowID.text)
         exchange.links.withLock { $0[token.digest] = link }
         defer { close(token.digest, isTerminated: execution?.isTerminated == true) }
         let work = TaskWork(
             token: token.text, task: offer.task, input: Array("null".utf8), idempotencyKey: "", attempt: 1,
             needs: offer.needs, progress: nil)
-        let waiter: TaskDesk.Waiter? = execution == nil ? nil : (key.workflowID.text, nil)
-        let given = try await exchange.desk.give(work, offer, for: waiter) { worker in
+        let waiter: OwnerTasks.Waiter? = execution == nil ? nil : (key.workflowID.text, nil)
+        let given = try await exchange.owned.give(work, offer, for: waiter) { worker in
             guard let execution else { return }
             _ = try await execution.propose(.lendRun(execution.address, to: worker.name.cut(TaskOffer.nameBytesMax)))
         }
-        defer { exchange.desk.leave(given.number) }
+        defer { exchange.owned.leave(given.number) }
         async let _: Void = calls.answer(for: execution)
         try await link.untilSilent()
         environment.logger.log(.warning, "worker \(given.worker.name) was lost while it executed run \(key)")
@@ -172,7 +172,7 @@ final class LentBody: BodyLoan {
         // The link stays for a while, since a body may ask whether its run was terminated.
         link.send(.terminated)
         let loop = environment.loop
-        loop.execute { _ = loop.schedule(at: loop.now.advanced(by: TaskDesk.silenceMax), close) }
+        loop.execute { _ = loop.schedule(at: loop.now.advanced(by: OwnerTasks.silenceMax), close) }
     }
 
     /// A run that meets with one lost worker after the other is paused, as it is where nodes are lost.

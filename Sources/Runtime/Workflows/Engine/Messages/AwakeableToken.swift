@@ -69,3 +69,24 @@ package struct AwakeableToken: Hashable, Sendable {
             awakeable: StepKey(name, occurrence), secret: secret)
     }
 }
+
+extension AwakeableToken {
+    /// Overwrites the tokens in encoded data with asterisks. The length stays, so that any framing stays valid.
+    package static func mask(in bytes: inout [UInt8]) {
+        var position = 0
+        while let start = bytes[position...].firstIndex(of: UInt8(ascii: "a")) {
+            position = start + 1
+            guard bytes[start...].starts(with: prefix.utf8) else { continue }
+            let secret = bytes[(start + prefix.utf8.count)...].prefix { byte in
+                (48...57).contains(byte) || (97...122).contains(byte | 0x20) || "-_".utf8.contains(byte)
+            }.indices
+            position = secret.upperBound
+            // A token may be followed by other text, so it need not parse. Shorter words, such as awk_script, are none.
+            guard secret.count >= lengthMin else { continue }
+            for index in secret { bytes[index] = UInt8(ascii: "*") }
+        }
+    }
+
+    /// The run ID and the secret alone take more characters.
+    private static let lengthMin = 40
+}

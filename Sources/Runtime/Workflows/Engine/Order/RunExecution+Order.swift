@@ -282,7 +282,7 @@ extension RunExecution {
         }
         guard count > Self.lateCallsAtOnce else { throw error }
         if count == Self.lateCallsAtOnce + 1, !bodyHasEnded { leaveBehind() }
-        let pause = min(.milliseconds(10) * (1 << min(count, 20)), Self.latePauseMax)
+        let pause = Backoff.delay(from: .milliseconds(10), after: count, upTo: Self.latePauseMax)
         let (loop, hasClock) = (environment.loop, replay == nil)
         await withUnsafeContinuation { (waiter: UnsafeContinuation<Void, Never>) in
             guard hasClock else { return }

@@ -1,0 +1,124 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+/// Signals, updates, queries, awakeables and streams.
+enum MessageRoutes {
+    private static let update: Schema = [
+        "id": .text, "workflow": .text, "status": .choice(["accepted", "completed", "rejected"]), "output?": .any,
+        "failure?": ["type": .text, "message": .text],
+    ]
+
+    static let all: [Route] = [
+        Route(
+            "POST /v1/workflows/{id}/signals/{name}", .writer, "signalRun",
+            "Sends a durable signal. With a sender and a sequence number, duplicates are dropped.", shard: .run,
+            body: ["value": .any, "sender?": .text, "number?": .count(Int.max), "namespace?": .text]
+        ) { call in
+            let (sender, number) = (try call.body.string("sender"), try call.body.number("number"))
+            guard (sender == nil) == (number == nil) else {
+                throw Problem.badRequest("sender and number must be given together; number starts at 1")
+            }
+            try await call.node.signalWorkflow(
+                call[0], namespace: call.namespace, name: call[1], value: call.body.document("value"),
+                from: sender.map { ($0, number ?? 0) })
+            return .done
+        },
+        Route(
+            "POST /v1/workflows/{id}/updates/{name}", .writer, "updateRun",
+            "Sends an update. Returns 202 until the workflow has replied.", shard: .run, query: ["wait?": .duration],
+            body: ["input": .any, "id?": .text, "namespace?": .text], answers: [200: .json(update), 202: .json(update)]
+        ) { call in
+            let (updateID, outcome) = try await call.node.updateWorkflow(
+                call[0], namespace: call.namespace, name: call[1], input: call.body.document("input"),
+                updateID: call.body.string("id"), wait: call.wait(default: HTTPAPI.updateWaitDefault))
+            var object: [String: JSONText] = ["id": .string(updateID), "workflow": .string(call[0])]
+            switch outcome {
+            case nil: object["status"] = .string("accepted")
+            case .replied(let output)?:
+                object["status"] = .string("completed")
+                WorkflowJSON.addEnd(output: output, failure: nil, to: &object)
+            case .rejected(let failure)?:
+                object["status"] = .string("rejected")
+                WorkflowJSON.addEnd(output: nil, failure: failure, to: &object)
+            }
+            return .json(JSONText.object(object).bytes, status: outcome == nil ? 202 : 200)
+        },
+        Route(
+            "POST /v1/workflows/{id}/queries/{name}", .writer, "queryRun", "Runs a read-only query.", shard: .run,
+            body: ["input?": .any, "namespace?": .text], returns: ["output": .any]
+        ) { call in
+            let output = try await call.node.queryWorkflow(
+                call[0], namespace: call.namespace, name: call[1], input: call.body.document("input"))
+            return .json(JSONText.object(["output": WorkflowJSON.document(output)]).bytes)
+        },
+        Route(
+            "POST /v1/awakeables/{token}", .itsOwnToken, "completeAwakeable",
+            "Resolves an awakeable with a value, or rejects it with a reason.", shard: .awakeable,
+            body: ["value?": .any, "reject?": .any], traits: .needsBody
+        ) { call in
+            let refusal = try refusal(call.body["reject"])
+            guard call.body.given(of: "value", "reject") == [refusal == nil ? "value" : "reject"] else {
+                throw Problem.badRequest("specify either value, to resolve the awakeable, or reject, with a reason")
+            }
+            try await call.node.completeAwakeable(
+                call[0], value: refusal == nil ? call.body.document("value") : nil, reason: refusal?.reason ?? "",
+                type: refusal?.type)
+            return .done
+        },
+        Route(
+            "POST /v1/awakeables/{token}/heartbeat", .itsOwnToken, "heartbeatAwakeable",
+            "Records a heartbeat for an awakeable.", shard: .awakeable, body: [:]
+        ) { call in
+            try await call.node.heartbeat(call[0])
+            return .done
+        },
+        Route(
+            "GET /v1/workflows/{id}/stream", .reader, "followStream",
+            "Returns the events that a run emits, as server-sent events if the client accepts them.", shard: .run,
+            query: WorkflowRoutes.page + ["stream?": .text, "after?": .text, "wait?": .duration],
+            answers: [
+                200: .jsonOrEvents([
+                    "events": .list(["position": .text, "recordedAt": .moment, "value": .any]),
+                    "next": .orNull(.text), "ended": .flag,
+                ]), 204: .nothing,
+            ], handler: stream),
+    ]
+
+    /// A text, or an object with a type that the workflow can match on.
+    private static func refusal(_ value: JSONValue?) throws(Problem) -> (reason: String, type: String?)? {
+        switch value {
+        case nil, .null?: return nil
+        case .string(let reason)?: return (reason, nil)
+        case .object(let members)?:
+            guard members.keys.allSatisfy(["type", "message"].contains), let type = members["type"]?.text,
+                !type.isEmpty, let reason = members["message", default: ""].text
+            else { break }
+            return (reason, type)
+        case _?: break
+        }
+        throw .badRequest(#"reject is a text, or an object such as {"type": "CardDeclined", "message": "no money"}"#)
+    }
+
+    /// See https://html.spec.whatwg.org/multipage/server-sent-events.html.
+    private static func stream(_ call: Call) async throws -> HTTPResponse {
+        let request = call.request
+        // A client of server-sent events names its last event when it reconnects.
+        let seen = request.wantsEvents ? request.header("last-event-id").flatMap { $0.isEmpty ? nil : $0 } : nil
+        let page = try call.found(
+            await call.node.streamWorkflow(
+                call[0], namespace: call.namespace, stream: request.text("stream") ?? WorkflowStreams.standard,
+                after: seen ?? request.text("after"), limit: call.limit,
+                wait: call.wait(default: HTTPAPI.streamWaitDefault)))
+        guard request.wantsEvents else { return .json(WorkflowJSON.value(page).bytes) }
+        // 204 tells such a client not to reconnect.
+        guard !page.hasEnded || !page.events.isEmpty else { return .done }
+        var text = "retry: 100\n\n" + (page.events.isEmpty ? ": nothing yet\n\n" : "")
+        for event in page.events {
+            text += "id: \(event.position)\ndata: "
+            text += String(decoding: WorkflowJSON.document(event.value).bytes, as: UTF8.self) + "\n\n"
+        }
+        return .text(text, contentType: "text/event-stream").with("Cache-Control", "no-store")
+    }
+}

@@ -1,0 +1,46 @@
+package import FlotillaIO
+
+/// All routes of a node.
+package struct RouteTable: Sendable {
+    /// The role that each request of the binary client needs.
+    package static let clientRoles: [String: CertificateRole] = ["start": .writer, "result": .reader]
+
+    package let routes: [Route]
+    /// Indexes into `routes`, by the number of path segments.
+    private let byLength: [Int: [Int]]
+
+    /// - Parameter features: the routes beside those of workflows, the fleet and the node.
+    package init(features: [Route] = []) {
+        let routes =
+            WorkflowRoutes.all + MessageRoutes.all + FleetRoutes.all + TokenRoutes.all + RecoveryRoutes.all
+            + NodeRoutes.all + features
+        self.routes = routes
+        byLength = Dictionary(grouping: routes.indices) { routes[$0].parts.count }
+    }
+
+    /// - Throws: 404 if no route has the path; 405 if none of them has the method.
+    package func route(_ method: String, _ segments: [String]) throws(Problem) -> Route {
+        let wanted = method == "HEAD" ? "GET" : method
+        var allowed: [String] = []
+        for index in byLength[segments.count] ?? []
+        where zip(routes[index].parts, segments).allSatisfy({ $0 == $1 || $0.utf8.first == UInt8(ascii: "{") }) {
+            if routes[index].method == wanted { return routes[index] }
+            allowed.append(routes[index].method)
+        }
+        guard allowed.isEmpty else { throw .methodNotAllowed(method, allowed: allowed) }
+        throw .notFound(
+            "no route matches /\(segments.joined(separator: "/")); workflows are at /v1/workflows, schedules at "
+                + "/v1/schedules, jobs at /v1/jobs, the node's state at /v1/status, the fleet at /v1/nodes, "
+                + "/v1/clusters and /v1/policy")
+    }
+
+    /// For docs/reference/http-roles.md: a row for each path.
+    package var markdown: String {
+        var seen: Set<String> = []
+        let rows = routes.map(\.path).filter { seen.insert($0).inserted }.map { path in
+            let needs = routes.filter { $0.path == path }.map { "\($0.method) \($0.need)" }
+            return "| `\(path)` | \(needs.joined(separator: ", ")) |\n"
+        }
+        return "| path | who may |\n| --- | --- |\n" + rows.joined()
+    }
+}

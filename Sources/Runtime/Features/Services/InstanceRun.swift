@@ -1,0 +1,209 @@
+import FlotillaActors
+import FlotillaFeatures
+import FlotillaFleet
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaValues
+import FlotillaWorkflows
+
+/// An instance of a service on this node: starts its body until it is to end, or has failed too often.
+final class InstanceRun: Sendable {
+    private struct State {
+        var start: ServiceStart?
+        /// How long a body may go on after its cancellation, at most.
+        var graceLimit: Duration?
+        var isOver = false
+        /// Others find it by an address.
+        var isFound = false
+        /// Nobody wants to hear of it any more.
+        var isEnding = false
+    }
+
+    let instance: ServiceInstance
+    let outcomes = ServiceOutcomes()
+    private let spec: ServiceSpec
+    private let node: ServiceKeeper.Parts
+    private let state = Lock(State())
+
+    /// So many starts in a row that came to nothing, and the fleet looks for another place.
+    static let startsMax = 3
+    /// A start that was ready for so long was a good one.
+    static let provenAfter: Duration = .seconds(10)
+    private static let reasonBytesMax = 1_000
+    /// So long an instance goes on that is found no more, for those who have just read its address.
+    private static let notice: Duration = .seconds(1)
+    /// Between two starts; four times as long after each that came to nothing.
+    static let pauseMin: Duration = .milliseconds(250)
+
+    init(_ instance: ServiceInstance, _ spec: ServiceSpec, _ node: ServiceKeeper.Parts) {
+        self.instance = instance
+        self.spec = spec
+        self.node = node
+    }
+
+    var title: String { "\(instance.service) \(instance.number)" }
+    var isOver: Bool { state.withLock { $0.isOver } }
+
+    /// What it says of itself from now on interests nobody. Its task is to be cancelled.
+    /// - Returns: after how long, since somebody may be on the way to it; nil where that was told before.
+    func end() -> Duration? {
+        state.withLock { state in
+            defer { state.isEnding = true }
+            return state.isEnding ? nil : state.isFound && instance.lease == nil ? Self.notice : .zero
+        }
+    }
+
+    func limitGrace(to limit: Duration) {
+        state.withLock { state in
+            state.graceLimit = min(state.graceLimit ?? limit, limit)
+            state.start?.limitGrace(to: limit)
+        }
+    }
+
+    private func report(_ phase: ServiceInstance.Phase, at address: String? = nil, starts: Int, _ reason: String = "") {
+        guard !state.withLock({ $0.isEnding }) else { return }
+        // An error may say more than there is room for.
+        let reason = String(decoding: reason.utf8.prefix(Self.reasonBytesMax), as: UTF8.self)
+        node.reports.add(
+            .report(instance: instance.number, phase: phase, address: address, starts: starts, reason: reason),
+            of: instance.number)
+    }
+
+    /// Until the task is cancelled, or the instance has failed.
+    func run() async {
+        defer { state.withLock { $0.isOver = true } }
+        guard let body else { return }
+        var (starts, failures) = (instance.starts, 0)
+        // Before this node ended it was there, and is no more.
+        if instance.phase == .ready { report(.starting, starts: starts, "its node was restarted") }
+        while !Task.isCancelled {
+            if let lease = instance.lease {
+                do { try await node.leases.untilHeld(instance.number, lease) } catch { break }
+            }
+            starts += 1
+            let (trouble, isGood) = await start(body, starts)
+            guard !Task.isCancelled else { break }
+            // Without its lease it has to wait, and has done nothing wrong.
+            guard let trouble else {
+                report(.starting, starts: starts, "this node has lost contact with the management group")
+                continue
+            }
+            failures = isGood ? 1 : failures + 1
+            node.logger.warning("\(title): \(trouble)", ["starts": "\(starts)"])
+            guard failures < Self.startsMax else {
+                report(.failed, starts: starts, trouble)
+                break
+            }
+            report(.starting, starts: starts, trouble)
+            let pause = Backoff.delay(from: Self.pauseMin, factor: 4, after: failures - 1, upTo: .seconds(4))
+            do { try await node.core.loop.sleep(for: pause) } catch { break }
+        }
+        if instance.lease != nil { node.leases.drop(instance.number) }
+    }
+
+    private var body: FleetService.Body? {
+        if let program = spec.program {
+            guard node.runsPrograms else {
+                report(.failed, starts: 0, "\(node.core.node) does not allow programs; start it with --programs")
+                return nil
+            }
+            return ProgramBody(program, of: spec.name, memory: spec.placement.memory).run
+        }
+        guard let type = spec.type, let service = node.registered[type] else {
+            report(.failed, starts: 0, "\(node.core.node) has no version \(spec.version) of \(spec.name)")
+            return nil
+        }
+        return service.body
+    }
+
+    // MARK: One start
+
+    private enum Event {
+        case ended(String)
+        case late
+        case ready
+        case leaseLost
+    }
+
+    /// Runs the body once.
+    /// - Returns: why it has ended, nil where that was for its lease; and whether it had been ready for long enough.
+    private func start(_ body: @escaping FleetService.Body, _ starts: Int) async -> (trouble: String?, isGood: Bool) {
+        let loop = node.core.loop
+        let deadline = loop.now.advanced(by: spec.timeouts.start)
+        let (isReady, giveUp) = loop.promise(fulfilledAt: deadline, with: false)
+        let readySince = Lock<MonotonicTime?>(nil)
+        let context = context { [self] address in
+            readySince.withLock { $0 = $0 ?? loop.now }
+            isReady.fulfill(true)
+            state.withLock { $0.isFound = address != nil }
+            report(.ready, at: address, starts: starts)
+        }
+        defer {
+            giveUp()
+            state.withLock { $0.start = nil }
+        }
+        let watch = watchLease()
+        defer { watch?.cancel() }
+        let trouble = await withTaskGroup(of: Event.self) { group -> String? in
+            group.addTask {
+                do {
+                    try await body(context)
+                    return .ended("its function returned")
+                } catch {
+                    return .ended("\(error)")
+                }
+            }
+            group.addTask { (try? await isReady.wait()) == false ? .late : .ready }
+            if instance.lease != nil {
+                group.addTask { [self] in
+                    await node.leases.untilLost(instance.number)
+                    return .leaseLost
+                }
+            }
+            while let event = await group.next() {
+                if case .ready = event { continue }
+                group.cancelAll()
+                await group.waitForAll()
+                return switch event {
+                case .ended(let trouble): trouble
+                case .late: "it was not ready within \(DurationText.text(spec.timeouts.start))"
+                case .ready, .leaseLost: nil
+                }
+            }
+            return nil
+        }
+        let lasted = readySince.withLock { $0 }.map { $0.duration(to: loop.now) } ?? .zero
+        return (trouble, lasted >= Self.provenAfter)
+    }
+
+    /// Another one may begin soon, also where this one is told to end already: no child, since those end with the body's
+    /// cancellation.
+    private func watchLease() -> Task<Void, Never>? {
+        guard instance.lease != nil else { return nil }
+        return Task { [self] in
+            await node.leases.untilLost(instance.number)
+            guard !Task.isCancelled else { return }
+            state.withLock { $0.start }?.limitGrace(to: .zero)
+            node.logger.warning(
+                "\(title): its lease has expired; if it is still running, it may overlap with its successor")
+        }
+    }
+
+    private func context(_ didBecomeReady: @escaping @Sendable (String?) -> Void) -> FleetServiceContext {
+        let (node, title) = (node, title)
+        let start = ServiceStart(
+            grace: spec.timeouts.stop, outcomes: outcomes,
+            endpoints: { [directory = node.directory] in directory.read { $0.services }.addresses(of: $0) },
+            didBecomeReady: didBecomeReady)
+        state.withLock { state in
+            if let limit = state.graceLimit { start.limitGrace(to: limit) }
+            state.start = start
+        }
+        return FleetServiceContext(
+            number: instance.number, node: instance.node, host: node.host,
+            logger: FlotillaLogger(level: node.logger.level) { [logger = node.logger] level, message, metadata in
+                logger.log(level, "\(title): \(message)", metadata)
+            }, clock: NodeClock(loop: node.core.loop), start: start)
+    }
+}

@@ -1,0 +1,145 @@
+import FlotillaFleet
+import FlotillaRaft
+import FlotillaValues
+
+extension ServicePlanner {
+    /// As many as are wanted, where they may be.
+    mutating func settleMany(_ release: ServiceRelease, _ instances: [ServiceInstance]) {
+        let spec = release.wanted
+        let living = instances.filter(\.isLiving)
+        let numbers = Set(living.map(\.number))
+        // They count once those that they relieve have ended.
+        var reliefs = living.filter { $0.relieved.map(numbers.contains) ?? false }
+        let reliefNumbers = Set(reliefs.map(\.number))
+        var staying = living.filter { !reliefNumbers.contains($0.number) }
+        reliefs.removeAll { endIfUseless($0, staying, release) }
+        relieve(staying, by: reliefs, release)
+        var failed = instances.filter { $0.phase == .failed }
+        while staying.count + failed.count > spec.instances, let last = failed.popLast() {
+            emit(.forget(instance: last.number))
+        }
+        if staying.count > spec.instances { endSurplus(of: &staying, release) }
+        if staying.count < spec.instances, fill(release, staying, failed) { return }
+        let relieved = Set(reliefs.compactMap(\.relieved))
+        guard !move(staying.filter { !relieved.contains($0.number) }, release) else { return }
+        if staying.allSatisfy({ $0.revision == release.revision }) {
+            guard reliefs.isEmpty, staying.count == spec.instances else { return }
+            finish(release, staying)
+            if spec.placement.reconciling == .aggressive, release.isDone { even(release, staying) }
+        } else if !release.isPaused {
+            step(release, staying, reliefs)
+        }
+    }
+
+    /// Ends a successor that would bring neither what is wanted nor what was there, or cannot stay itself.
+    private mutating func endIfUseless(
+        _ relief: ServiceInstance, _ staying: [ServiceInstance], _ release: ServiceRelease
+    ) -> Bool {
+        let old = staying.first { $0.number == relief.relieved }
+        guard
+            relief.revision != release.revision && relief.revision != old?.revision
+                || misplacement(relief, release) != nil
+        else { return false }
+        stop(relief, "it is not needed any more")
+        return true
+    }
+
+    /// Ends instances whose successors are ready.
+    private mutating func relieve(
+        _ staying: [ServiceInstance], by reliefs: [ServiceInstance], _ release: ServiceRelease
+    ) {
+        let revisions = Dictionary(uniqueKeysWithValues: staying.map { ($0.number, $0.revision) })
+        let ready = reliefs.filter { relief in
+            relief.phase == .ready && revisions[relief.relieved ?? 0] == relief.revision || isProven(relief, release)
+        }
+        if release.wanted.release.strategy == .blueGreen, !release.isDone {
+            // All of them at once, where it is about another version.
+            let old = staying.filter { $0.revision != release.revision }
+            let relieved = Set(ready.compactMap(\.relieved))
+            guard old.allSatisfy({ relieved.contains($0.number) }) else { return }
+        }
+        for relief in ready {
+            guard let old = staying.first(where: { $0.number == relief.relieved }) else { continue }
+            stop(old, "instance \(relief.number) has taken its place")
+        }
+    }
+
+    /// One after the other, each once the one before is ready.
+    private mutating func even(_ release: ServiceRelease, _ staying: [ServiceInstance]) {
+        let spec = release.wanted
+        // Those that are to be near would follow it, and change the load again.
+        let isFollowed = draft.releases.values.contains { $0.described.placement.near.contains(spec.name) }
+        guard staying.allSatisfy({ $0.phase == .ready }),
+            let (from, to) = board.evening(of: spec, byLoad: !isFollowed),
+            let moved = staying.last(where: { $0.node == from })
+        else { return }
+        place(release, revision: release.revision, replacing: moved, because: "to be even", on: to)
+    }
+
+    /// Places what is missing.
+    /// - Returns: whether there was a place for one.
+    private mutating func fill(
+        _ release: ServiceRelease, _ staying: [ServiceInstance], _ failed: [ServiceInstance]
+    ) -> Bool {
+        let spec = release.wanted
+        if staying.isEmpty, let reason = awaited(by: spec) {
+            troubles[spec.name] = reason
+            return false
+        }
+        let revision = revisionToPlace(release, among: staying)
+        let count = changes.count
+        for instance in failed where isDue(instance) {
+            guard place(release, revision: revision, replacing: instance) else { break }
+        }
+        for _ in 0..<(spec.instances - staying.count - failed.count) {
+            guard place(release, revision: revision) else { break }
+        }
+        return changes.count > count
+    }
+
+    /// Those end first that are of no use, then those where most are.
+    private mutating func endSurplus(of staying: inout [ServiceInstance], _ release: ServiceRelease) {
+        let spec = release.wanted
+        typealias Candidate = (uselessness: Int, instance: ServiceInstance)
+        var candidates: [NodeID: [Candidate]] = [:]
+        for instance in staying {
+            let isGood = instance.revision == release.revision && misplacement(instance, release) == nil
+            let uselessness = (isGood ? 0 : 2) + (instance.phase == .ready ? 0 : 1)
+            candidates[instance.node, default: []].append((uselessness, instance))
+        }
+        candidates = candidates.mapValues { candidates in
+            candidates.sorted { ($0.uselessness, $0.instance.number) < ($1.uselessness, $1.instance.number) }
+        }
+        var ended: Set<UInt64> = []
+        while staying.count - ended.count > spec.instances {
+            var next: (rank: (Int, Int, Int, Int, UInt64), instance: ServiceInstance)?
+            for (node, candidates) in candidates {
+                guard let last = candidates.last else { continue }
+                let crowd = board.crowd(of: spec, on: node)
+                let rank = (last.uselessness, crowd.group, crowd.node, crowd.total, last.instance.number)
+                if next.map({ $0.rank < rank }) ?? true { next = (rank, last.instance) }
+            }
+            guard let instance = next?.instance else { break }
+            candidates[instance.node]?.removeLast()
+            ended.insert(instance.number)
+            stop(instance, "\(spec.instances) are enough")
+        }
+        staying.removeAll { ended.contains($0.number) }
+    }
+
+    /// Those that cannot stay where they are go on until others are ready in their place.
+    /// - Returns: whether there is a place for one.
+    private mutating func move(_ instances: [ServiceInstance], _ release: ServiceRelease) -> Bool {
+        var count = 0
+        for instance in instances {
+            guard let reason = misplacement(instance, release) else { continue }
+            guard place(release, revision: instance.revision, replacing: instance, because: reason) else {
+                let service = instance.service
+                troubles[service] = "\(reason), and \(troubles[service] ?? "it has no other place")"
+                break
+            }
+            count += 1
+        }
+        return count > 0
+    }
+}

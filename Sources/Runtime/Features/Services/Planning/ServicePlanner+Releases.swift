@@ -1,0 +1,127 @@
+import FlotillaFleet
+import FlotillaRaft
+import FlotillaValues
+
+// How instances of another version take the place of those that run.
+
+extension ServicePlanner {
+    /// Has atomic blueprints go back as a whole.
+    /// - Returns: whether one does.
+    mutating func restoreBlueprints() -> Bool {
+        let count = changes.count
+        for (name, blueprint) in draft.blueprints.sorted(by: { $0.key < $1.key }) where blueprint.former != nil {
+            let former = blueprint.former ?? []
+            // What it did not change is not its fault.
+            for spec in blueprint.services
+            where !former.contains(where: { $0.name == spec.name && $0.runsSame(as: spec) }) {
+                guard let release = draft.releases[spec.name], !release.isDone, !release.isPaused,
+                    let reason = failure(of: release)
+                else { continue }
+                emit(.restore(blueprint: name, revision: blueprint.revision, reason: "\(spec.name) \(reason)"))
+                break
+            }
+        }
+        return changes.count > count
+    }
+
+    /// Goes back to what ran before.
+    /// - Returns: whether it does.
+    mutating func turnBack(_ release: ServiceRelease) -> Bool {
+        guard release.isWatched, let reason = failure(of: release) else { return false }
+        return emit(.steer(service: release.wanted.name, .undo, revision: release.revision, reason: reason))
+    }
+
+    /// What is wrong with a new version: an instance was given up by its node, or too much fails.
+    private func failure(of release: ServiceRelease) -> String? {
+        let spec = release.wanted
+        let new = draft.instances(of: spec.name).filter { $0.revision == release.revision }
+        let what = "version \(spec.version) was taken back"
+        if let failed = new.first(where: { $0.phase == .failed }) {
+            return "\(what): instance \(failed.number) failed on \(failed.node): \(failed.trouble)"
+        }
+        let outcomes = new.compactMap { observation.outcomes[$0.number] }
+        let failed = outcomes.reduce(0) { $0 + $1.failed }
+        let count = outcomes.reduce(failed) { $0 + $1.succeeded }
+        // One failure may be chance.
+        guard failed > 1, Double(failed) * 1_000 > Double(count) * Double(spec.release.failuresMax) else { return nil }
+        return "\(what): \(failed) of \(count) things that its instances did failed"
+    }
+
+    /// What another instance is to run: nothing new where a release is paused, or still tried on one.
+    func revisionToPlace(_ release: ServiceRelease, among staying: [ServiceInstance]) -> UInt64 {
+        guard let former = release.former, !release.isDone else { return release.revision }
+        if release.isPaused { return former }
+        let isTried = release.wanted.release.strategy == .canary && !release.wanted.isSingle
+        let tried = staying.filter { $0.revision == release.revision }
+        return isTried && !tried.isEmpty && !tried.contains { hasBeenWatched($0, release) }
+            ? former : release.revision
+    }
+
+    /// Whether an instance counts: a new one of a release has been ready for as long as it is watched, where there is
+    /// something to go back to.
+    mutating func isProven(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {
+        if hasBeenWatched(instance, release) { return true }
+        if instance.phase == .ready { look(at: start(of: instance) + release.watch.clampedNanoseconds) }
+        return false
+    }
+
+    private func hasBeenWatched(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {
+        guard instance.phase == .ready else { return false }
+        return release.isDone || release.former == nil || instance.revision != release.revision
+            || age(of: instance) >= release.watch.clampedNanoseconds
+    }
+
+    /// All run what is wanted.
+    mutating func finish(_ release: ServiceRelease, _ instances: [ServiceInstance]) {
+        guard !release.isDone, instances.allSatisfy({ $0.revision == release.revision }) else { return }
+        var isDone = true
+        for instance in instances where !isProven(instance, release) { isDone = false }
+        if isDone { emit(.steer(service: release.wanted.name, .finish, revision: release.revision, reason: "")) }
+    }
+
+    /// Replaces as many of the old instances as can be spared.
+    mutating func step(_ release: ServiceRelease, _ staying: [ServiceInstance], _ reliefs: [ServiceInstance]) {
+        let spec = release.wanted
+        let relieved = Set(reliefs.compactMap(\.relieved))
+        var old = staying.filter { $0.revision != release.revision && !relieved.contains($0.number) }
+        let new = (staying + reliefs).filter { $0.revision == release.revision }
+        var available = 0
+        for instance in staying where isProven(instance, release) { available += 1 }
+        switch spec.release.strategy {
+        case .blueGreen:
+            for instance in old {
+                guard place(release, revision: release.revision, replacing: instance, because: "green for blue") else {
+                    return
+                }
+            }
+            return
+        case .canary:
+            if !new.isEmpty, !new.contains(where: { hasBeenWatched($0, release) }) { return }
+            if new.isEmpty { old = Array(old.prefix(1)) }
+        case .rolling: break
+        }
+        let reason = "version \(spec.version) takes its place"
+        // Those that serve nobody yet cost nothing.
+        let idle = old.filter { $0.phase != .ready }
+        // Where there is no room for all of them one fewer has to do than there are.
+        let phases = draft.instances(of: spec.name).map(\.phase)
+        let (ending, failed) = (phases.count { $0 == .stopping }, phases.count { $0 == .failed })
+        let hasRoom = staying.count + failed >= spec.instances
+        let least = hasRoom ? spec.leastReady : min(spec.leastReady, staying.count + ending - 1)
+        let spared = old.filter { $0.phase == .ready }.prefix(max(0, available - least))
+        for instance in idle + spared {
+            guard hasPlace(for: spec, without: instance, because: "version \(spec.version) is to run") else { return }
+            stop(instance, reason)
+            place(release, revision: release.revision)
+        }
+        // Where none can be spared the next comes first.
+        if spec.leastReady >= spec.instances, reliefs.isEmpty, idle.isEmpty, spared.isEmpty, let next = old.first {
+            place(release, revision: release.revision, replacing: next, because: reason)
+        }
+    }
+}
+
+extension ServiceRelease {
+    /// For how long a new instance is watched; what ran before is known to be good.
+    fileprivate var watch: Duration { isNew ? wanted.release.watch : .zero }
+}

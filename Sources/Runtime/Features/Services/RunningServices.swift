@@ -1,0 +1,139 @@
+import FlotillaAPI
+import FlotillaActors
+package import FlotillaFeatures
+import FlotillaFleet
+package import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaValues
+package import FlotillaWorkflows
+
+extension Feature {
+    /// What a fleet keeps running.
+    package static let services = Feature(
+        routes: ServiceRoutes.all, commands: ServiceCommands.all, settings: ServiceSettings.self,
+        start: { RunningServices($0) })
+}
+
+package struct ServiceSettings: FeatureSetting {
+    package static let options = [
+        CommandDescription.Option.flag(
+            "programs",
+            "allow services that run programs; anybody who may apply blueprints can then run any command with this "
+                + "node's privileges"
+        ).under("Execution")
+    ]
+
+    /// The Swift functions that this node can run.
+    package var registered: [FleetService] = []
+    package var runsPrograms = false
+
+    package init() {}
+
+    package var problem: String? {
+        var types: Set<WorkflowType> = []
+        return registered.first { !types.insert($0.type).inserted }.map { "service \($0.type) is registered twice" }
+    }
+
+    package mutating func apply(_ options: ParsedOptions) { runsPrograms = options.has("programs") }
+    package func limit(_ admission: inout AdmissionLimits) {}
+}
+
+/// A node's part in services: it runs its instances, and plans for all if it leads the management group.
+struct RunningServices: RunningFeature {
+    private let router: WorkflowRouter
+    private let failureTimeout: Duration
+    private let manager: ServiceManager
+    private let keeper: ServiceKeeper
+
+    init(_ context: FeatureContext) {
+        (router, failureTimeout) = (context.router, context.failureTimeout)
+        manager = ServiceManager(context)
+        keeper = ServiceKeeper(context)
+    }
+
+    private var core: NodeCore { router.core }
+
+    var answers: [NodeAnswer] {
+        [
+            NodeAnswer(to: RenewServices.self) { try await renew($0, at: core.node) },
+            NodeAnswer(to: InspectServices.self) { _ in keeper.outcomes },
+        ]
+    }
+
+    var isIdle: Bool { keeper.runningCount == 0 }
+
+    func run() async {
+        await withDiscardingTaskGroup { group in
+            group.addTask { await keeper.run { try await renew($0, at: $1) } }
+            group.addTask {
+                await manager.run {
+                    $0 == core.node ? keeper.outcomes : try await router.perform(InspectServices(), on: $0)
+                }
+            }
+        }
+    }
+
+    private func renew(_ request: RenewServices, at leader: NodeID) async throws -> RenewServices.Reply {
+        guard leader == core.node else { return try await router.perform(request, on: leader) }
+        return try await manager.leases.renew(NodeID(request.node), core)
+    }
+
+    func stop(until deadline: MonotonicTime) async {
+        await keeper.close(until: deadline) { try await renew($0, at: $1) }
+    }
+
+    func tick() { manager.tick() }
+
+    func managementDidChange(_ change: ManagementChange) {
+        if change.hasServices || change.isStructural { keeper.changes.ring() }
+        if change.hasServices || change.hasNodes { manager.attention.ring() }
+    }
+
+    func addMetrics(to page: inout MetricsPage) async {
+        let (state, observation) = await fleetServices()
+        manager.addMetrics(to: &page)
+        ServiceFigures(state, observation, running: keeper.runningCount).add(to: &page)
+    }
+
+    func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {
+        let (state, observation) = await fleetServices()
+        for service in ServiceStatus.all(of: state, observation) {
+            facts.serviceProblems[service.name] = service.problem
+        }
+    }
+}
+
+extension RunningServices: ServiceOperations {
+    func fleetServices() async -> (state: ManagementState, observation: ServiceObservation) {
+        let state = router.directory.state
+        let seen = await core.observe(state)
+        var observation = ServiceObservation(now: seen.now, failureTimeout: failureTimeout)
+        observation.lost = Set(state.nodes.keys.filter { seen.isSilent($0, for: failureTimeout) })
+        return (state, observation)
+    }
+
+    func applyBlueprint(_ file: BlueprintFile) async throws -> Blueprint {
+        // Such a member would stop at the command.
+        guard core.featureLevel.agreed >= FeatureLevel.services else {
+            throw NodeError(.refused, "some nodes do not support services: upgrade them, and try again")
+        }
+        let group = try await core.hosted.group(ManagementState.group)
+        func current() async throws -> Blueprint? {
+            try await group.barrier()
+            return router.directory.read { $0.services.blueprint(named: file.name) }
+        }
+        var blueprint = file.blueprint
+        let former = try await current()
+        if file.revision == nil { blueprint.revision = former?.revision ?? 0 }
+        try await core.manage([.changeServices(.apply(blueprint))])
+        return try await current() ?? Blueprint(name: file.name, revision: 0, services: [])
+    }
+
+    func steerService(_ name: String, _ action: ServiceAction, reason: String) async throws {
+        guard core.featureLevel.agreed >= FeatureLevel.services else {
+            throw NodeError(.refused, "there is no service \(name)")
+        }
+        try await core.manage([.changeServices(.steer(service: name, action.step, reason: reason))])
+    }
+}

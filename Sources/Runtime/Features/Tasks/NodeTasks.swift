@@ -1,0 +1,343 @@
+package import FlotillaAPI
+import FlotillaActors
+import FlotillaFeatures
+package import FlotillaFleet
+package import FlotillaIO
+package import FlotillaRaft
+package import FlotillaRouting
+package import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+/// A node's part in tasks: brings together what waits here, who keeps its queue, and the workers that ask this node.
+package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource {
+    package let kept: KeeperQueues
+    package let owned: OwnerTasks
+    /// The links of bodies that this node has lent, by the digests of their tokens.
+    let links = Lock<[[UInt8]: LentBody.Link]>([:])
+    private let router: WorkflowRouter
+    private let logger: FlotillaLogger
+    /// Nodes that did not answer, and until when others are asked in their place.
+    private let avoided = Lock<[NodeID: MonotonicTime]>([:])
+    /// When nodes last answered for their queues.
+    private let answeredAt = Lock<[NodeID: MonotonicTime]>([:])
+    /// Who owns the runs of assignments whose tokens name another owner.
+    private let owners = Lock<[[UInt8]: NodeID]>([:])
+
+    private static let avoidance: Duration = .seconds(5)
+    private static let ownersMax = 10_000
+    /// In one message.
+    private static let offersMax = 10_000
+    /// A result that finds no owner for so long is given back to its worker, which keeps it.
+    private static let patience: Duration = .seconds(20)
+
+    package init(_ router: WorkflowRouter, logger: FlotillaLogger) {
+        self.router = router
+        self.logger = logger
+        let directory = router.directory
+        let (node, loop, avoided) = (router.core.node, router.core.loop, avoided)
+        kept = KeeperQueues(loop: router.core.loop) {
+            directory.read { $0.queueLimits }
+        } part: { queue in
+            let nodes = directory.read { Array($0.nodes.keys) }
+            if Self.keeper(of: queue, among: nodes) == node { return .keeper }
+            let others = avoided.withLock { avoided in nodes.filter { avoided[$0].map { $0 <= loop.now } ?? true } }
+            return Self.keeper(of: queue, among: others) == node ? .standIn : .none
+        }
+        owned = OwnerTasks(loop: router.core.loop, node: node, random: router.random) { queue in
+            directory.read { $0.queueLimits[queue]?.concurrency } != nil
+        }
+        router.engines.tools.add(self)
+        router.engines.tools.add(self as any BodyLender)
+    }
+
+    private var node: NodeID { router.core.node }
+    private var loop: any Loop { router.core.loop }
+
+    /// What this node answers when others ask.
+    package var answers: [NodeAnswer] {
+        func answer<Request: TaskRequest>(_: Request.Type) -> NodeAnswer {
+            NodeAnswer(to: Request.self) { [weak self] request in
+                guard let self else { throw WorkflowError(.stopped, "the node has shut down") }
+                return try await request.perform(on: self)
+            }
+        }
+        return [
+            answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
+            answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
+            answer(ListQueuedTasks.self),
+        ]
+    }
+
+    private func ask<Request: TaskRequest>(_ request: Request, of node: NodeID) async throws -> Request.Reply {
+        node == self.node ? try await request.perform(on: self) : try await router.perform(request, on: node)
+    }
+
+    // MARK: Queues
+
+    /// Offers what waits, until the task is cancelled.
+    package func run() async {
+        defer { kept.close() }
+        await withDiscardingTaskGroup { group in
+            group.addTask {
+                while !Task.isCancelled {
+                    do { try await self.loop.sleep(for: .seconds(1)) } catch { return }
+                    self.owned.sweep()
+                    self.kept.sweep()
+                    await self.reconcile()
+                }
+            }
+            for await _ in owned.bell.rings {
+                let changes = owned.takeChanges()
+                for (keeper, offers) in Dictionary(grouping: changes.added, by: { keeper(of: $0.queue) }) {
+                    group.addTask { await self.offer(OfferTasks(node: self.node, offers: offers), to: keeper) }
+                }
+                for (keeper, gone) in Dictionary(grouping: changes.removed, by: { keeper(of: $0.queue) }) {
+                    group.addTask {
+                        await self.offer(OfferTasks(node: self.node, withdrawn: gone.map(\.number)), to: keeper)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Tells keepers anew of all that waits where they know of less or more: one may have ended, or another has come.
+    private func reconcile() async {
+        var queues = Dictionary(grouping: owned.offers, by: \.queue)
+        // Whoever is next in line has to know when the keeper is lost, and no two are to count a queue's tasks.
+        for (queue, limits) in router.directory.read({ $0.queueLimits }) where limits.concurrency != nil {
+            queues[queue, default: []] += []
+        }
+        for (keeper, queues) in Dictionary(grouping: queues, by: { keeper(of: $0.key) }) {
+            let told = queues.flatMap(\.value)
+            let known = await offer(OfferTasks(node: node), to: keeper)
+            let given = told.count { $0.isGiven == true }
+            guard let known, known != .init(waiting: told.count - given, given: given) else { continue }
+            // As it is by now. What workers have comes first: a queue with a limit gives out nothing before it knows that.
+            let names = Set(queues.map(\.key))
+            let offers = owned.offers.filter { names.contains($0.queue) }
+            for start in stride(from: 0, through: max(0, offers.count - 1), by: Self.offersMax) {
+                let part = Array(offers[start..<min(offers.count, start + Self.offersMax)])
+                await offer(OfferTasks(node: node, offers: part, isAll: start == 0), to: keeper)
+            }
+        }
+    }
+
+    /// - Returns: how many tasks of this node are known there; nil where there is no answer.
+    @discardableResult
+    private func offer(_ request: OfferTasks, to keeper: NodeID) async -> KeeperMatcher.Counts? {
+        let askedAt = loop.now
+        do {
+            let counts = try await ask(request, of: keeper).counts
+            answeredAt.withLock { $0[keeper] = loop.now }
+            return counts
+        } catch {
+            avoid(keeper, because: error, askedAt: askedAt)
+            return nil
+        }
+    }
+
+    /// The node that keeps a queue: for all who know the same nodes it is the same, and each has its share of the queues.
+    private func keeper(of queue: String) -> NodeID {
+        let now = loop.now
+        let avoided = avoided.withLock { avoided in
+            avoided = avoided.filter { $0.value > now }
+            return avoided
+        }
+        return Self.keeper(of: queue, among: router.directory.read { $0.nodes.keys.filter { avoided[$0] == nil } })
+            ?? node
+    }
+
+    private static func keeper(of queue: String, among nodes: [NodeID]) -> NodeID? {
+        func weight(_ node: NodeID) -> UInt64 {
+            var hash = StableHash()
+            hash.add("\(node.rawValue)/")
+            hash.add(queue)
+            return hash.value
+        }
+        return nodes.max { (weight($0), $0) < (weight($1), $1) }
+    }
+
+    private func avoid(_ keeper: NodeID, because error: any Error, askedAt: MonotonicTime) {
+        // What a node was asked before it ended may fail long after it is back.
+        let isBack = answeredAt.withLock { $0[keeper].map { $0 > askedAt } ?? false }
+        guard keeper != node, !isBack, !(error is CancellationError) else { return }
+        logger.debug(
+            "a node does not answer for its queues; another one keeps them", ["node": "\(keeper)", "error": "\(error)"])
+        let end = loop.now.advanced(by: Self.avoidance)
+        avoided.withLock { $0[keeper] = end }
+    }
+
+    /// Has a task's node hand it over.
+    func fetch(_ waiting: KeeperMatcher.Waiting, for worker: TaskWorker) async -> TaskWork? {
+        do {
+            return try await ask(FetchTask(number: waiting.offer.number, worker: worker), of: waiting.node).work
+        } catch {
+            // That node offers it again.
+            logger.debug("a task could not be fetched", ["node": "\(waiting.node)", "error": "\(error)"])
+            return nil
+        }
+    }
+
+    // MARK: For workers
+
+    /// Tasks for a worker, as soon as there are any.
+    /// - Returns: none where `wait` is over.
+    package func tasks(for worker: TaskWorker, wait: Duration) async throws -> [TaskWork] {
+        let end = loop.now.advanced(by: wait)
+        while true {
+            let (keeper, askedAt) = (keeper(of: worker.queue), loop.now)
+            do {
+                return try await ask(
+                    PollTasks(worker: worker, wait: max(.zero, loop.now.duration(to: end))), of: keeper
+                ).tasks
+            } catch let error as WorkflowError where keeper != node {
+                avoid(keeper, because: error, askedAt: askedAt)
+            }
+        }
+    }
+
+    /// A worker goes on.
+    /// - Parameter beats: its tasks, and how far they are.
+    /// - Returns: those that nobody waits for any more.
+    package func workerGoesOn(
+        _ worker: TaskWorker, _ beats: [(token: TaskToken, progress: [UInt8]?)]
+    ) async throws -> [TaskToken] {
+        await withTaskGroup(of: [TaskToken].self) { group in
+            // A keeper that is lost keeps no owner waiting.
+            group.addTask {
+                _ = try? await self.ask(HearWorker(worker: worker), of: self.keeper(of: worker.queue))
+                return []
+            }
+            for (owner, beats) in Dictionary(grouping: beats, by: { owner(of: $0.token) }) {
+                group.addTask { await self.tell(owner, beats) }
+            }
+            return await group.reduce(into: []) { $0 += $1 }
+        }
+    }
+
+    private func tell(_ owner: NodeID, _ beats: [(token: TaskToken, progress: [UInt8]?)]) async -> [TaskToken] {
+        let request = BeatTasks(beats: beats.map { .init(digest: $0.token.digest, progress: $0.progress) })
+        let unknown = (try? await ask(request, of: owner).unknown) ?? Array(beats.indices)
+        var (gone, moved) = ([TaskToken](), [NodeID: [BeatTasks.Beat]]())
+        for index in unknown where beats.indices.contains(index) {
+            let token = beats[index].token
+            // An owner that has just taken the run over may not have come to the task yet.
+            guard await (try? isAssigned(token)) != false else {
+                gone.append(token)
+                continue
+            }
+            let found = self.owner(of: token)
+            if found != owner { moved[found, default: []].append(request.beats[index]) }
+        }
+        for (owner, beats) in moved { _ = try? await ask(BeatTasks(beats: beats), of: owner) }
+        return gone
+    }
+
+    /// Tells what came of a task.
+    /// - Parameter outcome: nil gives it back, for another worker.
+    /// - Throws: `WorkflowError` with `conflict` where the task is not this worker's any more; `unavailable` where it is not
+    ///   known whether it is on record: the same may be told again.
+    package func finishTask(_ token: TaskToken, _ outcome: TaskOutcome?) async throws {
+        let end = loop.now.advanced(by: Self.patience)
+        while loop.now < end {
+            let request = FinishTask(digest: token.digest, outcome: outcome)
+            do {
+                if try await ask(request, of: owner(of: token)).isRecorded == true { return }
+            } catch let error as WorkflowError where error.code == .unavailable {
+                // The owner is lost.
+            }
+            guard try await isAssigned(token) else {
+                throw WorkflowError(
+                    .conflict, "this attempt is obsolete: the task was given to another worker, or its run has ended")
+            }
+            try await loop.sleep(for: .milliseconds(100))
+        }
+        throw WorkflowError(.unavailable, "the task's run currently has no owner; retry the request")
+    }
+
+    /// Brings a worker's request to the node that has lent it a body.
+    /// - Throws: `WorkflowError` with `conflict` where that body is over.
+    package func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8] {
+        guard router.directory.read({ $0.nodes[token.node] != nil }) else { throw WorkflowError.bodyIsOver }
+        return try await ask(ExchangeWithBody(digest: token.digest, request: request), of: token.node).wrappedValue
+    }
+
+    // MARK: Owners
+
+    private func owner(of token: TaskToken) -> NodeID { owners.withLock { $0[token.digest] } ?? token.node }
+
+    /// Whether the run's record says that the task is this assignment's. Remembers who owns the run.
+    private func isAssigned(_ token: TaskToken) async throws -> Bool {
+        let found: WorkflowDescription
+        do {
+            found = try await router.perform(DescribeRun(id: token.workflowID, isBrief: true), on: token.workflowID)
+        } catch {
+            let code = (error as? WorkflowError)?.code
+            // This node ends, and another one will know.
+            if code == .stopped { throw error }
+            return code != .notFound
+        }
+        guard !found.info.status.isFinished else { return false }
+        let isKnown = found.progress.contains { progress in
+            let record = try? JSONCoding.decode(TaskRecord.self, from: progress.value)
+            return record?.digest == token.digest && record?.isOver != true
+        }
+        if isKnown, let owner = found.info.owner {
+            owners.withLock { owners in
+                if owners.count >= Self.ownersMax { owners = [:] }
+                owners[token.digest] = owner
+            }
+        }
+        return isKnown
+    }
+
+    // MARK: For people
+
+    /// Sets the limits of a queue, for the whole fleet.
+    package func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {
+        // A member of an earlier version would stop at the command.
+        guard router.core.featureLevel.agreed >= FeatureLevel.queueLimits else {
+            throw WorkflowError(
+                .unavailable, "some nodes do not support queue limits: upgrade them, and try again")
+        }
+        if let problem = limits.problem(for: queue) { throw WorkflowError(.invalidInput, problem) }
+        try await router.core.manage([.limitQueue(queue, limits)])
+    }
+
+    /// The queues and workers of the fleet; nodes that do not answer are left out.
+    package func taskQueues() async -> TaskQueues {
+        TaskQueues(
+            await listQueues(on: router.directory.read { Array($0.nodes.keys) }),
+            limits: router.directory.read { $0.queueLimits })
+    }
+
+    package func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {
+        facts.queues = TaskQueues(await listQueues(on: nodes), limits: [:]).loads
+    }
+
+    package func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks] {
+        let run = try await router.perform(DescribeRun(id: id, isBrief: true), on: id)
+        return await queuedTasks(of: run.info, limit: TaskGraph.tasksMax)
+    }
+
+    private func listQueues(on nodes: [NodeID]) async -> [ListQueues.Reply] {
+        await withTaskGroup(of: ListQueues.Reply?.self) { group in
+            for node in nodes { group.addTask { try? await self.ask(ListQueues(), of: node) } }
+            return await group.reduce(into: [ListQueues.Reply]()) { replies, next in next.map { replies.append($0) } }
+        }
+    }
+
+    /// The tasks of a run that wait for a worker. Empty if its owner does not answer, or is of an earlier version.
+    package func queuedTasks(of run: WorkflowInfo, limit: Int) async -> [QueuedTasks] {
+        guard run.status == .running, let owner = run.owner,
+            var tasks = try? await ask(ListQueuedTasks(id: run.workflowID, limit: limit), of: owner), !tasks.isEmpty
+        else { return [] }
+        let keepers = Set(Set(tasks.map(\.queue)).map(keeper)).sorted()
+        let replies = await listQueues(on: keepers)
+        guard replies.count == keepers.count else { return tasks }
+        let served = Set(replies.flatMap(\.workers).map(\.worker.queue))
+        for index in tasks.indices { tasks[index].hasWorkers = served.contains(tasks[index].queue) }
+        return tasks
+    }
+}

@@ -1,0 +1,357 @@
+package import FlotillaAPI
+package import FlotillaIO
+package import FlotillaRaft
+package import FlotillaValues
+import FlotillaWorkflows
+
+/// The tasks for which runs on this node wait.
+package final class OwnerTasks: Sendable {
+    /// A worker that is to do a task, and what it gets once that is on record.
+    private struct Taker: Sendable {
+        var worker: TaskWorker
+        let work = Promise<TaskWork?>()
+    }
+
+    /// A run and its step. There is no step if the run waits for a workflow worker.
+    typealias Waiter = (id: String, step: StepKey?)
+
+    private struct State {
+        var lastNumber: UInt64
+        /// Nobody has taken them yet.
+        var waiting: [UInt64: (offer: TaskOffer, taker: Promise<Taker>)] = [:]
+        /// The same tasks by workflow ID and number, for describing a run.
+        var queued: [String: [UInt64: QueuedTasks]] = [:]
+        /// Workers have them.
+        var given: [UInt64: TaskOffer] = [:]
+        /// By the digests of their tokens.
+        var assignments: [[UInt8]: TaskAssignment] = [:]
+        /// What came of them is on record. Workers ask again where they have not heard that.
+        var ended: Set<[UInt8]> = []
+        var changes = Changes()
+    }
+
+    /// What queues have not heard of.
+    package struct Changes: Sendable {
+        package var added: [TaskOffer] = []
+        package var removed: [TaskOffer] = []
+    }
+
+    /// A worker that says nothing of a task for so long is lost.
+    package static let silenceMax: Duration = .seconds(10)
+    /// So often workers say that they go on.
+    static let beatInterval: Duration = .seconds(3)
+    /// A task that so many workers were lost with may be the reason.
+    private static let lossesMax = 5
+    private static let endedMax = 10_000
+
+    private let loop: any Loop
+    private let node: NodeID
+    private let random: @Sendable () -> UInt64
+    /// Whether a queue's keeper counts the tasks that workers have.
+    private let isLimited: @Sendable (String) -> Bool
+    private let state: Lock<State>
+    /// Rings when queues are to hear of something.
+    package let bell = Bell()
+
+    package init(
+        loop: any Loop, node: NodeID, random: @escaping @Sendable () -> UInt64,
+        isLimited: @escaping @Sendable (String) -> Bool
+    ) {
+        (self.loop, self.node, self.random, self.isLimited) = (loop, node, random, isLimited)
+        // Not those of this node's former life, of which queues may still know.
+        state = Lock(State(lastNumber: random() >> 8))
+    }
+
+    // MARK: For runs
+
+    /// Has a worker do a task, and another one where that is lost.
+    /// - Parameter ledger: of all attempts at the step.
+    /// - Returns: JSON.
+    func perform(
+        _ offer: TaskOffer, input: [UInt8], for workflowID: String, in step: StepContext, _ ledger: OwnerLedger
+    ) async throws -> [UInt8] {
+        // What the attempt before came to is on record, or there would not be another one.
+        ledger.settle(isRecorded: true)
+        let last = try step.lastProgress(as: TaskRecord.self)
+        let known = last.flatMap { $0.attempt == step.attempt ? $0 : nil }
+        var record = known?.isOver == true ? nil : known
+        var (offer, losses, progress) = (offer, known?.losses ?? 0, last?.progress)
+        offer.bytes = input.count
+        while true {
+            let assignment: TaskAssignment
+            if let record {
+                // Given out by an owner before this one: the worker is at it, unless it is lost as well.
+                assignment = assign(record)
+                offer.number = takeUp(offer)
+                ledger.add(assignment, record.digest, self)
+            } else {
+                (record, assignment, offer.number) = try await give(
+                    offer, input, workflowID, step, ledger, losses, progress)
+            }
+            guard var known = record else { preconditionFailure("a task is given to somebody") }
+            let number = offer.number
+            defer { leave(number) }
+            record = nil
+            follow: while true {
+                switch try await assignment.next() {
+                case .progress(let value):
+                    known.progress = value
+                    progress = value
+                    try await step.heartbeat(known)
+                case .outcome(let outcome):
+                    if let failure = outcome.failure { throw try await end(known, failure, step, ledger) }
+                    return outcome.output ?? Array("null".utf8)
+                case .released: break follow
+                case .lost:
+                    losses += 1
+                    offer.lostWorker = known.worker
+                    guard losses < Self.lossesMax else {
+                        let failure = TaskFailure(
+                            type: "WorkerLost",
+                            message:
+                                "\(losses) workers were lost while running the task, most recently \(known.workerName)",
+                            isRetryable: false)
+                        throw try await end(known, failure, step, ledger)
+                    }
+                    break follow
+                }
+            }
+            // What that worker says from now on does not count, also where nobody else has the task yet.
+            (known.losses, known.isOver) = (losses, true)
+            try await step.record(known)
+            ledger.settle(isRecorded: false)
+        }
+    }
+
+    /// Records that nobody is at the task: the next attempt, which may be long in coming, begins with another worker.
+    private func end(
+        _ record: TaskRecord, _ failure: TaskFailure, _ step: StepContext, _ ledger: OwnerLedger
+    ) async throws -> TaskFailure {
+        var record = record
+        (record.isOver, record.losses) = (true, 0)
+        try await step.record(record)
+        ledger.settle(isRecorded: true)
+        return failure
+    }
+
+    private func give(
+        _ offer: TaskOffer, _ input: [UInt8], _ workflowID: String, _ step: StepContext, _ ledger: OwnerLedger,
+        _ losses: Int, _ progress: [UInt8]?
+    ) async throws -> (TaskRecord, TaskAssignment, number: UInt64) {
+        let token = makeToken(for: workflowID)
+        let work = TaskWork(
+            token: token.text, task: offer.task, input: input, idempotencyKey: step.idempotencyKey,
+            attempt: step.attempt, needs: offer.needs, progress: progress)
+        let given = try await give(work, offer, for: (workflowID, step.heart.step)) { worker in
+            let record = TaskRecord(
+                worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,
+                losses: losses, progress: progress)
+            try await step.record(record)
+            let assignment = assign(record)
+            ledger.add(assignment, record.digest, self)
+            return (record, assignment)
+        }
+        return (given.recorded.0, given.recorded.1, given.number)
+    }
+
+    func makeToken(for workflowID: String) -> TaskToken {
+        let secret = withUnsafeBytes(of: (random(), random())) { Array($0) }
+        return TaskToken(workflowID: workflowID, node: node, secret: secret)
+    }
+
+    /// Waits for a worker, and gives it the work; the caller leaves the number once the worker has it no more.
+    /// - Parameters:
+    ///   - waiter: the run whose description shows the wait; nil for a query.
+    ///   - record: runs before the worker begins, so that the run's next owner knows the worker.
+    func give<Recorded>(
+        _ work: TaskWork, _ offer: TaskOffer, for waiter: Waiter?, record: (TaskWorker) async throws -> Recorded
+    ) async throws -> (number: UInt64, worker: TaskWorker, recorded: Recorded) {
+        let (number, taker) = try await taker(for: offer, waiter)
+        do {
+            let recorded = try await record(taker.worker)
+            taker.work.fulfill(work)
+            return (number, taker.worker, recorded)
+        } catch {
+            leave(number)
+            taker.work.fulfill(nil)
+            throw error
+        }
+    }
+
+    private func taker(for offer: TaskOffer, _ waiter: Waiter?) async throws -> (number: UInt64, Taker) {
+        let promise = Promise<Taker>()
+        let now = loop.wallNow.nanoseconds
+        let offer = state.withLock { state in
+            state.lastNumber += 1
+            var offer = offer
+            offer.number = state.lastNumber
+            state.waiting[offer.number] = (offer, promise)
+            state.changes.added.append(offer)
+            if let (id, step) = waiter {
+                state.queued[id, default: [:]][offer.number] = QueuedTasks(
+                    step: step?.name.text ?? "", occurrence: step?.occurrence ?? 0, queue: offer.queue, since: now)
+            }
+            return offer
+        }
+        defer { if let waiter { unlist(offer.number, of: waiter.id) } }
+        bell.ring()
+        do {
+            return (offer.number, try await promise.wait())
+        } catch {
+            // Where somebody took it at the same moment, that one is told that there is nothing to do.
+            state.withLock { state in
+                if state.waiting.removeValue(forKey: offer.number) != nil { state.changes.removed.append(offer) }
+            }
+            bell.ring()
+            leave(offer.number)
+            promise.value?.work.fulfill(nil)
+            throw error
+        }
+    }
+
+    private func unlist(_ number: UInt64, of id: String) {
+        state.withLock { state in
+            state.queued[id]?[number] = nil
+            if state.queued[id]?.isEmpty == true { state.queued[id] = nil }
+        }
+    }
+
+    /// The tasks of a run that wait for a worker, oldest first. Steps "name[0]", "name[1]" and so on count as one.
+    package func queuedTasks(of id: String) -> [QueuedTasks] {
+        var (steps, positions) = ([QueuedTasks](), [[String]: Int]())
+        for (_, var task) in state.withLock({ $0.queued[id] ?? [:] }).sorted(by: { $0.key < $1.key }) {
+            if task.step.hasSuffix("]"), let bracket = task.step.lastIndex(of: "["), bracket > task.step.startIndex,
+                Int(task.step[bracket...].dropFirst().dropLast()) != nil
+            {
+                task.step.removeSubrange(bracket...)
+            }
+            if let position = positions[[task.step, task.queue]] {
+                steps[position].count += 1
+            } else {
+                positions[[task.step, task.queue]] = steps.count
+                steps.append(task)
+            }
+        }
+        return steps
+    }
+
+    /// A worker has had the task since before this node had its run.
+    private func takeUp(_ offer: TaskOffer) -> UInt64 {
+        var offer = offer
+        offer.isGiven = true
+        let isLimited = isLimited(offer.queue)
+        let number = state.withLock { state in
+            state.lastNumber += 1
+            offer.number = state.lastNumber
+            state.given[offer.number] = offer
+            if isLimited { state.changes.added.append(offer) }
+            return offer.number
+        }
+        if isLimited { bell.ring() }
+        return number
+    }
+
+    /// No worker has the task any more, so that another one may begin where its queue has a limit.
+    func leave(_ number: UInt64) {
+        guard let offer = state.withLock({ $0.given.removeValue(forKey: number) }), isLimited(offer.queue) else {
+            return
+        }
+        state.withLock { $0.changes.removed.append(offer) }
+        bell.ring()
+    }
+
+    private func assign(_ record: TaskRecord) -> TaskAssignment {
+        let assignment = TaskAssignment(now: loop.now)
+        state.withLock { $0.assignments[record.digest] = assignment }
+        return assignment
+    }
+
+    fileprivate func end(_ assignment: TaskAssignment, _ digest: [UInt8], isRecorded: Bool) {
+        state.withLock { state in
+            // A run that came back to this node has taken it up anew.
+            if state.assignments[digest] === assignment { state.assignments[digest] = nil }
+            guard isRecorded else { return }
+            if state.ended.count >= Self.endedMax { state.ended = [] }
+            state.ended.insert(digest)
+        }
+    }
+
+    // MARK: For workers
+
+    /// What workers have of queues that count that, and what waits on this node for one.
+    package var offers: [TaskOffer] {
+        let (waiting, given) = state.withLock { ($0.waiting.values.map(\.offer), Array($0.given.values)) }
+        return given.filter { isLimited($0.queue) } + waiting
+    }
+
+    package func takeChanges() -> Changes {
+        state.withLock { state in
+            defer { state.changes = Changes() }
+            return state.changes
+        }
+    }
+
+    /// Hands a task over.
+    /// - Returns: nil where it needs no worker any more.
+    package func fetch(_ number: UInt64, for worker: TaskWorker) async throws -> TaskWork? {
+        let taken = state.withLock { state in
+            // Nil as well where it is asked for twice.
+            guard let waiting = state.waiting.removeValue(forKey: number) else { return Promise<Taker>?.none }
+            state.given[number] = waiting.offer
+            state.given[number]?.isGiven = true
+            return waiting.taker
+        }
+        guard let promise = taken else { return nil }
+        let taker = Taker(worker: worker)
+        guard promise.fulfill(taker) else {
+            leave(number)
+            return nil
+        }
+        return try await taker.work.wait()
+    }
+
+    /// - Returns: whether somebody here waits for it.
+    package func hear(_ digest: [UInt8], progress: [UInt8]?) -> Bool {
+        guard let assignment = state.withLock({ $0.assignments[digest] }) else { return false }
+        assignment.tell(progress.map { .progress($0) }, now: loop.now)
+        return true
+    }
+
+    /// What came of a task; the first word counts.
+    /// - Returns: whether it is on record; nil where nobody here waits for it.
+    package func finish(_ digest: [UInt8], _ news: TaskAssignment.News) async throws -> Bool? {
+        let (assignment, hasEnded) = state.withLock { ($0.assignments[digest], $0.ended.contains(digest)) }
+        guard let assignment else { return hasEnded ? true : nil }
+        assignment.tell(news, now: loop.now)
+        // Nothing of it is kept.
+        if case .released = news { return true }
+        return try await assignment.isRecorded.value()
+    }
+
+    /// Finds out which workers are lost.
+    package func sweep() {
+        let now = loop.now
+        for assignment in state.withLock({ Array($0.assignments.values) })
+        where assignment.silence(at: now) > Self.silenceMax { assignment.tell(.lost, now: now) }
+    }
+}
+
+/// The assignments of one step: workers hear that a result is taken once it is on record.
+final class OwnerLedger: Sendable {
+    private let open = Lock<[(assignment: TaskAssignment, digest: [UInt8], owned: OwnerTasks)]>([])
+
+    func add(_ assignment: TaskAssignment, _ digest: [UInt8], _ owned: OwnerTasks) {
+        open.withLock { $0.append((assignment, digest, owned)) }
+    }
+
+    func settle(isRecorded: Bool) {
+        let settled = open.withLock { open in
+            defer { open = [] }
+            return open
+        }
+        for (assignment, digest, owned) in settled {
+            owned.end(assignment, digest, isRecorded: isRecorded)
+            assignment.isRecorded.succeed(isRecorded)
+        }
+    }
+}

@@ -1,0 +1,220 @@
+import FlotillaRaft
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFleet
+@testable import FlotillaServices
+@testable import FlotillaValues
+
+@Suite("Releases of services")
+struct ServiceReleaseTests {
+    private typealias World = ServiceWorld
+
+    private func spec(
+        _ version: UInt32, _ instances: Int = 4, _ strategy: ReleasePolicy.Strategy = .rolling, least: Int? = nil
+    ) -> ServiceSpec {
+        var spec = ServiceSpec(name: "a", version: version, instances: instances)
+        (spec.release.strategy, spec.release.minAvailable) = (strategy, least)
+        return spec
+    }
+
+    /// Steps of a second, each checked, until the release is done.
+    /// - Returns: how many instances of the new version were ready after each step.
+    private func follow(_ world: inout World, least: Int, most: Int) throws -> [Int] {
+        var new: [Int] = []
+        for _ in 0..<200 {
+            try world.plan()
+            let living = world.state.services.instances(of: "a").filter(\.isLiving)
+            #expect(living.count { $0.phase == .ready } >= least && living.count <= most, "\(living)")
+            try world.pass(time: 1_000_000_000)
+            let release = try #require(world.state.services.releases["a"])
+            new.append(world.ready("a").count { $0.revision == release.revision })
+            if release.isDone { return new }
+        }
+        Issue.record("the release does not end: \(world.state.services.instances)")
+        return new
+    }
+
+    @Test("a rolling release replaces one after the other, each watched, and never has fewer ready than it is told")
+    func rolling() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1))
+        #expect(try follow(&world, least: 0, most: 4).last == 4)
+        try world.want(spec(2))
+        let new = try follow(&world, least: 3, most: 4)
+        #expect(world.versions("a") == [2, 2, 2, 2])
+        #expect(new.firstIndex(of: 2).map { $0 >= 10 } == true, "the first was watched for ten seconds: \(new)")
+        try world.want(spec(3, least: 4))
+        _ = try follow(&world, least: 4, most: 5)
+        #expect(world.versions("a") == [3, 3, 3, 3])
+        try world.want(spec(4, least: 1))
+        #expect(try follow(&world, least: 1, most: 4).contains(3), "three at a time")
+    }
+
+    @Test("no instance ends for a version that no node has, and the reason is told")
+    func unknownVersion() throws {
+        for (instances, least) in [(1, nil), (4, 0), (4, 4)] as [(Int, Int?)] {
+            var world = try World(nodes: 3)
+            try world.want(spec(1, instances))
+            _ = try follow(&world, least: 0, most: instances)
+            try world.want(spec(10, instances, least: least))
+            try world.pass(steps: 5)
+            #expect(world.versions("a") == Array(repeating: 1, count: instances))
+            #expect(world.planner?.troubles["a"]?.contains("have not registered a version 10") == true)
+        }
+    }
+
+    @Test("a service that has room for some of its instances only changes its version as well")
+    func tooManyInstances() throws {
+        var world = try World(nodes: 5)
+        for version in [UInt32(1), 2] {
+            var spec = spec(version, 10)
+            (spec.placement.apart, spec.release.watch) = (["a"], .seconds(1))
+            try world.want(spec)
+            for _ in 0..<40 {
+                try world.pass()
+                if version == 2 { #expect(world.ready("a").count >= 4) }
+            }
+            #expect(world.versions("a") == Array(repeating: version, count: 5))
+            #expect(world.planner?.troubles["a"]?.contains("apart") == true)
+        }
+    }
+
+    @Test("a canary is one instance until it has been watched; then come the others")
+    func canary() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1))
+        _ = try follow(&world, least: 0, most: 4)
+        try world.want(spec(2, 4, .canary, least: 2))
+        let new = try follow(&world, least: 2, most: 4)
+        #expect(new.prefix(10).allSatisfy { $0 == 1 } && new.last == 4, "\(new)")
+    }
+
+    @Test("blue and green stand side by side, and the old ones end together")
+    func blueGreen() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1))
+        _ = try follow(&world, least: 0, most: 4)
+        try world.want(spec(2, 4, .blueGreen))
+        var seen: Set<[UInt32]> = []
+        for _ in 0..<30 {
+            try world.pass(time: 1_000_000_000)
+            seen.insert(
+                world.state.services.endpoints(of: "a").compactMap { world.state.services.spec(of: $0)?.version })
+        }
+        #expect(seen == [[1, 1, 1, 1], [2, 2, 2, 2]], "callers see one version at a time")
+    }
+
+    @Test("a version that fails is taken back by itself, and the blueprint says so")
+    func turningBack() throws {
+        for strategy in [ReleasePolicy.Strategy.rolling, .canary, .blueGreen] {
+            var world = try World(nodes: 3)
+            try world.want(spec(1))
+            _ = try follow(&world, least: 0, most: 4)
+            world.broken = [WorkflowType("a", version: 2)]
+            try world.want(spec(2, 4, strategy))
+            let revision = try #require(world.state.services.blueprint(named: "default")).revision
+            _ = try follow(&world, least: 3, most: 8)
+            let services = world.state.services
+            #expect(world.versions("a") == [1, 1, 1, 1], "\(strategy)")
+            #expect(services.spec(of: "a")?.version == 1 && services.releases["a"]?.note.contains("no queue") == true)
+            #expect(try #require(services.blueprint(named: "default")).revision > revision)
+        }
+    }
+
+    @Test("an atomic blueprint goes back as a whole where one of its services fails")
+    func atomicBlueprint() throws {
+        for isAtomic in [true, false] {
+            var world = try World(nodes: 3)
+            world.broken = [WorkflowType("c", version: 1)]
+            func want(_ specs: ServiceSpec...) throws {
+                let known = world.state.services.blueprint(named: "default")?.revision ?? 0
+                var blueprint = Blueprint(name: "default", revision: known, services: specs)
+                blueprint.isAtomic = isAtomic
+                try world.apply([.changeServices(.apply(blueprint))])
+            }
+            let b = ServiceSpec(name: "b", version: 1, instances: 2)
+            try want(spec(1), b)
+            try world.pass(steps: 3)
+            try want(spec(2), ServiceSpec(name: "c", version: 1, instances: 1))
+            try world.pass(steps: 30)
+            #expect(world.versions("a") == Array(repeating: isAtomic ? 1 : 2, count: 4))
+            #expect(world.ready("b").count == (isAtomic ? 2 : 0) && world.ready("c").isEmpty)
+            let services = world.state.services
+            #expect(services.instances(of: "c").isEmpty == isAtomic, "else it is tried again")
+            if isAtomic { #expect(services.releases["a"]?.note.contains("c version 1 was taken back") == true) }
+        }
+    }
+
+    @Test("too many failures at work take a version back as well, and one is chance")
+    func failureShare() throws {
+        for (failed, isBack) in [(UInt64(1), false), (2, true)] {
+            var world = try World(nodes: 3)
+            try world.want(spec(1))
+            _ = try follow(&world, least: 0, most: 4)
+            try world.want(spec(2))
+            try world.pass(steps: 2)
+            let new = try #require(world.ready("a").last)
+            var observation = world.observation
+            observation.outcomes = [new.number: ServiceOutcome(succeeded: 100, failed: failed)]
+            let changes = ServicePlanner(world.state, observation).changes
+            let isUndone = changes.contains { if case .steer(_, .undo, _, _) = $0 { true } else { false } }
+            #expect(isUndone == isBack, "\(failed) of \(100 + failed): \(changes)")
+        }
+    }
+
+    @Test("a paused release stays as it is, also where an instance is lost, and goes on or back when it is told to")
+    func steering() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1))
+        _ = try follow(&world, least: 0, most: 4)
+        try world.want(spec(2))
+        try world.pass(steps: 2)
+        func steer(_ step: ServiceChange.ReleaseStep) throws {
+            try world.apply([.changeServices(.steer(service: "a", step, reason: "an operator"))])
+        }
+        try steer(.pause)
+        #expect(world.versions("a").sorted() == [1, 1, 1, 2])
+        try world.pass(steps: 20)
+        #expect(world.versions("a").sorted() == [1, 1, 1, 2])
+        let new = try #require(world.ready("a").last?.node)
+        world.lose(new)
+        try world.pass(steps: 3)
+        #expect(world.versions("a") == [1, 1, 1, 1])
+        try steer(.resume)
+        _ = try follow(&world, least: 3, most: 4)
+        #expect(world.versions("a") == [2, 2, 2, 2])
+        try steer(.undo)
+        _ = try follow(&world, least: 3, most: 4)
+        #expect(world.versions("a") == [1, 1, 1, 1])
+        #expect(world.state.services.blueprint(named: "default")?["a"]?.version == 1)
+    }
+
+    @Test("what an operator goes back to stays, also where an instance of it fails")
+    func undone() throws {
+        var world = try World(nodes: 3)
+        for version in [UInt32(1), 2] {
+            try world.want(spec(version))
+            _ = try follow(&world, least: version == 1 ? 0 : 3, most: 4)
+        }
+        try world.apply([.changeServices(.steer(service: "a", .undo, reason: "it loses mails"))])
+        try world.pass()
+        let back = try #require(world.ready("a").last { world.state.services.spec(of: $0)?.version == 1 })
+        try world.apply([
+            .changeServices(.report(instance: back.number, phase: .failed, address: nil, starts: 3, reason: "no queue"))
+        ])
+        _ = try follow(&world, least: 2, most: 4)
+        #expect(world.versions("a") == [1, 1, 1, 1])
+        #expect(world.state.services.releases["a"]?.note == "it loses mails")
+    }
+
+    @Test("one instance is replaced with a gap, and never two of them")
+    func single() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1, 1))
+        _ = try follow(&world, least: 0, most: 1)
+        try world.want(spec(2, 1))
+        _ = try follow(&world, least: 0, most: 1)
+        #expect(world.versions("a") == [2])
+    }
+}
