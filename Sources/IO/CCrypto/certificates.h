@@ -60,3 +60,30 @@ static inline EVP_PKEY *flotilla_rsa_public_key(
 }
 
 static inline void flotilla_openssl_free(void *memory) { OPENSSL_free(memory); }
+
+// Whether a CRL names this CA as its issuer. Two CAs can have one name, so the IDs of their keys count where both have one.
+static inline int flotilla_crl_names_issuer(const X509_CRL *list, X509 *authority) {
+    if (X509_NAME_cmp(X509_CRL_get_issuer(list), X509_get_subject_name(authority)) != 0) return 0;
+    AUTHORITY_KEYID *named = (AUTHORITY_KEYID *)X509_CRL_get_ext_d2i(list, NID_authority_key_identifier, NULL, NULL);
+    const ASN1_OCTET_STRING *own = X509_get0_subject_key_id(authority);
+    int result = named == NULL || named->keyid == NULL || own == NULL || ASN1_OCTET_STRING_cmp(named->keyid, own) == 0;
+    AUTHORITY_KEYID_free(named);
+    return result;
+}
+
+// Sets the extensions that RFC 5280, 5.2 requires: the ID of the CA's key, and a number above that of the list's
+// former version, if it had one. 1 after a success.
+static inline int flotilla_crl_set_extensions(X509_CRL *list, X509 *authority) {
+    ASN1_INTEGER *former = (ASN1_INTEGER *)X509_CRL_get_ext_d2i(list, NID_crl_number, NULL, NULL);
+    BIGNUM *next = former == NULL ? BN_new() : ASN1_INTEGER_to_BN(former, NULL);
+    int result = next != NULL && BN_add_word(next, 1) == 1;
+    ASN1_INTEGER *number = result ? BN_to_ASN1_INTEGER(next, NULL) : NULL;
+    AUTHORITY_KEYID key = {.keyid = (ASN1_OCTET_STRING *)X509_get0_subject_key_id(authority)};
+    result = number != NULL && X509_CRL_add1_ext_i2d(list, NID_crl_number, number, 0, X509V3_ADD_REPLACE) == 1
+        && (key.keyid == NULL
+            || X509_CRL_add1_ext_i2d(list, NID_authority_key_identifier, &key, 0, X509V3_ADD_REPLACE) == 1);
+    ASN1_INTEGER_free(number);
+    ASN1_INTEGER_free(former);
+    BN_free(next);
+    return result;
+}

@@ -4,8 +4,7 @@ import CCrypto
 package struct CertificateSummary: Hashable, Sendable {
     /// The name of whom it is for, such as "node-1". Only for people: `identity` counts.
     package let subject: String
-    /// The name of who has signed it.
-    package let issuer: String
+    package let id: CertificateID
     /// The DNS names and IP addresses that it is good for.
     package let names: [String]
     package let uris: [String]
@@ -13,6 +12,9 @@ package struct CertificateSummary: Hashable, Sendable {
     package let isAuthority: Bool
     package let notBefore: WallTime
     package let notAfter: WallTime
+
+    /// The name of who has signed it.
+    package var issuer: String { id.issuer }
 
     /// The node or client of a cluster; nil for an authority, and for a certificate that is not of this kind.
     package var identity: CertificateIdentity? { isAuthority ? nil : CertificateIdentity(uris: uris) }
@@ -36,7 +38,7 @@ package struct CertificateSummary: Hashable, Sendable {
     package init(_ certificate: Certificate) {
         let pointer = certificate.object.pointer
         subject = Self.text(X509_get_subject_name(pointer))
-        issuer = Self.text(X509_get_issuer_name(pointer))
+        id = CertificateID(certificate: pointer)
         // 1 is an authority of X.509 version 3; other values stand for what old certificates leave open.
         isAuthority = X509_check_ca(pointer) == 1
         notBefore = WallTime(asn1: X509_get0_notBefore(pointer))
@@ -46,7 +48,7 @@ package struct CertificateSummary: Hashable, Sendable {
         ERR_clear_error()
     }
 
-    private static func text(_ name: OpaquePointer?) -> String {
+    static func text(_ name: OpaquePointer?) -> String {
         let bytes = OpenSSLObject.written { flotilla_write_name($0, name) } ?? []
         let text = String(decoding: bytes, as: UTF8.self)
         // A common name alone needs no "CN=".

@@ -67,6 +67,9 @@ struct PEMFile: ~Copyable {
         memory.deallocate()
     }
 
+    /// A copy that is not overwritten, so not for keys.
+    var bytes: [UInt8] { Array(content) }
+
     /// All certificates, at least one, in their order.
     func certificates() throws(TLSCredentialsError) -> [Certificate] {
         let source = try source()

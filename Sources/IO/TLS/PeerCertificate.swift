@@ -13,6 +13,8 @@ public struct PeerCertificate: Hashable, Sendable {
     public var uris: [String] = []
     /// When it expires.
     public var notAfter: WallTime
+    /// Nil unless it comes from a handshake.
+    package var id: CertificateID?
 
     /// For tests and simulations; a connection's own comes from its handshake.
     public init(commonName: String?, notAfter: WallTime) {
@@ -22,6 +24,7 @@ public struct PeerCertificate: Hashable, Sendable {
 
     init(_ certificate: OpaquePointer) {
         notAfter = WallTime(asn1: X509_get0_notAfter(certificate))
+        id = CertificateID(certificate: certificate)
         if let subject = X509_get_subject_name(certificate) {
             let index = X509_NAME_get_index_by_NID(subject, NID_commonName, -1)
             if index >= 0 { commonName = Self.text(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index))) }
@@ -87,5 +90,5 @@ extension WallTime {
     }
 
     /// To the second, for messages.
-    var secondText: String { rfc3339.prefix(19) + "Z" }
+    package var secondText: String { rfc3339.prefix(19) + "Z" }
 }

@@ -3,7 +3,7 @@ import FlotillaIO
 
 /// `flotilla certs ...`: an authority of the cluster's own, and the certificates that it signs. They need no node.
 enum CertificateCommands {
-    static let all = [createAuthority, createNode, createClient, createProxy, list]
+    static let all = [createAuthority, createNode, createClient, createProxy, revoke, list]
 
     private static let defaultFolder = "certs"
     private static let folder = CommandDescription.Option.value(
@@ -11,7 +11,7 @@ enum CertificateCommands {
     private static let days = CommandDescription.Option.value(
         "days", "N", "validity in days, limited by the CA's validity (default: 365)")
     private static let overwrite = CommandDescription.Option.flag("overwrite", "replace existing files")
-    private static let roles = CertificateRole.allCases.map(\.rawValue).joined(separator: "|")
+    private static let roles = CertificateRole.allCases.filter { $0 != .worker }.map(\.rawValue).joined(separator: "|")
 
     private static let createAuthority = Subcommand(
         description: CommandDescription(
@@ -57,6 +57,17 @@ enum CertificateCommands {
         Terminal.write(try createProxy(options, now: .now))
     }
 
+    private static let revoke = Subcommand(
+        description: CommandDescription(
+            "flotilla certs revoke",
+            summary: "Revokes a client certificate. Specify the client's name or the certificate's file. The command "
+                + "adds it to the revocation list ca.crl, which you then copy to every node.",
+            arguments: ["[NAME|FILE]"],
+            options: [.value("serial", "HEX", "revoke the certificate with this serial number instead"), folder])
+    ) { options in
+        Terminal.write(try CertificateRevocation.revoke(options, in: try folder(options), now: .now))
+    }
+
     private static let list = Subcommand(
         description: CommandDescription(
             "flotilla certs list",
@@ -74,7 +85,7 @@ enum CertificateCommands {
         if let text = options.string("cluster") {
             guard let known = ClusterName.parse(text) else {
                 throw options.fail(
-                    "--cluster \(text): expected the ID that 'flotilla status' shows, such as 7f3a90b2c4d5e6f1")
+                    "--cluster \(text): expected the ID that 'flotilla status' shows, \(ClusterName.rule)")
             }
             cluster = known
         }
@@ -131,11 +142,31 @@ enum CertificateCommands {
         guard let role = CertificateRole(rawValue: roleName) else {
             throw options.fail("--role \(roleName): expected one of \(roles)")
         }
+        guard role != .worker else {
+            throw options.fail(
+                "--role worker: a certificate cannot name the queues that a worker may poll; use 'flotilla token "
+                    + "create --role worker --queues NAME'")
+        }
+        let replaced = try? CertificateSummary(pem: Self.folder(options).read("client-\(name).crt"))
         let (folder, summary) = try issue(.client(name: name, role: role), names: [], options, now)
+        let note = replaced.map { replacement(of: $0, in: folder, now: now) } ?? ""
         return """
             Created \(folder.path(of: "client-\(name).crt")) and client-\(name).key: \(name), \
             with the role \(role.rawValue), until \(day(summary)).
             Give \(name) ca.crt, client-\(name).crt and client-\(name).key; ca.key stays here.
+            \(note)
+            """
+    }
+
+    /// The file of a replaced certificate is gone, so its serial number is the only way left to revoke it.
+    private static func replacement(of former: CertificateSummary, in folder: CertificateFolder, now: WallTime)
+        -> String
+    {
+        let revoked = (try? folder.revocationLists().flatMap(\.revoked)) ?? []
+        guard former.notAfter > now, !revoked.contains(former.id) else { return "" }
+        return """
+            The replaced certificate stays valid until \(day(former)). To revoke it:
+              flotilla certs revoke --serial \(former.id.serial)\(option(folder))
 
             """
     }

@@ -8,19 +8,23 @@ enum CertificateTable {
             return "There is no certificate in \(folder.path). Start with 'flotilla certs create-ca'.\n"
         }
         let authority = try? Certificate(pem: folder.read(CertificateFolder.authorityCertificate))
+        let revoked = Result { () throws(CertificateError) in Set(try folder.revocationLists().flatMap(\.revoked)) }
         var table = TextTable(["FILE", "FOR", "NAMES", "UNTIL", "SIGNED BY"])
         for file in files {
             do throws(CertificateError) {
                 let certificate = try Certificate(pem: try folder.read(file))
                 let summary = CertificateSummary(certificate)
+                let isRevoked = (try? revoked.get())?.contains(summary.id) == true
                 table.add([
-                    file, owner(summary), summary.names.joined(separator: " "), end(summary, now),
+                    file, owner(summary), summary.names.joined(separator: " "),
+                    isRevoked ? "revoked" : end(summary, now),
                     signer(certificate, summary, authority),
                 ])
             } catch {
                 table.add([file, "\(error)", "", "", ""])
             }
         }
+        if case .failure(let error) = revoked { return table.text + "\n\(error)\n" }
         return table.text
     }
 

@@ -59,6 +59,10 @@ private final class KnownTokens: AccessDirectory {
     var cluster: UInt64 { services.value?.identity.cluster ?? 0 }
     var now: WallTime { services.value?.core.loop.wallNow ?? .now }
 
+    func isRevoked(_ certificate: PeerCertificate) -> Bool {
+        services.value?.security?.revocations.contains(certificate) ?? false
+    }
+
     func token(_ hash: SHA256Digest) throws(Problem) -> AccessToken? {
         guard let services = services.value, hearing.isFresh(at: services.core.loop.now) else {
             throw .unavailable(

@@ -11,6 +11,10 @@ public struct NodeCertificates: Hashable, Sendable {
     public var key: String
     /// The path of the CA certificates that the certificates of peers and clients must chain to.
     public var authorities: String
+    /// The path of the certificate revocation lists (CRLs) that apply to clients, in PEM or DER format.
+    ///
+    /// A file that you name here must exist. Nil uses ca.crl in the folder of `authorities`, whenever that file exists.
+    public var revocationList: String?
     /// Whether the node also accepts plaintext connections.
     ///
     /// Use this only while you migrate a running fleet to TLS. During that time, a caller without a certificate has

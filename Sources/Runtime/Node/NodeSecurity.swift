@@ -22,12 +22,16 @@ final class NodeSecurity: Sendable {
     /// Of `FlotillaClient`s, which may come with a token instead of a certificate.
     let clients: TLSSettings
     let http: TLSSettings
+    let revocations: NodeRevocations
     private let state: Lock<State>
+    /// Keeps the periodic check and SIGHUP from replacing newer files with older ones.
+    private let renewal = Lock(())
 
     /// - Throws: `NodeError` with `invalidConfiguration`, which names the file and what to do.
     init(_ files: NodeCertificates, node: NodeID, logger: FlotillaLogger) throws(NodeError) {
         let stamps = Self.stamps(files)
         let (credentials, identity) = try Self.read(files, node: node)
+        revocations = try NodeRevocations(files, trusting: credentials)
         self.files = files
         self.identity = identity
         let didFail = Self.reporting(to: logger)
@@ -78,7 +82,7 @@ final class NodeSecurity: Sendable {
                 .invalidConfiguration,
                 "\(files.certificate) is not the certificate of \(node), which has the URI "
                     + "spiffe://CLUSTER/node/\(node.rawValue): create one with 'flotilla certs create-node "
-                    + "\(node.rawValue)'"
+                    + "\(node.rawValue)'. In a certificate from another CA, CLUSTER must be \(ClusterName.rule)"
             )
         }
         return (credentials, identity)
@@ -89,8 +93,15 @@ final class NodeSecurity: Sendable {
     /// Has new connections use what the files hold now, if that can be used; else those that were read last stay.
     /// - Parameter isForced: also where the files look as they did.
     func renew(isForced: Bool, logger: FlotillaLogger) {
-        let stamps = Self.stamps(files)
-        guard isForced || state.withLock({ $0.stamps != stamps }) else { return }
+        renewal.withLock { _ in
+            let stamps = Self.stamps(files)
+            let isChanged = isForced || state.withLock { $0.stamps != stamps }
+            if isChanged { renewCredentials(stamps, logger: logger) }
+            revocations.reload(trusting: peers.credentials, isForced: isChanged, logger: logger)
+        }
+    }
+
+    private func renewCredentials(_ stamps: [FileStamp?], logger: FlotillaLogger) {
         do throws(NodeError) {
             let (credentials, identity) = try Self.read(files, node: NodeID(nodeID))
             guard identity == self.identity else {
@@ -112,12 +123,12 @@ final class NodeSecurity: Sendable {
 
     /// Until the task is cancelled.
     func follow(on loop: any Loop, logger: FlotillaLogger) async {
-        var isWarned = false
+        var logged: [String] = []
         while true {
             renew(isForced: false, logger: logger)
-            let warning = endWarning(at: loop.wallNow)
-            if let warning, !isWarned { logger.warning(warning) }
-            isWarned = warning != nil
+            let warnings = [endWarning(at: loop.wallNow)].compactMap(\.self) + revocations.warnings(at: loop.wallNow)
+            for warning in warnings where !logged.contains(warning) { logger.warning(warning) }
+            logged = warnings
             do { try await loop.sleep(for: Self.checkInterval) } catch { return }
         }
     }
@@ -130,7 +141,7 @@ final class NodeSecurity: Sendable {
         let problem = state.withLock { $0.problem }.map {
             "the new certificate cannot be used, so the old one is kept: \($0)"
         }
-        return [problem, endWarning(at: now)].compactMap(\.self)
+        return [problem, endWarning(at: now)].compactMap(\.self) + revocations.warnings(at: now)
     }
 
     private func endWarning(at now: WallTime) -> String? {

@@ -81,12 +81,45 @@ import Testing
             "create-node 1 db1:7001", "create-node 1 https://db1", "create-node 1 --days 0",
             "create-node 1 --days 3651",
             "create-client", "create-client alice", "create-client alice --role boss", "create-client a/b --role admin",
-            "create-client alice bob --role admin", "list more",
+            "create-client alice bob --role admin", "list more", "create-client w --role worker", "revoke",
+            "revoke alice --serial 1f", "revoke --serial xyz", "revoke --serial 0",
         ])
     func usage(words: String) async throws {
         try await withFolder { folder in
             #expect(await run(words, in: folder) == 64)
             #expect(!PosixFileSystem().exists(folder.path))
+        }
+    }
+
+    @Test("a client is revoked by its name, its file or its serial number, and the list shows it")
+    func revocation() async throws {
+        try await withFolder { folder in
+            #expect(await run("create-ca", in: folder) == 0)
+            var ids: [CertificateID] = []
+            for name in ["ann", "bob", "eve"] {
+                #expect(await run("create-client \(name) --role reader", in: folder) == 0)
+                ids.append(try summary("client-\(name).crt", in: folder).id)
+            }
+            for words in ["ann", "ann", folder.path(of: "client-bob.crt"), "--serial \(ids[2].serial)"] {
+                #expect(await run("revoke \(words)", in: folder) == 0, "\(words)")
+            }
+            let revoked = try folder.revocationLists().flatMap(\.revoked)
+            #expect(revoked.count == 3 && Set(revoked) == Set(ids))
+            let rows = try CertificateTable.text(of: folder, now: .now).split(separator: "\n")
+            #expect(rows.filter { $0.contains("  revoked  ") }.count == 3)
+        }
+    }
+
+    @Test("a node, an unknown client and a client of a former CA cannot be revoked")
+    func irrevocable() async throws {
+        try await withFolder { folder in
+            for words in ["create-ca", "create-client ann --role reader", "create-ca --overwrite", "create-node 1"] {
+                #expect(await run(words, in: folder) == 0)
+            }
+            for client in [folder.path(of: "node-1.crt"), "nobody", "ann"] {
+                #expect(await run("revoke \(client)", in: folder) == 1, "\(client)")
+            }
+            #expect(!PosixFileSystem().exists(folder.path(of: "ca.crl")))
         }
     }
 

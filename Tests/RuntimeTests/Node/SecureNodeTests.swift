@@ -96,6 +96,7 @@ struct SecureNodeTests {
                     certificate: files.path(of: "\(name).crt"), key: files.path(of: "\(name).key"),
                     authorities: files.path(of: "ca.crt"))
                 #expect(await refusal(2, other).contains("is not the certificate of node 2"))
+                #expect(await refusal(2, other).contains("without a leading zero"))
             }
             let missing = NodeCertificates(folder: "\(folder)/none", node: 2)
             #expect(await refusal(2, missing).contains("node-2.crt cannot be read"))

@@ -10,6 +10,7 @@ final class FakeAccessDirectory: AccessDirectory {
     struct State: Sendable {
         var now = WallTime(nanoseconds: TokenSamples.now * 1_000_000_000)
         var tokens: [SHA256Digest: AccessToken] = [:]
+        var revoked: Set<PeerCertificate> = []
         /// Nothing was heard of the management group for too long.
         var isDeaf = false
     }
@@ -22,6 +23,8 @@ final class FakeAccessDirectory: AccessDirectory {
         guard !state.withLock({ $0.isDeaf }) else { throw .unavailable("nothing was heard") }
         return state.withLock { $0.tokens[hash] }
     }
+
+    func isRevoked(_ certificate: PeerCertificate) -> Bool { state.withLock { $0.revoked.contains(certificate) } }
 
     /// Makes a token.
     /// - Returns: its secret.

@@ -11,6 +11,7 @@ package protocol AccessDirectory: Sendable {
     /// - Returns: nil where there is none, as after its revocation.
     /// - Throws: 503 while this node may not have heard of revocations.
     func token(_ hash: SHA256Digest) throws(Problem) -> AccessToken?
+    func isRevoked(_ certificate: PeerCertificate) -> Bool
 }
 
 /// Finds out who sends a request, and whether they may.
@@ -99,7 +100,7 @@ package struct AccessControl: Sendable {
     package func caller(_ credentials: Credentials) throws(Problem) -> Caller {
         guard let directory else { return .anybody }
         if let token = credentials.token { return try caller(token, directory) }
-        if let identity = credentials.certificate.flatMap({ CertificateIdentity(uris: $0.uris) }),
+        if let certificate = credentials.certificate, let identity = CertificateIdentity(uris: certificate.uris),
             case .client(let name, let role) = identity.subject
         {
             guard identity.cluster == directory.cluster else {
@@ -107,6 +108,14 @@ package struct AccessControl: Sendable {
                     "the certificate of \(name) is for cluster \(ClusterName.text(identity.cluster)), but this is "
                         + "cluster "
                         + ClusterName.text(directory.cluster))
+            }
+            // A connection outlives its handshake, so every request is checked.
+            guard directory.now <= certificate.notAfter else {
+                throw .unauthenticated(
+                    "the certificate of \(name) expired on \(certificate.notAfter.secondText): renew it, and reconnect")
+            }
+            guard !directory.isRevoked(certificate) else {
+                throw .unauthenticated("the certificate of \(name) was revoked: ask an administrator for a new one")
             }
             return Caller(name: "certificate:\(name)", role: role)
         }

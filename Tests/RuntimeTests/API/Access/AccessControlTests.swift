@@ -42,6 +42,19 @@ struct AccessControlTests {
         #expect(await status(access, certificate: node) == 401, "a node is no client")
     }
 
+    @Test("a certificate that was admitted is refused once it has expired or is revoked")
+    func certificateEnds() async {
+        var short = PeerCertificate.client("alice", .reader)
+        short.notAfter = WallTime(nanoseconds: directory.now.nanoseconds + 5_000_000_000)
+        let long = PeerCertificate.client("bob", .reader)
+        #expect(await status(access, certificate: short) == 200)
+        directory.state.withLock { $0.now = WallTime(nanoseconds: $0.now.nanoseconds + 6_000_000_000) }
+        #expect(await status(access, certificate: short) == 401)
+        #expect(await status(access, certificate: long) == 200)
+        directory.state.withLock { $0.revoked = [long] }
+        #expect(await status(access, certificate: long) == 401)
+    }
+
     @Test("a token is refused from its end on, and once it is revoked")
     func ends() async throws {
         let (short, long) = (directory.make(.reader, lifetime: .seconds(5)), directory.make(.reader))
