@@ -2,14 +2,15 @@ import Glibc
 
 /// The service manager that started this process, which learns how far it is: systemd, or whoever else reads the
 /// datagrams that sd_notify(3) describes. Without one nothing is sent.
-package struct ServiceManager: Sendable {
+package struct SystemdNotifier: Sendable {
     private let path: String?
 
     /// - Parameter path: of its socket; one that begins with @ is in Linux's abstract namespace.
     package init(socket path: String? = Terminal.environment("NOTIFY_SOCKET")) { self.path = path }
 
     /// The process does its work from now on, also after `noteReload`.
-    package func noteReady() { send("READY=1") }
+    /// - Parameter status: the line that `systemctl status` shows. Empty clears it, and nil leaves it.
+    package func noteReady(status: String? = nil) { send("READY=1" + (status.map { "\nSTATUS=\($0)" } ?? "")) }
 
     /// The process reads its files again.
     package func noteReload() {

@@ -219,41 +219,7 @@ enum NodeRunCommand {
         onReady: @escaping @Sendable (Node) async -> Void = { _ in }
     ) async throws {
         warnLoudly(configuration)
-        let (hangUps, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-        let reload: @Sendable () -> Void = { continuation.yield() }
-        do {
-            // A terminal that is closed sends SIGHUP too, and then the node ends.
-            try await TerminationSignals.cancelling(onHangUp: Terminal.isInteractive(.error) ? nil : reload) {
-                while true {
-                    let node = Node(configuration, workflows: workflows, services: services)
-                    do {
-                        return try await withThrowingTaskGroup { group in
-                            group.addTask { await report(node, to: ServiceManager(), hangUps: hangUps, onReady) }
-                            try await node.run()
-                            group.cancelAll()
-                        }
-                    } catch let error as NodeError where error.needsRestart {}
-                }
-            }
-        } catch is CancellationError {
-            // What a signal asked for: an orderly stop is a success.
-        }
-    }
-
-    /// Tells what started the process how far it is, until the task is cancelled.
-    private static func report(
-        _ node: Node, to manager: ServiceManager, hangUps: AsyncStream<Void>, _ onReady: @Sendable (Node) async -> Void
-    ) async {
-        // What keeps it from getting ready is thrown by the node's own task.
-        guard (try? await node.untilReady()) != nil else { return }
-        defer { manager.noteStop() }
-        manager.noteReady()
-        await onReady(node)
-        for await _ in hangUps {
-            manager.noteReload()
-            node.renewCertificates()
-            manager.noteReady()
-        }
+        try await NodeProcess().run(configuration, workflows: workflows, services: services, onReady: onReady)
     }
 
     private static func warnLoudly(_ configuration: NodeConfiguration) {

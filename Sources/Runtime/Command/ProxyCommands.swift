@@ -133,7 +133,7 @@ enum ProxyCommands {
             // A terminal that is closed sends SIGHUP too, and then the proxy ends.
             try await TerminationSignals.cancelling(onHangUp: Terminal.isInteractive(.error) ? nil : reload) {
                 try await withProxy(configuration) { proxy in
-                    let manager = ServiceManager()
+                    let manager = SystemdNotifier()
                     defer { manager.noteStop() }
                     configuration.logger.info("the proxy has started", ["address": proxy.address])
                     manager.noteReady()

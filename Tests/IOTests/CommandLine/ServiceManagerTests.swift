@@ -39,12 +39,12 @@ private final class Manager {
     }
 }
 
-@Suite("ServiceManager")
-struct ServiceManagerTests {
+@Suite("SystemdNotifier")
+struct SystemdNotifierTests {
     @Test("the manager hears each state, on a socket with a file and on an abstract one", arguments: [false, true])
     func states(isAbstract: Bool) throws {
         let manager = try Manager(isAbstract: isAbstract)
-        let sender = ServiceManager(socket: manager.path)
+        let sender = SystemdNotifier(socket: manager.path)
         sender.noteReady()
         sender.noteReload()
         sender.noteStop()
@@ -56,8 +56,17 @@ struct ServiceManagerTests {
         #expect(manager.next() == nil)
     }
 
+    @Test("a status is sent with READY, and an empty one clears it")
+    func status() throws {
+        let manager = try Manager(isAbstract: true)
+        for status in ["not ready", ""] {
+            SystemdNotifier(socket: manager.path).noteReady(status: status)
+            #expect(manager.next() == "READY=1\nSTATUS=\(status)")
+        }
+    }
+
     @Test(
         "nothing happens without a manager, or where nobody listens",
         arguments: [nil, "", "@", "/", "vsock:2:1", "/tmp/nobody-listens-here", String(repeating: "/long", count: 50)])
-    func nobody(path: String?) { ServiceManager(socket: path).noteReady() }
+    func nobody(path: String?) { SystemdNotifier(socket: path).noteReady() }
 }
