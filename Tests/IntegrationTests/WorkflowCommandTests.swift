@@ -163,7 +163,7 @@ struct WorkflowCommandTests {
 
     @Test("a run is paused, resumed, cancelled and terminated, goes on at the step that failed, and is forked from one")
     func control() async throws {
-        try await CommandDesk.with("control") { desk in
+        try await CommandDesk.with("control", environment: ["FLOTILLA_SAMPLE_TRAPS": "1"]) { desk in
             try await desk.start("paused", ["signal"])
             #expect(
                 try await desk.flotilla("workflow", "pause", "paused", "--reason", "lunch") == "paused is paused.\n")

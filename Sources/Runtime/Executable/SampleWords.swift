@@ -4,7 +4,8 @@ import Glibc
 /// Does what its input says, a word each, and returns what came of them: so that every command can be tried on a run, as in
 /// `flotilla workflow start sample_words --id a --input '["step:reserve", "signal", "awakeable"]'`.
 ///
-/// - `step:NAME` records a step; `need:PATH` one that fails, twice, while there is no such file.
+/// - `step:NAME` records a step; `need:PATH` one that fails, twice, while there is no such file. That reveals which files
+///   the node has, so it always fails unless the environment has FLOTILLA_SAMPLE_TRAPS.
 /// - `emit:TEXT` emits it, `sleep:MILLISECONDS` sleeps.
 /// - `signal` waits for the signal `word`, `update` for the update `word`, which may not be empty, `awakeable` for the
 ///   completion of the token that the step `token` has recorded.
@@ -93,6 +94,10 @@ struct SampleFailure: Error, CustomStringConvertible {
 private func storedBytes(_ count: Int) -> [UInt8] { [UInt8](repeating: 7, count: count) }
 
 private func need(_ path: String) throws -> String {
+    // Checked inside the step, so that runs which have recorded it still replay.
+    guard getenv("FLOTILLA_SAMPLE_TRAPS") != nil else {
+        throw SampleFailure(description: "the word 'need' requires FLOTILLA_SAMPLE_TRAPS=1 in the node's environment")
+    }
     guard access(path, F_OK) == 0 else { throw SampleFailure(description: "there is no \(path)") }
     return path
 }
