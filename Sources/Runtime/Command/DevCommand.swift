@@ -30,12 +30,22 @@ enum DevCommand {
     ) -> Subcommand {
         Subcommand(description: description) { options in
             let configuration = try configuration(options)
-            try await NodeRunCommand.run(configuration, workflows: workflows, services: services) { node in
-                guard let http = try? await node.addresses().http else { return }
-                let names = Set(workflows.map(\.definition.type.name)).sorted()
-                Terminal.write(greeting(http: http, data: configuration.data, workflows: names, sample: sample))
+            do {
+                try await NodeRunCommand.run(configuration, workflows: workflows, services: services) { node in
+                    guard let http = try? await node.addresses().http else { return }
+                    let names = Set(workflows.map(\.definition.type.name)).sorted()
+                    Terminal.write(greeting(http: http, data: configuration.data, workflows: names, sample: sample))
+                }
+            } catch let error as NodeError {
+                throw advising(error)
             }
         }
+    }
+
+    /// The user has not typed the default addresses, so the error names the options that change them.
+    static func advising(_ error: NodeError) -> NodeError {
+        guard error.code == .listenFailed else { return error }
+        return NodeError(.listenFailed, "\(error.message). Set the addresses with --http and --listen")
     }
 
     static func configuration(_ options: ParsedOptions) throws(UsageError) -> NodeConfiguration {

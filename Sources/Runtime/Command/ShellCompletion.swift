@@ -74,6 +74,8 @@ struct ShellCompletion {
         \(function)() {
             local current=${COMP_WORDS[COMP_CWORD]} previous=${COMP_WORDS[COMP_CWORD - 1]} IFS=$' \\n'
             local -a choices=() flags=()
+            # Bash splits --option=value into three words.
+            if [[ $current == = ]]; then current=; elif [[ $previous == = ]]; then previous=${COMP_WORDS[COMP_CWORD - 2]}; fi
             case " ${COMP_WORDS[*]:1:COMP_CWORD-1} " in
         \(branches { word, _ in word })
             esac
@@ -91,6 +93,7 @@ struct ShellCompletion {
         \(function)() {
             local previous=${words[CURRENT - 1]}
             local -a choices flags
+            if [[ $PREFIX == --*=* ]]; then previous=${PREFIX%%=*}; compset -P 1 '*='; fi
             case " ${(j: :)${(@)words[2,CURRENT - 1]}} " in
         \(branches { word, help in Self.quoted(help.isEmpty ? word : "\(word):\(help)") })
             esac

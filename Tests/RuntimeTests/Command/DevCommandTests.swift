@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaValues
 import Testing
 
 @testable import FlotillaCommands
@@ -21,6 +22,13 @@ struct DevCommandTests {
     func loopback(option: String) {
         let error = #expect(throws: UsageError.self) { try configuration(option, "0.0.0.0:1") }
         #expect(error?.message.contains("use 'flotilla node run'") == true)
+    }
+
+    @Test("when a port is taken, the error names the options that choose another")
+    func portTaken() {
+        let error = DevCommand.advising(NodeError(.listenFailed, "cannot listen on 127.0.0.1:8001"))
+        #expect(error.message.hasPrefix("cannot listen on") && error.message.contains("--http and --listen"))
+        #expect(DevCommand.advising(NodeError(.dataUnusable, "locked")).message == "locked")
     }
 
     @Test("a user's own executable is greeted with its own name and workflows")
