@@ -79,10 +79,18 @@ let package = Package(
         .systemLibrary(
             name: "CCrypto", path: "Sources/IO/CCrypto", pkgConfig: "openssl",
             providers: [.apt(["libssl-dev"])]),
+        .target(name: "CPlatform", path: "Sources/IO/Platform/CPlatform"),
+        .target(name: "FlotillaPOSIX", path: "Sources/IO/Platform/POSIX", swiftSettings: baseSettings),
         .target(
             name: "FlotillaIO",
-            dependencies: ["CLibuv", "CHTTPParser", "CISAL", "CCurl", "CRocksDB", "CZstd", "CCrypto"],
-            path: "Sources/IO", exclude: ["CLibuv", "CHTTPParser", "CISAL", "CCurl", "CRocksDB", "CZstd", "CCrypto"],
+            dependencies: [
+                "CLibuv", "CHTTPParser", "CISAL", "CCurl", "CRocksDB", "CZstd", "CCrypto", "CPlatform", "FlotillaPOSIX",
+            ],
+            path: "Sources/IO",
+            exclude: [
+                "CLibuv", "CHTTPParser", "CISAL", "CCurl", "CRocksDB", "CZstd", "CCrypto", "Platform/CPlatform",
+                "Platform/POSIX",
+            ],
             swiftSettings: baseSettings + optimization),
 
         // MARK: Actors: who holds state

@@ -26,9 +26,9 @@ static inline CURLcode flotilla_curl_set_open_socket(
 static inline const void *flotilla_curl_address(const void *wanted) {
     return &((const struct curl_sockaddr *)wanted)->addr;
 }
-static inline curl_socket_t flotilla_curl_socket(const void *wanted) {
+static inline curl_socket_t flotilla_curl_socket(const void *wanted, int (*open)(int, int, int)) {
     const struct curl_sockaddr *address = (const struct curl_sockaddr *)wanted;
-    return socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
+    return open(address->family, address->socktype, address->protocol);
 }
 static inline CURLcode flotilla_curl_set_prerequest(CURL *handle, curl_prereq_callback callback, void *context) {
     CURLcode code = curl_easy_setopt(handle, CURLOPT_PREREQFUNCTION, callback);

@@ -1,2 +1,1 @@
-#include <sys/eventfd.h>
 #include <uv.h>

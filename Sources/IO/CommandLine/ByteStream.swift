@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// A file or a standard stream that a command reads or writes once, from start to end. Calls block.
 package final class ByteStream {
@@ -25,7 +25,7 @@ package final class ByteStream {
     /// - Returns: no bytes at the end.
     package func read(upTo count: Int) throws(FileError) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
-        let read = try call("read") { Glibc.read(descriptor, &bytes, count) }
+        let read = try call("read") { FlotillaPOSIX.read(descriptor, &bytes, count) }
         bytes.removeLast(count - read)
         return bytes
     }
@@ -34,7 +34,7 @@ package final class ByteStream {
         var rest = bytes[...]
         while !rest.isEmpty {
             let written = try call("write") {
-                rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+                rest.withUnsafeBytes { FlotillaPOSIX.write(descriptor, $0.baseAddress, $0.count) }
             }
             rest = rest.dropFirst(written)
         }

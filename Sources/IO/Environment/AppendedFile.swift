@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// A text file that several processes may add to, and that others may move away meanwhile.
 package enum AppendedFile {

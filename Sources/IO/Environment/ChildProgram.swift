@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// A program that is given its input, and whose output is read until it ends. Whatever happens, it and all that it has
 /// started are gone then.
@@ -67,7 +67,7 @@ package final class ChildProgram: Sendable {
     }
 
     /// The whole group: a shell's children are not the shell.
-    private func kill() { pid.withLock { $0.map { _ = Glibc.kill(-$0, SIGKILL) } } }
+    private func kill() { pid.withLock { $0.map { _ = FlotillaPOSIX.kill(-$0, SIGKILL) } } }
 
     // MARK: On a thread of its own
 

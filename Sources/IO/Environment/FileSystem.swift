@@ -74,7 +74,9 @@ public struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
         self.path = path
         self.errno = errno
     }
-    public var description: String { "\(operation) \(path): \(systemErrorText(errno))" }
+    /// The system's text for `errno`.
+    package var reason: String { systemErrorText(errno) }
+    public var description: String { "\(operation) \(path): \(reason)" }
 }
 
 /// A real or simulated thread for blocking calls. It runs work serially, in order.

@@ -1,4 +1,4 @@
-public import Glibc
+public import FlotillaPOSIX
 
 /// State behind a pthread mutex. (`Synchronization.Mutex` gives false positives under the thread sanitizer.) Copies share
 /// the state.

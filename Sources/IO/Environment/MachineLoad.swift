@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// How busy the machine is.
 public enum MachineLoad {

@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// An in-memory file system that lasts as long as this object, for nodes that must not write to disk. Thread-safe.
 public final class MemoryFileSystem: FileSystem {

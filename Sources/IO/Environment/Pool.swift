@@ -1,5 +1,5 @@
 import Dispatch
-import Glibc
+import FlotillaPOSIX
 
 /// Runs work that is not a task on Swift's cooperative thread pool.
 ///

@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// A program that runs until it is ended, and whose output is taken line by line. It and all that it has started are
 /// gone when this returns, and also when this process is killed.
@@ -51,13 +51,13 @@ package final class SupervisedProgram: Sendable {
         state.withLock { state in
             guard state.askedAt == nil else { return }
             state.askedAt = .now
-            if let group = state.group { _ = Glibc.kill(-group, isUrgent ? SIGKILL : SIGTERM) }
+            if let group = state.group { _ = FlotillaPOSIX.kill(-group, isUrgent ? SIGKILL : SIGTERM) }
             var byte: UInt8 = 0
             if let bell = state.bell { _ = write(bell, &byte, 1) }
         }
     }
 
-    private func kill() { state.withLock { $0.group.map { _ = Glibc.kill(-$0, SIGKILL) } } }
+    private func kill() { state.withLock { $0.group.map { _ = FlotillaPOSIX.kill(-$0, SIGKILL) } } }
 
     // MARK: On a thread of its own
 

@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// A thread for blocking calls.
 ///

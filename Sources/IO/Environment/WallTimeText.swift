@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// The calendar's way to write a moment, RFC 3339 in UTC with microseconds: "2025-11-21T03:08:12.123456Z".
 extension WallTime {

@@ -1,5 +1,3 @@
-import Glibc
-
 /// An executor that runs an actor with blocking methods on a worker.
 ///
 /// Tasks await the actor's methods as usual. An event loop, which cannot await, enters the actor with `run` and gets a
@@ -8,7 +6,7 @@ public final class WorkerExecutor: SerialExecutor {
     private let worker: any Worker
     public let loop: any Loop
     /// The thread that runs a piece of work just now: the worker's, or in a simulation the only one.
-    private let holder = Lock<pthread_t?>(nil)
+    private let holder = Lock<ThreadID?>(nil)
 
     /// Creates an executor on a worker.
     /// - Parameter loop: the loop whose clock the actor reads.
@@ -23,7 +21,7 @@ public final class WorkerExecutor: SerialExecutor {
     ) {
         worker.submit(
             { [holder] in
-                holder.withLock { $0 = pthread_self() }
+                holder.withLock { $0 = ThreadID() }
                 work()
                 holder.withLock { $0 = nil }
             }, then: completion, on: loop)
@@ -36,7 +34,7 @@ public final class WorkerExecutor: SerialExecutor {
         run({ job.runSynchronously(on: self.asUnownedSerialExecutor()) }, then: {}, on: loop)
     }
 
-    public func isIsolatingCurrentContext() -> Bool? { holder.withLock { $0 == pthread_self() } }
+    public func isIsolatingCurrentContext() -> Bool? { holder.withLock { $0 == ThreadID() } }
 
     public func checkIsolated() {
         precondition(isIsolatingCurrentContext() == true, "called off the worker")

@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// Where requests may go that users ask this process for. What only this machine or its own network can reach is
 /// refused unless it is named: nobody is to get through this process to where they would not get themselves.

@@ -1,5 +1,6 @@
 import CCurl
-import Glibc
+import CPlatform
+import FlotillaPOSIX
 
 /// One request on its way through libcurl, and what came back so far.
 ///
@@ -142,7 +143,7 @@ final class CurlTransfer: @unchecked Sendable {
             return -1
         }
         hasTried = true
-        return flotilla_curl_socket(wanted)
+        return flotilla_curl_socket(wanted, flotilla_socket)
     }
 
     fileprivate func readHeader(_ line: UnsafeRawBufferPointer) {

@@ -1,5 +1,5 @@
 import CHTTPParser
-import Glibc
+import FlotillaPOSIX
 
 /// Puts a response into bytes.
 enum HTTPResponseWriter {

@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// Which event loop the current thread is running, if any: a thread-local pointer, only compared.
 enum CurrentLoop {

@@ -1,5 +1,3 @@
-import Glibc
-
 /// A thread that runs a libuv loop, and the serial executor of the actors that live on it.
 ///
 /// Jobs and closures wait in one contiguous queue behind a lock. Before the thread blocks for I/O
@@ -155,13 +153,13 @@ public final class EventLoop: Loop, NodeLoop, @unchecked Sendable {
 
     // MARK: Loop
 
-    public var now: MonotonicTime { MonotonicTime(nanoseconds: UInt64(clock(CLOCK_MONOTONIC))) }
+    public var now: MonotonicTime { MonotonicTime(nanoseconds: UInt64(SystemClock.monotonic.nanoseconds)) }
 
     public var wallNow: WallTime { agreedClock.time(machine: ownWallTime, at: now) }
 
     package let agreedClock = AgreedClock()
-    package var ownWallTime: WallTime { WallTime(nanoseconds: clock(CLOCK_REALTIME)) }
-    package var suspendedTime: Int64 { clock(CLOCK_BOOTTIME) - clock(CLOCK_MONOTONIC) }
+    package var ownWallTime: WallTime { WallTime(nanoseconds: SystemClock.wall.nanoseconds) }
+    package var suspendedTime: Int64 { SystemClock.continuous.nanoseconds - SystemClock.monotonic.nanoseconds }
 
     public func execute(_ work: @escaping @Sendable () -> Void) { enqueue(.closure(work)) }
 
@@ -392,10 +390,4 @@ extension EventLoop {
 
     /// Has `stream.flush()` called at the end of this pass.
     func flushLater(_ stream: TCPStream) { unflushed.append(stream) }
-}
-
-private func clock(_ id: clockid_t) -> Int64 {
-    var time = timespec()
-    clock_gettime(id, &time)
-    return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
 }

@@ -1,5 +1,5 @@
 import CRocksDB
-import Glibc
+import FlotillaPOSIX
 
 /// A RocksDB database with a fixed list of column families. Calls identify a family by its index in that list.
 ///

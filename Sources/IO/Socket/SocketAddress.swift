@@ -1,5 +1,5 @@
 import CLibuv
-import Glibc
+import FlotillaPOSIX
 
 /// "host:port" taken apart.
 package struct HostPort: Hashable, Sendable {

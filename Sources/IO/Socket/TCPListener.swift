@@ -1,5 +1,5 @@
 import CLibuv
-import Glibc
+import FlotillaPOSIX
 
 /// Accepts TCP connections. Confined to its loop.
 ///
@@ -76,7 +76,7 @@ package final class TCPListener: LoopResource, NetworkListener, @unchecked Senda
         loop.preconditionOnLoop()
         guard accept != nil else { return }
         accept = nil
-        Glibc.close(spare)
+        FlotillaPOSIX.close(spare)
         guard let handle else { return loop.executeAlways { self.finish() } }
         closeTCP(handle) { handle in
             let listener = TCPListener.of(handle!.pointee.data)
@@ -125,12 +125,12 @@ package final class TCPListener: LoopResource, NetworkListener, @unchecked Senda
         handle.initialize(to: uv_tcp_t())
         guard uv_tcp_init(handles.uv, handle) == 0 else {
             handle.deallocate()
-            Glibc.close(copy)
+            FlotillaPOSIX.close(copy)
             return goOnLater()
         }
         handle.pointee.data = Unmanaged.passUnretained(self).toOpaque()
         var result = uv_tcp_open(handle, copy)
-        if result != 0 { Glibc.close(copy) }
+        if result != 0 { FlotillaPOSIX.close(copy) }
         if result == 0 { result = Self.listen(handle) }
         guard result == 0 else {
             closeTCP(handle) { $0?.deallocate() }

@@ -1,4 +1,4 @@
-import Glibc
+public import FlotillaPOSIX
 
 extension [UInt8] {
     /// Returns the first offset at or after `start` that holds `number` in little-endian order, or nil if there is
@@ -19,4 +19,10 @@ extension [UInt8] {
             return nil
         }
     }
+}
+
+/// Compares `count` bytes. The result is negative if `first` sorts first, and zero if the bytes are equal.
+@inlinable
+package func compareBytes(_ first: UnsafeRawPointer, _ second: UnsafeRawPointer, count: Int) -> Int32 {
+    memcmp(first, second, count)
 }

@@ -4,7 +4,6 @@ import FlotillaIO
 public import FlotillaServices
 import FlotillaValues
 public import FlotillaWorkflows
-import Glibc
 
 /// The `flotilla` command-line interface, for use in an executable that has its own workflows.
 ///
@@ -34,7 +33,7 @@ public enum FlotillaCommand {
         let table = CommandTable(workflows: workflows, services: services, sample: sample)
         let status = await run(Array(CommandLine.arguments.dropFirst()), table)
         await LogLines.flush()
-        exit(status)
+        exitProcess(status)
     }
 
     static func run(_ words: [String], workflows: [any RegisterableWorkflow]) async -> Int32 {

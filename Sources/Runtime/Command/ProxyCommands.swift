@@ -4,7 +4,6 @@ import FlotillaNode
 import FlotillaProxy
 import FlotillaRuns
 import FlotillaValues
-import Glibc
 
 /// `flotilla proxy`, and what is asked of a running one.
 enum ProxyCommands {
@@ -108,7 +107,7 @@ enum ProxyCommands {
         guard let path = options.string("certs") else { return }
         let folder = CertificateFolder(path)
         func file(_ name: String) -> String? {
-            access(folder.path(of: name), F_OK) == 0 ? folder.path(of: name) : nil
+            FileStamp(folder.path(of: name)) != nil ? folder.path(of: name) : nil
         }
         configuration.authorities = file(CertificateFolder.authorityCertificate)
         // The second name is that of Kubernetes' secrets.

@@ -27,7 +27,7 @@ import Testing
             "Sources/IO/",
             [
                 "CLibuv", "CHTTPParser", "CISAL", "CCurl", "CRocksDB", "CZstd", "CCrypto", "Glibc", "Dispatch",
-                "Synchronization",
+                "Synchronization", "CPlatform", "FlotillaPOSIX",
             ]
         ),
         ("Sources/Runtime/Values/", below.union(["FoundationEssentials", "Glibc"])),

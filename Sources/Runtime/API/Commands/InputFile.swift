@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaIO
 
 /// A file that a command reads whole.
 package enum InputFile {
@@ -28,23 +28,18 @@ package enum InputFile {
     }
 
     package static func read(_ path: String) throws(CommandError) -> [UInt8] {
-        guard let file = fopen(path, "r") else {
-            throw CommandError("\(path) cannot be read: \(String(cString: strerror(errno)))")
-        }
-        defer { fclose(file) }
         var bytes: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 1 << 16)
-        while true {
-            let count = fread(&buffer, 1, buffer.count, file)
-            bytes.append(contentsOf: buffer[..<count])
-            guard bytes.count <= bytesMax else {
-                throw CommandError("\(path) is longer than \(bytesMax) bytes")
+        do throws(FileError) {
+            // `ByteStream` would take "-" for standard input.
+            let file = try ByteStream(reading: path == "-" ? "./-" : path)
+            while bytes.count <= bytesMax {
+                let part = try file.read(upTo: 1 << 16)
+                if part.isEmpty { return bytes }
+                bytes += part
             }
-            if count < buffer.count { break }
+        } catch {
+            throw CommandError("\(path) cannot be read: \(error.reason)")
         }
-        guard ferror(file) == 0 else {
-            throw CommandError("\(path) cannot be read: \(String(cString: strerror(errno)))")
-        }
-        return bytes
+        throw CommandError("\(path) is longer than \(bytesMax) bytes")
     }
 }

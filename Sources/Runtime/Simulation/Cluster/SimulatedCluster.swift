@@ -4,7 +4,6 @@ package import FlotillaIO
 import FlotillaNode
 import FlotillaRaft
 import FlotillaWorkflows
-import Glibc
 
 /// A fleet of complete nodes in a deterministic simulation. `withSimulation` creates one.
 ///
@@ -294,9 +293,8 @@ public final class SimulatedCluster: @unchecked Sendable {
     }
 
     /// FLOTILLA_LOG=debug prints the event log as it comes, and the nodes' lines below `info` too.
-    private static let printedLevel: FlotillaLogger.Level? = getenv("FLOTILLA_LOG").flatMap { text in
-        let name = String(cString: text)
-        return FlotillaLogger.Level.allCases.first { "\($0)" == name }
+    private static let printedLevel: FlotillaLogger.Level? = Terminal.environment("FLOTILLA_LOG").flatMap { name in
+        FlotillaLogger.Level.allCases.first { "\($0)" == name }
     }
 
     private func logger(_ number: Int, _ process: SimulatedProcess) -> FlotillaLogger {

@@ -1,6 +1,5 @@
 import FlotillaIO
 public import FlotillaRaft
-import Glibc
 
 /// What happens to changes that were not fsynced when the power fails.
 public enum UnsyncedFate: Sendable {
@@ -216,7 +215,7 @@ public final class SimulatedDisk: @unchecked Sendable {
         }
         guard world.chance(failureRate[operation] ?? 0) else { return nil }
         counts.failures += 1
-        return EIO
+        return SystemErrorNumber.inputOutput
     }
 
     /// Whether a file may grow by so many bytes.

@@ -1,5 +1,4 @@
 public import FlotillaIO
-import Glibc
 
 /// A node's disk as one of its processes sees it. After that process has ended every call throws EIO.
 public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
@@ -19,7 +18,7 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
         for name in SimulatedDisk.names(in: path) {
             switch directory.current[name] {
             case .directory(let next)?: directory = next
-            case .file?: throw FileError(operation: "mkdir", path: path, errno: ENOTDIR)
+            case .file?: throw FileError(operation: "mkdir", path: path, errno: SystemErrorNumber.notDirectory)
             case nil: directory = disk.makeDirectory(name, in: directory)
             }
         }
@@ -46,10 +45,10 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
     public func remove(_ path: String) throws(FileError) {
         try enter("remove", path)
         guard let (parent, name) = disk.parent(of: path), let node = parent.current[name] else {
-            throw FileError(operation: "remove", path: path, errno: ENOENT)
+            throw FileError(operation: "remove", path: path, errno: SystemErrorNumber.noEntry)
         }
         guard case .file = node else {
-            throw FileError(operation: "remove", path: path, errno: EISDIR)
+            throw FileError(operation: "remove", path: path, errno: SystemErrorNumber.isDirectory)
         }
         disk.change(.unlink(parent, name))
         try changed("remove", path)
@@ -59,16 +58,18 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
         try enter("rename", from)
         guard let (source, name) = disk.parent(of: from), let node = source.current[name],
             let (target, newName) = disk.parent(of: to)
-        else { throw FileError(operation: "rename", path: from, errno: ENOENT) }
+        else { throw FileError(operation: "rename", path: from, errno: SystemErrorNumber.noEntry) }
         if let replaced = target.current[newName] {
             guard !replaced.isSame(node) else { return }
             switch (node, replaced) {
             case (.file, .file): break
             case (.directory, .directory(let directory)) where directory.current.isEmpty: break
             case (.directory, .directory):
-                throw FileError(operation: "rename", path: to, errno: ENOTEMPTY)
-            case (.file, .directory): throw FileError(operation: "rename", path: to, errno: EISDIR)
-            case (.directory, .file): throw FileError(operation: "rename", path: to, errno: ENOTDIR)
+                throw FileError(operation: "rename", path: to, errno: SystemErrorNumber.notEmpty)
+            case (.file, .directory):
+                throw FileError(operation: "rename", path: to, errno: SystemErrorNumber.isDirectory)
+            case (.directory, .file):
+                throw FileError(operation: "rename", path: to, errno: SystemErrorNumber.notDirectory)
             }
         }
         disk.change(.rename(source, name, to: target, newName, node))
@@ -91,7 +92,7 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
         try enter("lock", path)
         _ = try file("lock", path, create: true)
         guard let number = disk.takeLock(path) else {
-            throw FileError(operation: "lock", path: path, errno: EWOULDBLOCK)
+            throw FileError(operation: "lock", path: path, errno: SystemErrorNumber.wouldBlock)
         }
         return SimulatedFileLock(disk: disk, path: path, number: number)
     }
@@ -101,8 +102,8 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
     private func directory(_ operation: String, _ path: String) throws(FileError) -> DiskDirectory {
         switch disk.node(at: path) {
         case .directory(let directory)?: return directory
-        case .file?: throw FileError(operation: operation, path: path, errno: ENOTDIR)
-        case nil: throw FileError(operation: operation, path: path, errno: ENOENT)
+        case .file?: throw FileError(operation: operation, path: path, errno: SystemErrorNumber.notDirectory)
+        case nil: throw FileError(operation: operation, path: path, errno: SystemErrorNumber.noEntry)
         }
     }
 
@@ -111,11 +112,11 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
     {
         switch disk.node(at: path) {
         case .file(let file)?: return file
-        case .directory?: throw FileError(operation: operation, path: path, errno: EISDIR)
+        case .directory?: throw FileError(operation: operation, path: path, errno: SystemErrorNumber.isDirectory)
         case nil: break
         }
         guard create, let (parent, name) = disk.parent(of: path) else {
-            throw FileError(operation: operation, path: path, errno: ENOENT)
+            throw FileError(operation: operation, path: path, errno: SystemErrorNumber.noEntry)
         }
         let file = DiskFile()
         disk.change(.link(parent, name, .file(file)))
@@ -126,14 +127,16 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
     /// Every call begins here.
     fileprivate func enter(_ operation: String, _ path: String) throws(FileError) {
         process.world.preconditionOnThread()
-        guard process.isAlive else { throw FileError(operation: operation, path: path, errno: EIO) }
+        guard process.isAlive else {
+            throw FileError(operation: operation, path: path, errno: SystemErrorNumber.inputOutput)
+        }
         if process.world.runningLoop != nil { disk.counts.callsOnLoop += 1 }
     }
 
     /// Every change ends here: the power may fail with it.
     fileprivate func changed(_ operation: String, _ path: String) throws(FileError) {
         if disk.powerFailsNow(in: process) {
-            throw FileError(operation: operation, path: path, errno: EIO)
+            throw FileError(operation: operation, path: path, errno: SystemErrorNumber.inputOutput)
         }
     }
 
@@ -165,7 +168,7 @@ public final class SimulatedFileSystem: FileSystem, @unchecked Sendable {
         let growth = disk.copiesOnWrite ? bytes.count : Int(offset) + bytes.count - file.current.count
         guard disk.hasRoom(for: growth) else {
             disk.counts.failures += 1
-            throw FileError(operation: "write", path: path, errno: ENOSPC)
+            throw FileError(operation: "write", path: path, errno: SystemErrorNumber.noSpace)
         }
         disk.counts.bytesWritten += UInt64(bytes.count)
         file.make(.write(offset: Int(offset), bytes: bytes[...]))

@@ -1,6 +1,5 @@
 import FlotillaIO
 import FlotillaRuns
-import Glibc
 
 /// Runs scenarios under a seeded executor with virtual time.
 public enum Simulation {
@@ -27,20 +26,12 @@ public enum Simulation {
         let world = SimulationWorld(seed: seed, limits: limits)
         let outcome = Outcome<Value>()
         let task = startBody(in: world, outcome, body)
-        var thread: pthread_t?
-        await withUnsafeContinuation { continuation in
-            thread = startThread {
-                ExecutorHook.inside(world) {
-                    outcome.failure = drive(world, task) { outcome.body != nil }
-                }
-                // Outside again: the caller's task goes back to the pool it came from.
-                continuation.resume()
+        let hasRun = await onJoinedThread("flotilla-sim") {
+            ExecutorHook.inside(world) {
+                outcome.failure = drive(world, task) { outcome.body != nil }
             }
-            if thread == nil { continuation.resume() }
         }
-        guard let thread else { throw world.error(.noThread, "the system has no thread to spare") }
-        // Its last act was to resume us, so this waits for its exit alone.
-        pthread_join(thread, nil)
+        guard hasRun else { throw world.error(.noThread, "the system has no thread to spare") }
         // A body that threw could not tidy up: what it left behind says less than what it threw.
         if let failure = outcome.failure, failure.code != .leftover || outcome.value != nil {
             throw failure
@@ -62,8 +53,8 @@ public enum Simulation {
     /// Set the environment variable FLOTILLA_SEED to replay one seed (`FLOTILLA_SEED=17`) or to draw new ones
     /// (`FLOTILLA_SEED=random`). Set FLOTILLA_FEWER_SEEDS to use a third of the seeds, for example in CI.
     public static func seeds(_ count: Int) -> [UInt64] {
-        let count = getenv("FLOTILLA_FEWER_SEEDS") == nil ? count : (count + 2) / 3
-        guard let text = getenv("FLOTILLA_SEED").map({ String(cString: $0) }) else { return Array(1...UInt64(count)) }
+        let count = Terminal.environment("FLOTILLA_FEWER_SEEDS") == nil ? count : (count + 2) / 3
+        guard let text = Terminal.environment("FLOTILLA_SEED") else { return Array(1...UInt64(count)) }
         if let seed = UInt64(text) { return [seed] }
         precondition(text == "random", "FLOTILLA_SEED is \(text); it takes a number or the word random")
         return (0..<count).map { _ in .random(in: 0 ... .max) }
@@ -116,26 +107,4 @@ private final class Outcome<Value: Sendable>: @unchecked Sendable {
     var value: Value? { try? body?.get() }
     /// Why the simulation did not come to rest, whatever the body came to.
     var failure: SimulationError?
-}
-
-/// Starts a thread, to be joined. Nil if there is none to be had.
-private func startThread(_ body: @escaping @Sendable () -> Void) -> pthread_t? {
-    final class Box {
-        let body: @Sendable () -> Void
-        init(_ body: @escaping @Sendable () -> Void) { self.body = body }
-    }
-    let box = Unmanaged.passRetained(Box(body))
-    var thread = pthread_t()
-    let result = pthread_create(
-        &thread, nil,
-        { argument in
-            // Made by `passRetained` above, and given up here.
-            if let argument { Unmanaged<Box>.fromOpaque(argument).takeRetainedValue().body() }
-            return nil
-        }, box.toOpaque())
-    guard result == 0 else {
-        box.release()
-        return nil
-    }
-    return thread
 }

@@ -1,5 +1,4 @@
 package import FlotillaIO
-import Glibc
 
 /// Runs a workflow's body and its child tasks: one job at a time, first in, first out, on whichever thread of the pool
 /// is free.
@@ -13,7 +12,7 @@ package final class RunExecutor: TaskExecutor {
         var turn: UInt64 = 0
         var lastTurn: UInt64 = 0
         /// Nil until the thread has begun.
-        var thread: pthread_t?
+        var thread: ThreadID?
         /// Something has happened since `rest` was called last.
         var isRung = false
         /// Who has to come back to the executor, and the turn that their thread had.
@@ -24,7 +23,7 @@ package final class RunExecutor: TaskExecutor {
         var hearings: CancellationHearings?
 
         /// The job that runs on the calling thread.
-        var callingJob: UnownedJob? { turn != 0 && thread == pthread_self() ? current : nil }
+        var callingJob: UnownedJob? { turn != 0 && thread == ThreadID() ? current : nil }
 
         mutating func beginTurn() -> UInt64? {
             guard turn == 0, isRung || !jobs.isEmpty else { return nil }
@@ -69,7 +68,7 @@ package final class RunExecutor: TaskExecutor {
 
     /// Whether the job that runs on the calling thread is the only thing that the body has to do now.
     package var isLastJob: Bool {
-        let me = pthread_self()
+        let me = ThreadID()
         return state.withLock { $0.turn != 0 && $0.thread == me && $0.jobs.isEmpty }
     }
 
@@ -98,7 +97,7 @@ package final class RunExecutor: TaskExecutor {
     private func take(_ turn: UInt64) { loop.executeOnPool { [self] in run(turn) } }
 
     private func run(_ turn: UInt64) {
-        let me = pthread_self()
+        let me = ThreadID()
         let host = host
         host?.mark?.enter()
         defer { host?.mark?.leave() }
@@ -184,7 +183,7 @@ package final class RunExecutor: TaskExecutor {
 
     /// - Returns: nil where the caller does not run on this executor.
     private func lend() -> UInt64? {
-        let me = pthread_self()
+        let me = ThreadID()
         let isHere = state.withLock { state in
             guard state.turn != 0, state.thread == me else { return false }
             state.current = nil
@@ -206,7 +205,7 @@ package final class RunExecutor: TaskExecutor {
     /// - Returns: whether the caller runs on the executor now: the body has been suspended and has come back, or
     ///   nobody has taken the thread's place.
     private func takeBack(_ turn: UInt64) -> Bool {
-        let me = pthread_self()
+        let me = ThreadID()
         return state.withLock { state in
             if state.turn != 0 { return state.thread == me }
             state.turn = turn

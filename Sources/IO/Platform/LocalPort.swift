@@ -1,3 +1,4 @@
+import CPlatform
 import Glibc
 
 /// Ports of this machine, for programs that are told where to listen.
@@ -36,9 +37,8 @@ package enum LocalPort {
         }
     }
 
-    /// By numbers, as Linux has them: which of the C modules SOCK_STREAM and SOCK_CLOEXEC belong to depends on what
-    /// else the compiler has read.
-    private static func open() -> Int32 { socket(AF_INET, 1 | O_CLOEXEC, 0) }
+    /// 1 is SOCK_STREAM. Which C module that name belongs to depends on what else is compiled.
+    private static func open() -> Int32 { flotilla_socket(AF_INET, 1, 0) }
 
     private static func address(_ port: UInt16) -> sockaddr_in {
         var address = sockaddr_in()

@@ -1,4 +1,4 @@
-import CLibuv
+import CPlatform
 import Glibc
 
 /// What another thread writes to so that a loop's poll returns: an eventfd.

@@ -60,6 +60,22 @@ package func onThread<Result: Sendable>(
     }
 }
 
+/// Like `onThread`, but returns only after the thread has exited and has released everything that `body` captured.
+/// - Returns: false if no thread could be created.
+package func onJoinedThread(_ name: String, _ body: @escaping @Sendable () -> Void) async -> Bool {
+    var thread: Thread?
+    await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
+        thread = try? Thread.start(name: name) {
+            body()
+            continuation.resume()
+        }.get()
+        if thread == nil { continuation.resume() }
+    }
+    // Resuming this task was the thread's last action, so the wait is short.
+    thread?.join()
+    return thread != nil
+}
+
 /// glibc shows its own call only to GNU sources. Without a name the thread works as well.
 private func nameCurrentThread(_ name: String) {
     let file = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
