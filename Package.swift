@@ -198,7 +198,7 @@ let package = Package(
             exclude: ["Conformance/Scenarios"],
             swiftSettings: settings),
         .testTarget(
-            name: "IOTests", dependencies: ["FlotillaIO", "CLibuv"], path: "Tests/IOTests",
+            name: "IOTests", dependencies: ["FlotillaIO", "CLibuv", "CPlatform"], path: "Tests/IOTests",
             swiftSettings: settings),
         .testTarget(
             name: "ActorsTests",

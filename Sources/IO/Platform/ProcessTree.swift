@@ -1,30 +1,49 @@
+import CPlatform
 import Glibc
 
-/// A process and those that it has started.
-enum ProcessTree {
-    static func residentBytes(of pid: pid_t) -> Int {
-        let own = fields("/proc/\(pid)/statm").dropFirst().first ?? 0
-        return own * Int(getpagesize())
-            + fields("/proc/\(pid)/task/\(pid)/children").reduce(0) { $0 + residentBytes(of: pid_t($1)) }
+/// The processes below a guardian at one moment, and the resources that they use.
+struct ProcessTree {
+    /// The guardian comes first.
+    private let processes: [pid_t]
+
+    init(guardian: pid_t) {
+        var list: UnsafeMutablePointer<Int32>?
+        let count = flotilla_process_tree(guardian, &list)
+        processes = Array(UnsafeBufferPointer(start: list, count: Int(count)))
+        free(list)
     }
 
-    /// Also of those that have ended and were waited for: fields 14 to 17 of proc_pid_stat(5), in clock ticks.
-    static func processorTime(of pid: pid_t) -> Duration {
-        // The second field is the program's name, which may hold anything.
-        let words = text("/proc/\(pid)/stat").split(separator: ")").last?.split(separator: " ") ?? []
-        let ticks = words.count > 14 ? words[11...14].reduce(0) { $0 + (Int($1) ?? 0) } : 0
-        return fields("/proc/\(pid)/task/\(pid)/children").reduce(.seconds(ticks) / max(1, sysconf(Int32(_SC_CLK_TCK))))
-        {
-            $0 + processorTime(of: pid_t($1))
+    /// Includes processes that have exited: fields 14 to 17 of proc_pid_stat(5), in clock ticks.
+    var processorTime: Duration {
+        let ticks = processes.reduce(0) { sum, pid in
+            // The second field is the program's name, which may contain anything.
+            let words = text(pid, "stat").split(separator: ")").last?.split(separator: " ") ?? []
+            return words.count > 14 ? words[11...14].reduce(sum) { $0 + (Int($1) ?? 0) } : sum
+        }
+        return .seconds(ticks) / max(1, sysconf(Int32(_SC_CLK_TCK)))
+    }
+
+    /// Whether the processes use more than `bytes` of memory, with shared pages counted once.
+    func exceeds(memory bytes: Int) -> Bool {
+        // The resident size is a cheap upper bound, whereas Pss walks the page tables. Pss is read twice, because the
+        // sum is too high if processes fork or exit while it is taken.
+        [residentBytes, proportionalBytes, proportionalBytes].allSatisfy { measure in
+            processes.dropFirst().reduce(0) { $0 + measure($1) } > bytes
         }
     }
 
-    private static func fields(_ path: String) -> [Int] {
-        text(path).split(whereSeparator: \.isWhitespace).compactMap { Int($0) }
+    private func residentBytes(_ pid: pid_t) -> Int {
+        (text(pid, "statm").split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0) * Int(getpagesize())
     }
 
-    private static func text(_ path: String) -> String {
-        let file = open(path, O_RDONLY | O_CLOEXEC)
+    /// The resident size for a process whose Pss cannot be read, such as one that is not dumpable.
+    private func proportionalBytes(_ pid: pid_t) -> Int {
+        let words = text(pid, "smaps_rollup").split(whereSeparator: \.isWhitespace)
+        return words.drop { $0 != "Pss:" }.dropFirst().first.flatMap { Int($0) }.map { $0 << 10 } ?? residentBytes(pid)
+    }
+
+    private func text(_ pid: pid_t, _ name: String) -> String {
+        let file = open("/proc/\(pid)/\(name)", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return "" }
         defer { close(file) }
         var buffer = [UInt8](repeating: 0, count: 4_096)

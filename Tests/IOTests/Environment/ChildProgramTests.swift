@@ -47,24 +47,80 @@ import Testing
     func children() async throws {
         let left = try await shell("sleep 1000 & echo $!")
         let pid = try #require(pid_t(String(decoding: left.output.dropLast(), as: UTF8.self)))
-        await untilGone(pid)
+        #expect(kill(pid, 0) != 0)
         let task = Task { try await shell("sleep 1000") }
         task.cancel()
         await #expect(throws: CancellationError.self) { try await task.value }
     }
 
-    private func untilGone(_ pid: pid_t) async {
-        // It stays there until whoever adopts it has looked.
-        while kill(pid, 0) == 0, (try? String(decoding: stat(of: pid), as: UTF8.self).contains(") Z")) == false {
-            try? await Task.sleep(for: .milliseconds(5))
-        }
+    @Test(
+        "a child that has left the process group or the session is stopped too",
+        arguments: ["timeout 1000", "setsid", "env -i setsid --fork"])
+    func escapingChildren(prefix: String) async throws {
+        let end = try await shell("(\(prefix) sh -c 'echo $$; exec sleep 1000' &) | head -n 1")
+        let pid = try #require(pid_t(String(decoding: end.output.dropLast(), as: UTF8.self)))
+        #expect(end.status == 0 && kill(pid, 0) != 0)
     }
 
-    private func stat(of pid: pid_t) throws -> [UInt8] {
-        let file = open("/proc/\(pid)/stat", O_RDONLY)
-        defer { close(file) }
-        var buffer = [UInt8](repeating: 0, count: 512)
-        return Array(buffer[..<max(0, read(file, &buffer, 512))])
+    @Test("a child that keeps writing does not keep the program running")
+    func talkingChild() async throws {
+        let end = try await shell("yes >&2 & echo 1")
+        #expect(end.status == 0 && end.output == Array("1\n".utf8))
+    }
+
+    @Test("a program that exceeds its CPU time gets SIGTERM first, and fails although it exits with 0")
+    func grace() async throws {
+        var limits = ChildProgram.Limits()
+        limits.processor = .milliseconds(100)
+        let end = try await ChildProgram.run(
+            ["/bin/sh", "-c", "trap 'echo bye; exit 0' TERM; while :; do :; done"], input: [], limits: limits,
+            grace: .seconds(1_000))
+        #expect(end.limit == .processor && end.status == 0 && end.output == Array("bye\n".utf8))
+    }
+
+    @Test("the memory of an orphan counts")
+    func memoryOfOrphan() async throws {
+        var limits = ChildProgram.Limits()
+        limits.memory = 50 << 20
+        let greedy = "setsid --fork sh -c '(head -c 200000000 /dev/zero; sleep 1000) | tail'; sleep 1000"
+        #expect(try await shell(greedy, limits).limit == .memory)
+    }
+
+    @Test(
+        "the memory of a thread's child counts, and pages that forked children share count once",
+        .enabled(if: access("/usr/bin/python3", X_OK) == 0, "Python is not installed"))
+    func memoryOfTree() async throws {
+        var limits = ChildProgram.Limits()
+        limits.memory = 100_000_000
+        let threaded = """
+            import subprocess, sys, threading
+            child = [sys.executable, "-c", "import time; kept = b'x' * 200_000_000; time.sleep(1000)"]
+            threading.Thread(target=subprocess.run, args=(child,)).start()
+            """
+        #expect(try await shell("exec /usr/bin/python3", input: Array(threaded.utf8), limits).limit == .memory)
+        let forked = """
+            import os, time
+            kept = b"x" * 30_000_000
+            for _ in range(4):
+                if os.fork() == 0:
+                    time.sleep(1)
+                    os._exit(0)
+            for _ in range(4): os.wait()
+            """
+        let end = try await shell("exec /usr/bin/python3", input: Array(forked.utf8), limits)
+        #expect(end.limit == nil && end.status == 0)
+    }
+
+    @Test("a program inherits only its three streams, and no blocked signals")
+    func inheritance() async throws {
+        #expect(try await shell("ls /proc/$$/fd; true").output == Array("0\n1\n2\n".utf8))
+        let end = try await ChildProgram.run(["grep", "SigBlk", "/proc/self/status"], input: [])
+        #expect(end.output == Array("SigBlk:\t0000000000000000\n".utf8))
+    }
+
+    @Test("a program whose guardian is killed counts as killed")
+    func lostGuardian() async throws {
+        #expect(try await shell("read -r _; kill -9 $PPID; exec sleep 1000", input: [10]).signal == SIGKILL)
     }
 
     @Test("a program that there is not is an error that names it")

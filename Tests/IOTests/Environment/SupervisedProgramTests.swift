@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Glibc
 import Testing
 
@@ -18,13 +17,7 @@ import Testing
     private func shell(
         _ command: String, _ said: Said, patience: Duration = .seconds(60)
     ) async throws -> (status: Int32?, signal: Int32?) {
-        try await SupervisedProgram.run(["/bin/sh", "-c", command], patience: { patience }, output: said.add)
-    }
-
-    /// Not one that has ended and that nobody has looked at, which some containers never do.
-    private func isAlive(_ pid: pid_t) -> Bool {
-        let state = try? String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8)
-        return state.map { !$0.contains(") Z") } ?? false
+        try await SupervisedProgram.run(["/bin/sh", "-c", command], grace: { patience }, output: said.add)
     }
 
     @Test("its lines come one by one, from both outputs, and how it ended is told")
@@ -70,8 +63,7 @@ import Testing
         let child = try #require(pid_t(said.all[0]))
         task.cancel()
         #expect(try await task.value.signal == SIGKILL)
-        // Whoever adopts it has to look at it first.
-        while isAlive(child) { try await Task.sleep(for: .milliseconds(2)) }
+        #expect(kill(child, 0) != 0)
     }
 
     @Test("one that takes more memory than it may is ended, and says so")
@@ -79,7 +71,7 @@ import Testing
         let greedy = "(head -c 200000000 /dev/zero; sleep 1000) | tail >/dev/null"
         let error = await #expect(throws: ChildProgramError.self) {
             try await SupervisedProgram.run(
-                ["/bin/sh", "-c", greedy], memory: 50_000_000, patience: { .zero }, output: { _ in })
+                ["/bin/sh", "-c", greedy], memory: 50_000_000, grace: { .zero }, output: { _ in })
         }
         #expect(error.map { "\($0)".contains("memory limit of 50000000 bytes") } == true)
     }
@@ -89,7 +81,54 @@ import Testing
         let said = Said()
         #expect(try await shell("sleep 1000 & echo $!", said).status == 0)
         let child = try #require(pid_t(said.all[0]))
-        while isAlive(child) { try await Task.sleep(for: .milliseconds(2)) }
+        #expect(kill(child, 0) != 0)
+    }
+
+    @Test("a server keeps its grace period after its start script has exited", arguments: ["", "setsid"])
+    func graceOfChildren(prefix: String) async throws {
+        let said = Said()
+        let server = "trap 'sleep 0.2; echo saved; exit' TERM; echo up; while :; do sleep 0.01; done"
+        let task = Task { try await shell("\(prefix) sh -c \"\(server)\"; true", said) }
+        try await said.until { $0.contains("up") }
+        task.cancel()
+        #expect(try await task.value.signal == SIGTERM)
+        #expect(said.all.contains("saved"))
+    }
+
+    @Test("a grace period that shrinks during a stop ends it early")
+    func shrinkingGrace() async throws {
+        let (said, grace) = (Said(), Lock(Duration.seconds(1_000)))
+        let task = Task {
+            try await SupervisedProgram.run(
+                ["/bin/sh", "-c", "trap 'echo asked' TERM; echo up; while :; do sleep 0.01; done"],
+                grace: { grace.withLock { $0 } }, output: said.add)
+        }
+        try await said.until { $0.contains("up") }
+        task.cancel()
+        try await said.until { $0.contains("asked") }
+        grace.withLock { $0 = .zero }
+        #expect(try await task.value.signal == SIGKILL)
+    }
+
+    @Test("a program is killed when its lease expires, although its supervisor is stuck")
+    func lease() async throws {
+        let lease = ProgramLease(margin: .milliseconds(10)) { .milliseconds(500) }
+        let error = await #expect(throws: ChildProgramError.self) {
+            try await SupervisedProgram.run(
+                ["/bin/sh", "-c", "trap '' TERM; echo $$; exec sleep 1000"], lease: lease, grace: { .seconds(1_000) },
+                output: { line in
+                    // Blocks the thread that renews the lease.
+                    while let pid = pid_t(line), kill(pid, 0) == 0 { usleep(2_000) }
+                })
+        }
+        #expect(error?.message == "its lease expired")
+    }
+
+    @Test("a program outlasts its first lease if the lease is renewed")
+    func renewedLease() async throws {
+        let end = try await SupervisedProgram.run(
+            ["sleep", "4"], lease: ProgramLease(margin: .zero) { .seconds(3) }, grace: { .zero }, output: { _ in })
+        #expect(end.status == 0)
     }
 
     @Test("one that closes its output goes on")
@@ -100,7 +139,7 @@ import Testing
     @Test("a program that is not there is an error, and so is a start that was cancelled before")
     func missing() async throws {
         await #expect(throws: ChildProgramError.self) {
-            try await SupervisedProgram.run(["/no/such/program"], patience: { .zero }, output: { _ in })
+            try await SupervisedProgram.run(["/no/such/program"], grace: { .zero }, output: { _ in })
         }
         let task = Task {
             while !Task.isCancelled { await Task.yield() }

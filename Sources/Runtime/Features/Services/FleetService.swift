@@ -139,17 +139,21 @@ package final class ServiceOutcomes: Sendable {
 package final class ServiceStart: Sendable {
     let endpoints: @Sendable (String) -> [ServiceEndpoint]
     let outcomes: ServiceOutcomes
+    let lease: ProgramLease?
     private let didBecomeReady: @Sendable (_ address: String?) -> Void
     private let grace: Lock<Duration>
 
     /// - Parameters:
     ///   - grace: how long the body may go on after its cancellation.
+    ///   - lease: that of a singleton.
     ///   - outcomes: of all starts of the instance.
     package init(
-        grace: Duration, outcomes: ServiceOutcomes, endpoints: @escaping @Sendable (String) -> [ServiceEndpoint],
+        grace: Duration, lease: ProgramLease? = nil, outcomes: ServiceOutcomes,
+        endpoints: @escaping @Sendable (String) -> [ServiceEndpoint],
         didBecomeReady: @escaping @Sendable (_ address: String?) -> Void
     ) {
         self.grace = Lock(grace)
+        self.lease = lease
         self.outcomes = outcomes
         self.endpoints = endpoints
         self.didBecomeReady = didBecomeReady

@@ -31,8 +31,9 @@ package struct ProgramBody: Sendable {
             group.addTask {
                 let end = try await SupervisedProgram.run(
                     words, environment: environment(service, port),
-                    memory: memory == 0 ? nil : Int(clamping: memory), patience: { service.start.graceNow },
-                    started: { hasStarted.fulfill(()) }, output: { line in service.logger.info(line) })
+                    memory: memory == 0 ? nil : Int(clamping: memory), lease: service.start.lease,
+                    grace: { service.start.graceNow }, started: { hasStarted.fulfill(()) },
+                    output: { line in service.logger.info(line) })
                 try Task.checkCancellation()
                 throw ServiceFailure(
                     end.signal.map { "it was killed by signal \($0)" } ?? "it exited with \(end.status ?? 0)")

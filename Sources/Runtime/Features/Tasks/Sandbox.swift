@@ -37,7 +37,8 @@ struct Sandbox: Sendable {
     }
 
     func words(around command: [String]) -> [String] {
-        var words = ["bwrap", "--die-with-parent", "--new-session", "--unshare-all", "--ro-bind", "/usr", "/usr"]
+        // Without --die-with-parent, which would turn SIGTERM into SIGKILL. The program's guardian stops the sandbox.
+        var words = ["bwrap", "--new-session", "--unshare-all", "--ro-bind", "/usr", "/usr"]
         if hasNetwork { words.append("--share-net") }
         let shown = ["/bin", "/sbin", "/lib", "/lib32", "/lib64", "/opt"] + Self.settings.map { "/etc/" + $0 }
         for path in shown { words += ["--ro-bind-try", path, path] }

@@ -9,6 +9,8 @@ struct WorkerProgram: Sendable {
     var worker: TaskWorker
     var concurrency: Int
     var limits = ChildProgram.Limits()
+    /// The time from a program's SIGTERM to its SIGKILL.
+    var killAfter: Duration = .seconds(5)
     /// Nil runs programs as this one runs.
     var sandbox: Sandbox?
     /// How long tasks may go on once the worker is to end.
@@ -206,7 +208,7 @@ struct WorkerProgram: Sendable {
                     "FLOTILLA_IDEMPOTENCY_KEY": task.idempotencyKey,
                     // The worker's own permission is not its programs'.
                     CallerToken.environmentName: nil,
-                ], limits: limits)
+                ], limits: limits, grace: killAfter)
             guard end.limit == nil, end.status == 0 else { return ["failure": failure(end)] }
             // What is no JSON is text.
             let text = String(decoding: end.output, as: UTF8.self)

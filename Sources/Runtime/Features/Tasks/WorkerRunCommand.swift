@@ -29,6 +29,8 @@ package enum WorkerRunCommand {
             ).alias("processor-limit"),
             .value("memory-limit", "BYTES", "memory limit per task, such as 500000000; exceeding it fails the attempt")
                 .under("Limits for commands"),
+            .value("kill-after", "DURATION", "time from SIGTERM to SIGKILL when a command is stopped (default: 5s)")
+                .under("Limits for commands"),
             .flag("sandbox", "run commands under bubblewrap, without a network, and with only a private /tmp writable")
                 .under("Limits for commands"),
             .flag("network", "with --sandbox: allow network access").under("Limits for commands"),
@@ -64,7 +66,7 @@ package enum WorkerRunCommand {
         guard commands.isEmpty != (bodies == nil) else {
             throw options.fail("specify either tasks, such as --task resize=./resize.sh, or --workflows")
         }
-        for name in ["sandbox", "network", "timeout", "cpu-limit", "memory-limit"]
+        for name in ["sandbox", "network", "timeout", "cpu-limit", "memory-limit", "kill-after"]
         where bodies != nil && (options.has(name) || options.string(name) != nil) {
             throw options.fail("--\(name) applies only to commands; workflows run in the worker's own process")
         }
@@ -91,6 +93,7 @@ package enum WorkerRunCommand {
         program.limits.time = try duration(options, "timeout")
         program.limits.processor = try duration(options, "cpu-limit")
         program.limits.memory = try options.number("memory-limit", in: 1...Int.max)
+        program.killAfter = try duration(options, "kill-after") ?? program.killAfter
         program.patience = try duration(options, "grace-period") ?? program.patience
         if options.has("sandbox") {
             let client = APIClient(options)

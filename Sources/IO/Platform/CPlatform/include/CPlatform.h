@@ -1,10 +1,57 @@
-// Linux calls that Swift's Glibc module does not provide.
+// Linux calls that Swift cannot make. docs/internals/platform.md describes the guardian.
 #ifndef CPLATFORM_H
 #define CPLATFORM_H
 
+#include <stdint.h>
 #include <sys/eventfd.h>
 
 /// socket(2) with close-on-exec set atomically.
 int flotilla_socket(int family, int type, int protocol);
+
+/// Lists `root` and its descendants, parents first. The caller frees `*list`.
+/// - Returns: the length of the list, which is 0 if /proc is unusable.
+int flotilla_process_tree(int root, int **list);
+
+/// When a guardian stops its program. Times are nanoseconds of CLOCK_BOOTTIME, and INT64_MAX means never.
+typedef struct {
+    /// When the tree gets SIGTERM; 0 means now.
+    int64_t stop_at;
+    /// When the tree gets SIGKILL at the latest.
+    int64_t kill_at;
+    /// The time from SIGTERM to SIGKILL.
+    int64_t grace;
+    /// Replaces `grace` if the supervisor dies.
+    int64_t orphan_grace;
+} flotilla_orders;
+
+typedef enum __attribute__((enum_extensibility(closed))) {
+    /// The value is the program's process ID.
+    flotilla_event_started,
+    /// The program could not be started. The value is the error number.
+    flotilla_event_failed,
+    /// The grace period has begun. The value is 1 if the cause is a `stop_at` other than 0.
+    flotilla_event_stopping,
+    /// The program's first process has exited. The value is its wait status.
+    flotilla_event_exited,
+} flotilla_event;
+
+typedef struct {
+    flotilla_event event;
+    int value;
+    /// The guardian's process ID.
+    int guardian;
+} flotilla_report;
+
+/// Starts a program under a new guardian. `streams` become its standard input, output and error.
+/// - Returns: a socket that carries reports and ends when the whole tree has exited, or a negated error number. Closing
+///   the socket stops the program.
+int flotilla_guardian_start(char *const *arguments, char *const *environment, const int *streams, flotilla_orders orders);
+
+/// Replaces a guardian's orders. Never blocks.
+void flotilla_guardian_order(int control, flotilla_orders orders);
+
+/// Waits for the next report.
+/// - Returns: 0 if the guardian has exited.
+int flotilla_guardian_report(int control, flotilla_report *report);
 
 #endif

@@ -1,0 +1,187 @@
+import CPlatform
+import Glibc
+
+/// Runs one program under a guardian process, and enforces its limits. The guardian stops the program's whole process
+/// tree, even if this process is killed or suspended; see docs/internals/platform.md.
+final class ProgramSupervisor: Sendable {
+    struct Policy: Sendable {
+        var limits: ChildProgram.Limits
+        /// How often CPU time and memory are measured.
+        var measureInterval: Duration
+        /// The time from SIGTERM to SIGKILL. It is read repeatedly during a stop, because it can shrink.
+        var grace: @Sendable () -> Duration
+        var lease: ProgramLease?
+    }
+
+    private struct State {
+        /// The socket to the guardian, while there is one.
+        var control: Int32?
+        var deadline = Int64.max
+        var mustStop = false
+        var skipsGrace = false
+    }
+
+    private let policy: Policy
+    private let state = Lock(State())
+
+    private init(_ policy: Policy) { self.policy = policy }
+
+    /// Calls `body` on a dedicated thread. Cancelling the task stops the program that `body` runs.
+    static func with<Result: Sendable>(
+        _ policy: Policy, _ body: @escaping @Sendable (ProgramSupervisor) throws -> Result
+    ) async throws -> Result {
+        let supervisor = ProgramSupervisor(policy)
+        return try await withTaskCancellationHandler {
+            try await onThread("flotilla-child") { try body(supervisor) }
+        } onCancel: {
+            supervisor.update { $0.mustStop = true }
+        }
+    }
+
+    /// Blocks until the program and all its descendants have exited.
+    /// - Returns: how the program ended, without its output. An expired lease counts as the time limit.
+    /// - Throws: `ChildProgramError` if it cannot be started, and `CancellationError` if it was stopped before that.
+    func run(
+        _ words: [String], environment: [String: String?], input: [UInt8], started: () -> Void,
+        output: (Terminal.Stream, ArraySlice<UInt8>) -> Void
+    ) throws -> ChildProgram.End {
+        var pipes = ProgramPipes(input: input)
+        try pipes.open()
+        let control = try start(words, environment, on: pipes.childEnds)
+        defer {
+            update { $0.control = nil }
+            close(control)
+        }
+        pipes.closeChildEnds()
+        var first = flotilla_report()
+        guard flotilla_guardian_report(control, &first) != 0 else {
+            throw ChildProgramError("\(words[0]) cannot be started: its guardian process exited")
+        }
+        guard first.event == .started else { throw Self.failure(words, first.value) }
+        started()
+
+        var (end, outputBytes) = (ChildProgram.End(), 0)
+        var (isStopping, hasExited) = (false, false)
+        func take(_ stream: Terminal.Stream, _ bytes: ArraySlice<UInt8>) {
+            if stream == .output { outputBytes += bytes.count }
+            guard stream == .output, outputBytes > policy.limits.output else { return output(stream, bytes) }
+            end.limit = end.limit ?? .output
+            stop(for: .output)
+        }
+        var (measureAt, orderAt) = (ContinuousClock.now + policy.measureInterval, ContinuousClock.now)
+        while true {
+            let timeout = ContinuousClock.now.duration(to: min(measureAt, orderAt))
+            if pipes.exchange(watching: control, timeout: timeout, take).otherIsReady {
+                var report = flotilla_report()
+                guard flotilla_guardian_report(control, &report) != 0 else { break }
+                if report.event == .exited {
+                    hasExited = true
+                    let signal = report.value & 0x7F
+                    (end.status, end.signal) = signal == 0 ? (report.value >> 8 & 0xFF, nil) : (nil, signal)
+                } else {
+                    (isStopping, orderAt) = (true, .now)
+                    if report.value != 0 { end.limit = end.limit ?? .time }
+                }
+            }
+            let now = ContinuousClock.now
+            if orderAt <= now {
+                update { _ in }
+                // Well before the lease that the guardian knows of expires.
+                let pause = isStopping ? .zero : policy.lease.map { $0.remaining() / 4 } ?? .seconds(1)
+                orderAt = now + min(max(pause, .milliseconds(20)), .seconds(1))
+            }
+            if measureAt <= now {
+                if let limit = exceededLimit(below: first.guardian) {
+                    // Leftover processes do not change the outcome of a program that has exited.
+                    if !hasExited { end.limit = end.limit ?? limit }
+                    stop(for: limit)
+                }
+                // Measuring a large tree may take a twentieth of the time at most.
+                measureAt = now + max(policy.measureInterval, now.duration(to: .now) * 20)
+            }
+        }
+        if !hasExited {
+            // The guardian was killed, and the kernel has killed the program's first process with it.
+            kill(-first.value, SIGKILL)
+            end.signal = SIGKILL
+        }
+        // Bounded by the largest pipe buffer, because a process outside the tree could still be writing.
+        for _ in 0..<16 { guard pipes.exchange(watching: -1, timeout: .zero, take).hasRead else { break } }
+        return end
+    }
+
+    /// - Returns: the socket to the guardian.
+    private func start(_ words: [String], _ environment: [String: String?], on streams: [Int32]) throws -> Int32 {
+        let orders = try state.withLock { state in
+            guard !state.mustStop else { throw CancellationError() }
+            state.deadline = policy.limits.time.map { SystemClock.continuous.nanoseconds + $0.bounded } ?? .max
+            return self.orders(state)
+        }
+        let arguments = words.map { strdup($0) } + [nil]
+        let variables = Self.variables(adding: environment).map { strdup($0) } + [nil]
+        defer { for pointer in arguments + variables { free(pointer) } }
+        let control = flotilla_guardian_start(arguments, variables, streams, orders)
+        guard control >= 0 else { throw Self.failure(words, -control) }
+        // A cancellation since the check above reaches the guardian with the next orders, which `run` sends at once.
+        state.withLock { $0.control = control }
+        return control
+    }
+
+    private static func variables(adding added: [String: String?]) -> [String] {
+        var (result, next) = ([String](), environ)
+        while let entry = next.pointee {
+            let text = String(cString: entry)
+            if added.index(forKey: String(text.prefix { $0 != "=" })) == nil { result.append(text) }
+            next += 1
+        }
+        return result + added.compactMap { name, value in value.map { "\(name)=\($0)" } }.sorted()
+    }
+
+    private static func failure(_ words: [String], _ number: Int32) -> ChildProgramError {
+        ChildProgramError("\(words[0]) cannot be started: \(systemErrorText(number))")
+    }
+
+    private func exceededLimit(below guardian: pid_t) -> ChildProgram.Limit? {
+        guard policy.limits.memory != nil || policy.limits.processor != nil else { return nil }
+        let tree = ProcessTree(guardian: guardian)
+        if let bytes = policy.limits.memory, tree.exceeds(memory: bytes) { return .memory }
+        if let time = policy.limits.processor, tree.processorTime > time { return .processor }
+        return nil
+    }
+
+    /// Excess memory or output would keep growing during a grace period.
+    private func stop(for limit: ChildProgram.Limit) {
+        update { state in
+            state.mustStop = true
+            if limit != .processor { state.skipsGrace = true }
+        }
+    }
+
+    /// Changes the state, and sends the resulting orders to the guardian.
+    private func update(_ change: (inout State) -> Void) {
+        state.withLock { state in
+            change(&state)
+            if let control = state.control { flotilla_guardian_order(control, orders(state)) }
+        }
+    }
+
+    private func orders(_ state: State) -> flotilla_orders {
+        let grace = state.skipsGrace ? 0 : policy.grace().bounded
+        var orders = flotilla_orders(stop_at: state.deadline, kill_at: .max, grace: grace, orphan_grace: grace)
+        if let lease = policy.lease {
+            // The clock is read first, so that a suspension between the two reads cannot extend the lease.
+            let now = SystemClock.continuous.nanoseconds
+            let stopAt = max(1, now + (lease.remaining() + lease.margin).bounded)
+            (orders.stop_at, orders.kill_at) = (min(orders.stop_at, stopAt), stopAt + lease.margin.bounded)
+            // A restarted supervisor may get the lease at once, and start the program again.
+            orders.orphan_grace = 0
+        }
+        if state.mustStop { orders.stop_at = 0 }
+        return orders
+    }
+}
+
+extension Duration {
+    /// In nanoseconds, limited so that adding it to a time cannot overflow.
+    fileprivate var bounded: Int64 { Int64(Swift.min(Swift.max(self / .nanoseconds(1), -1e18), 1e18)) }
+}
