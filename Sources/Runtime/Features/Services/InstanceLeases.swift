@@ -70,6 +70,16 @@ final class InstanceLeases: Sendable {
         }
     }
 
+    /// The lease of an instance, for the guardian that enforces it while this node is suspended. Its two margins use half of
+    /// the time that `share` leaves.
+    func programLease(_ instance: UInt64, _ length: Duration) -> ProgramLease {
+        ProgramLease(margin: length * ((1 - Self.share) / 4)) { [self] in
+            guard let end = state.withLock({ $0.leases[instance]?.end }) else { return .zero - length }
+            return min(
+                loop.now.duration(to: end.time), .nanoseconds(end.wallTime.nanoseconds - loop.machineTime.nanoseconds))
+        }
+    }
+
     /// It has ended here.
     func drop(_ instance: UInt64) { state.withLock { $0.leases[instance] = nil } }
 

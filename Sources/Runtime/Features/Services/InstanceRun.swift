@@ -193,7 +193,8 @@ final class InstanceRun: Sendable {
     private func context(_ didBecomeReady: @escaping @Sendable (String?) -> Void) -> FleetServiceContext {
         let (node, title) = (node, title)
         let start = ServiceStart(
-            grace: spec.timeouts.stop, outcomes: outcomes,
+            grace: spec.timeouts.stop, lease: instance.lease.map { node.leases.programLease(instance.number, $0) },
+            outcomes: outcomes,
             endpoints: { [directory = node.directory] in directory.read { $0.services }.addresses(of: $0) },
             didBecomeReady: didBecomeReady)
         state.withLock { state in
