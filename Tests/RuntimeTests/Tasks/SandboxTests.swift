@@ -20,17 +20,21 @@ private let hasBubblewrap: Bool = {
 @Suite("Programs in a sandbox", .enabled(if: hasBubblewrap, "bubblewrap is not installed, or makes no sandbox here"))
 struct SandboxTests {
     /// Runs a script in a sandbox whose folder has "data", and keys and a token that are hidden.
-    private func run(_ script: String, hasNetwork: Bool = false) async throws -> (text: String, status: Int32?) {
+    private func run(
+        _ script: String, hasNetwork: Bool = false, _ change: (inout Sandbox) -> Void = { _ in }
+    ) async throws -> (text: String, status: Int32?) {
         let folder = FileManager.default.temporaryDirectory.appending(path: "sandbox-\(UUID())").path
         try FileManager.default.createDirectory(atPath: folder + "/certs", withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
         for name in ["data", "token", "certs/client.key"] {
             try Data(name.utf8).write(to: URL(filePath: "\(folder)/\(name)"))
         }
-        let sandbox = Sandbox(
+        var sandbox = Sandbox(
             folder: folder, hasNetwork: hasNetwork, hiddenFolder: "certs/ca.crt/..", hiddenFile: "./token")
+        change(&sandbox)
         try await sandbox.check()
-        let end = try await ChildProgram.run(sandbox.words(around: ["/bin/bash", "-c", script]), input: [])
+        let end = try await ChildProgram.run(
+            sandbox.words(around: ["/bin/bash", "-c", script]), input: [], environment: sandbox.environment)
         return (String(decoding: end.output, as: UTF8.self), end.status)
     }
 
@@ -43,6 +47,54 @@ struct SandboxTests {
             let (text, status) = try await run(script)
             #expect(text.isEmpty && status != 0, "\(script)")
         }
+    }
+
+    @Test("they have no capabilities, even under root")
+    func capabilities() async throws {
+        #expect(try await run("grep CapEff /proc/self/status") == ("CapEff:\t0000000000000000\n", 0))
+    }
+
+    @Test("they inherit only the usual variables and those that are named")
+    func variables() async throws {
+        let name = try #require(
+            Terminal.environmentNames.first { name in
+                !["PATH", "LANG", "LC_", "TERM", "TZ", "HOME", "PWD", "OLDPWD", "SHLVL", "_"].contains {
+                    name.hasPrefix($0)
+                }
+            })
+        #expect(try await run("printenv \(name)").status == 1)
+        #expect(try await run("printenv PATH").status == 0)
+        for pattern in [name, name.dropLast() + "*", "*"] {
+            #expect(try await run("printenv \(name)") { $0.variables = [pattern] }.status == 0, "\(pattern)")
+        }
+    }
+
+    @Test("each writable folder has a size, and the other folders in memory are read-only")
+    func temporarySpace() async throws {
+        for folder in ["/tmp", "/var/tmp", "/dev/shm"] {
+            let script = "echo 1 > \(folder)/small && echo small && head -c 2000000 /dev/zero > \(folder)/large"
+            #expect(try await run(script) { $0.temporaryBytes = 1_000_000 } == ("small\n", 1), "\(folder)")
+        }
+        for path in ["/new", "/dev/new", "certs/new"] { #expect(try await run("touch \(path)").status == 1, "\(path)") }
+    }
+
+    @Test("they read further paths that are named, which must exist")
+    func paths() async throws {
+        #expect(try await run("cat \(#filePath)").status == 1)
+        #expect(try await run("cat \(#filePath)") { $0.paths = [#filePath] }.status == 0)
+        let error = await #expect(throws: CommandError.self) { try await run("true") { $0.paths = ["missing"] } }
+        #expect(error?.description.contains("--sandbox-path missing") == true)
+    }
+
+    @Test("they get SIGTERM and their grace period")
+    func grace() async throws {
+        var limits = ChildProgram.Limits()
+        limits.processor = .milliseconds(500)
+        let script = "trap 'sleep 0.2; echo saved; exit' TERM; while :; do :; done"
+        let end = try await ChildProgram.run(
+            Sandbox(folder: "/").words(around: ["/bin/sh", "-c", script]), input: [], limits: limits,
+            grace: .seconds(60))
+        #expect(end.limit == .processor && end.output == Array("saved\n".utf8))
     }
 
     @Test("they reach no network, not even this machine, unless it is named")

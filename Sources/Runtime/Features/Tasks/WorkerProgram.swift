@@ -200,15 +200,17 @@ struct WorkerProgram: Sendable {
 
     private func outcome(of task: GivenTask) async -> [String: JSONText]? {
         let shell = ["/bin/sh", "-c", commands[task.name] ?? "exit \(Self.uselessStatus)"]
+        let variables: [String: String?] = [
+            "FLOTILLA_TASK": task.name, "FLOTILLA_ATTEMPT": "\(task.attempt)",
+            "FLOTILLA_IDEMPOTENCY_KEY": task.idempotencyKey,
+            // The worker's own permission is not its programs'.
+            CallerToken.environmentName: nil,
+        ]
         do {
             let end = try await ChildProgram.run(
                 sandbox?.words(around: shell) ?? shell, input: task.input.bytes,
-                environment: [
-                    "FLOTILLA_TASK": task.name, "FLOTILLA_ATTEMPT": "\(task.attempt)",
-                    "FLOTILLA_IDEMPOTENCY_KEY": task.idempotencyKey,
-                    // The worker's own permission is not its programs'.
-                    CallerToken.environmentName: nil,
-                ], limits: limits, grace: killAfter)
+                environment: variables.merging(sandbox?.environment ?? [:]) { own, _ in own }, limits: limits,
+                grace: killAfter)
             guard end.limit == nil, end.status == 0 else { return ["failure": failure(end)] }
             // What is no JSON is text.
             let text = String(decoding: end.output, as: UTF8.self)

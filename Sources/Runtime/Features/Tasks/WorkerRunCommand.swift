@@ -34,6 +34,12 @@ package enum WorkerRunCommand {
             .flag("sandbox", "run commands under bubblewrap, without a network, and with only a private /tmp writable")
                 .under("Limits for commands"),
             .flag("network", "with --sandbox: allow network access").under("Limits for commands"),
+            .values(
+                "sandbox-env", "NAME,...",
+                "with --sandbox: environment variables that commands inherit, such as AWS_*; may be repeated"
+            ).under("Limits for commands"),
+            .values("sandbox-path", "PATH", "with --sandbox: a file or folder that commands may read; may be repeated")
+                .under("Limits for commands"),
             .value("grace-period", "DURATION", "how long running tasks may take to finish after SIGTERM (default: 30s)")
                 .alias("patience"),
             .flag("workflows", "instead of tasks: run this executable's workflows, for nodes with --workflows-on"),
@@ -70,6 +76,12 @@ package enum WorkerRunCommand {
         where bodies != nil && (options.has(name) || options.string(name) != nil) {
             throw options.fail("--\(name) applies only to commands; workflows run in the worker's own process")
         }
+        for name in ["sandbox-env", "sandbox-path"] where !options.has("sandbox") && !options.strings(name).isEmpty {
+            throw options.fail("--\(name) needs --sandbox")
+        }
+        if let text = options.strings("sandbox-env").first(where: { $0.contains("=") }) {
+            throw options.fail("--sandbox-env \(text): expected names; set the value in the worker's environment")
+        }
         let id = "worker-\(String(UInt64.random(in: .min ... .max), radix: 36))"
         var worker = TaskWorker(
             id: id, queue: options.string("queue") ?? "default", tasks: bodies?.tasks ?? commands.keys.sorted(),
@@ -99,7 +111,10 @@ package enum WorkerRunCommand {
             let client = APIClient(options)
             let sandbox = Sandbox(
                 folder: Terminal.workingDirectory, hasNetwork: options.has("network"),
-                hiddenFolder: client.certificates.map { $0.authorities + "/.." }, hiddenFile: client.token.file)
+                hiddenFolder: client.certificates.map { $0.authorities + "/.." }, hiddenFile: client.token.file,
+                paths: options.strings("sandbox-path"),
+                variables: options.strings("sandbox-env").flatMap { $0.split(separator: ",").map(String.init) },
+                temporaryBytes: program.limits.memory)
             try await sandbox.check()
             program.sandbox = sandbox
         }
