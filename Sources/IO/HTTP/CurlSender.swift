@@ -50,7 +50,9 @@ package final class CurlSender: HTTPSender {
         do throws(OutgoingError) {
             while true {
                 let (answer, redirect) = try await exchange(request)
-                guard let redirect, request.redirects > 0 else { return answer }
+                // libcurl reports the `Location` of any 3xx, but 300 and 304 are not redirects (RFC 9110, 15.4).
+                let isRedirect = [301, 302, 303, 307, 308].contains(answer.status)
+                guard let redirect, isRedirect, request.redirects > 0 else { return answer }
                 isRedirected = true
                 request = try request.redirected(to: redirect, status: answer.status)
                 request.timeout = loop.now.duration(to: end)

@@ -200,6 +200,20 @@ extension CurlSender {
         #expect(seen.values.prefix(8) == (whole[..<1] + whole[..<3] + whole[...])[...])
     }
 
+    @Test("other 3xx responses are not followed, although they have a location", arguments: [300, 304, 305, 399])
+    func noRedirect(status: Int) async throws {
+        let handler: HTTPServer.Handler = { request in
+            HTTPResponse(status: request.path == "/next" ? 200 : status, headers: [("Location", "/next")])
+        }
+        try await withServer(handler: handler) { server in
+            try await withSender { sender in
+                var request = self.request("http://\(server.address)/")
+                request.redirects = 1
+                try await #expect(sender.send(request).status == status)
+            }
+        }
+    }
+
     @Test("an answer counts that is followed by the connection's end, though the request was not read")
     func resets() async throws {
         let answers = 30
