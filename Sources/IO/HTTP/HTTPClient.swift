@@ -7,7 +7,8 @@ public enum HTTPClient {
 
     /// Sends a request, and waits for the response.
     /// - Parameters:
-    ///   - url: an http or https URL. Redirects are not followed.
+    ///   - url: an http or https URL. Redirects are not followed. A proxy that the environment names is used, except for
+    ///     loopback.
     ///   - timeout: the timeout of the whole exchange.
     /// - Returns: the response, whatever its status.
     public static func send(
@@ -61,6 +62,8 @@ public enum HTTPClient {
                 transfer.set(CURLOPT_NOSIGNAL, 1)
                 transfer.set(CURLOPT_PROTOCOLS_STR, "http,https")
                 transfer.set(CURLOPT_URL, url)
+                // libcurl applies http_proxy to loopback too, where a proxy would reach its own machine.
+                if (try? OutgoingURL(url))?.isLoopback == true { transfer.set(CURLOPT_PROXY, "") }
                 // A workflow may be called "..", which libcurl would take for a path.
                 transfer.set(CURLOPT_PATH_AS_IS, 1)
                 transfer.set(CURLOPT_TIMEOUT_MS, CurlOptions.milliseconds(timeout))

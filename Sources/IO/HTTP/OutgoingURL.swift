@@ -35,6 +35,14 @@ package struct OutgoingURL: Hashable, Sendable {
         return SocketAddress(numeric: target) == nil ? target : nil
     }
 
+    /// Whether the host is this machine's loopback interface, judging by its name or address alone.
+    var isLoopback: Bool {
+        guard let address = SocketAddress(numeric: HostPort(host: host, port: port))?.number else {
+            return host == "localhost" || host.hasSuffix(".localhost")
+        }
+        return address == 1 || IPNetwork(known: "127.0.0.0/8").contains(address)
+    }
+
     /// For people: without what may be secret in a URL.
     package var origin: String {
         let host = self.host.contains(":") ? "[\(self.host)]" : self.host

@@ -1,5 +1,6 @@
-import FlotillaIO
 import Testing
+
+@testable import FlotillaIO
 
 @Suite struct HTTPClientTests {
     @Test(
@@ -40,6 +41,16 @@ import Testing
             }.get()
             #expect(head.status == 200)
             #expect(head.body.isEmpty)
+        }
+    }
+
+    @Test("only loopback hosts bypass the environment's proxy")
+    func loopback() throws {
+        for host in ["127.0.0.1", "127.1.2.3", "[::1]", "[::ffff:127.0.0.1]", "LocalHost", "a.localhost"] {
+            #expect(try OutgoingURL("http://\(host):8001/").isLoopback, "\(host)")
+        }
+        for host in ["128.0.0.1", "[::2]", "localhost.example", "127.0.0.1.example", "localhost@a.example"] {
+            #expect(try !OutgoingURL("http://\(host):8001/").isLoopback, "\(host)")
         }
     }
 
