@@ -12,6 +12,9 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
     typealias LookUp =
         @Sendable (HostPort, EventLoop, @escaping @Sendable (Result<[String], NetworkError>) -> Void) -> Void
 
+    /// Called before a transfer gets its outcome. `isSilent` means that it was connected, and timed out without a response.
+    typealias DidEnd = (CurlMulti, CurlTransfer, _ isSilent: Bool) -> Void
+
     private enum Phase {
         /// Its name is looked up; the timer is for that.
         case findsHost(timer: TimerToken)
@@ -21,23 +24,26 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
 
     private let loop: EventLoop
     private let lookUp: LookUp
+    private let didEnd: DidEnd
     private var names = NameCache()
     /// Nil before the first transfer and after the end.
     private var multi: UnsafeMutableRawPointer?
-    private var isClosed = false
     private var transfers: [UnsafeMutableRawPointer: (transfer: CurlTransfer, phase: Phase)] = [:]
     private var polls: [curl_socket_t: UnsafeMutablePointer<uv_poll_t>] = [:]
     private var timer: TimerToken?
     private var keptConnections = keptConnectionsMin
 
-    init(loop: EventLoop, lookUp: @escaping LookUp) { (self.loop, self.lookUp) = (loop, lookUp) }
+    init(loop: EventLoop, lookUp: @escaping LookUp, didEnd: @escaping DidEnd) {
+        (self.loop, self.lookUp, self.didEnd) = (loop, lookUp, didEnd)
+    }
+
+    var isIdle: Bool { transfers.isEmpty }
 
     // MARK: Transfers
 
     /// Its outcome comes in any case.
     func begin(_ transfer: CurlTransfer) {
         loop.preconditionOnLoop()
-        guard !isClosed, loop.openHandles != nil else { return Self.giveUp(transfer) }
         let start = loop.now
         guard let host = transfer.url.name else { return send(transfer, to: nil, since: start) }
         if let known = names.addresses(of: host, at: start) { return send(transfer, to: known, since: start) }
@@ -58,13 +64,10 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
         }
     }
 
-    /// Ends it early.
-    /// - Returns: whether the server may have the request.
-    func cancel(_ transfer: CurlTransfer) -> Bool {
+    /// Ends a transfer early, if it is in this pool.
+    func cancel(_ transfer: CurlTransfer) {
         loop.preconditionOnLoop()
-        let mayHaveArrived = transfer.mayHaveArrived
-        if transfers[transfer.handle] != nil { end(transfer, CURLE_ABORTED_BY_CALLBACK) }
-        return mayHaveArrived
+        end(transfer, CURLE_ABORTED_BY_CALLBACK)
     }
 
     private func send(_ transfer: CurlTransfer, to found: [String]?, since start: MonotonicTime) {
@@ -89,12 +92,8 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
         }
         // It may have moved.
         if code == CURLE_COULDNT_CONNECT, let host = transfer.url.name { names.forget(host) }
+        didEnd(self, transfer, code == CURLE_OPERATION_TIMEDOUT && transfer.awaitsFirstByte)
         transfer.end(code)
-    }
-
-    private static func giveUp(_ transfer: CurlTransfer) {
-        transfer.outcome.fulfill(
-            .failure(OutgoingError(.failed, "the HTTP client has shut down", mayHaveArrived: false)))
     }
 
     // MARK: libcurl
@@ -201,7 +200,6 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
     /// Ends all transfers and connections. Idempotent.
     func close() {
         loop.preconditionOnLoop()
-        isClosed = true
         for (transfer, _) in Array(transfers.values) { end(transfer, CURLE_ABORTED_BY_CALLBACK) }
         guard let multi else { return }
         curl_multi_cleanup(multi)

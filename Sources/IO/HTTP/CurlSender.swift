@@ -6,7 +6,7 @@
 /// one with an `Idempotency-Key`, and GET, PUT and DELETE, are.
 package final class CurlSender: HTTPSender {
     private let loop: EventLoop
-    private let transfers: CurlMulti
+    private let transfers: ConnectionPools
     private let addresses: AllowedAddresses
     private let certificates: HTTPClient.Certificates?
 
@@ -21,21 +21,25 @@ package final class CurlSender: HTTPSender {
         }
     }
 
-    /// - Parameter lookUp: in place of the system's names.
+    /// - Parameters:
+    ///   - lifetime: how long a connection gets new requests.
+    ///   - lookUp: in place of the system's names.
     static func start(
-        to addresses: AllowedAddresses, certificates: HTTPClient.Certificates? = nil, lookUp: @escaping CurlMulti.LookUp
+        to addresses: AllowedAddresses, certificates: HTTPClient.Certificates? = nil,
+        lifetime: Duration = .seconds(300), lookUp: @escaping CurlMulti.LookUp
     ) throws(LoopError) -> CurlSender {
         let loop = EventLoop(name: "flotilla-http")
         try loop.start()
-        return CurlSender(loop, addresses, certificates, lookUp)
+        return CurlSender(
+            loop, addresses, certificates, ConnectionPools(loop: loop, lifetime: lifetime, lookUp: lookUp))
     }
 
     private init(
         _ loop: EventLoop, _ addresses: AllowedAddresses, _ certificates: HTTPClient.Certificates?,
-        _ lookUp: @escaping CurlMulti.LookUp
+        _ transfers: ConnectionPools
     ) {
         (self.loop, self.addresses, self.certificates) = (loop, addresses, certificates)
-        transfers = CurlMulti(loop: loop, lookUp: lookUp)
+        self.transfers = transfers
     }
 
     /// Ends all requests with `failed`, closes every connection and ends the thread. Idempotent; requests that come later fail.

@@ -34,6 +34,7 @@ final class CurlTransfer: @unchecked Sendable {
     /// An address that is allowed was asked: what came of it says more than that another one is refused.
     private var hasTried = false
     private var hasConnected = false
+    private var hasResponse = false
     /// Some bytes of the request have left.
     private var wasSent = false
 
@@ -60,8 +61,6 @@ final class CurlTransfer: @unchecked Sendable {
         options.set(CURLOPT_HTTP_VERSION, url.isSecure ? Int(CURL_HTTP_VERSION_2TLS) : Int(CURL_HTTP_VERSION_1_1))
         // One connection for all where the server speaks HTTP/2, which it says in the handshake.
         options.set(CURLOPT_PIPEWAIT, url.isSecure ? 1 : 0)
-        // So that a name's new address is used some time, however busy its old one is.
-        options.set(CURLOPT_MAXLIFETIME_CONN, 300)
         options.trust(certificates)
         options.send(request)
         options.callBack(self)
@@ -126,6 +125,9 @@ final class CurlTransfer: @unchecked Sendable {
         return wasSent
     }
 
+    /// Whether it has a connection, and has received nothing on it.
+    var awaitsFirstByte: Bool { hasConnected && !hasResponse }
+
     /// libcurl is about to send the request, for the first time or once more: it does so by itself where a connection that
     /// was kept breaks before the answer (`Curl_retry_request`), whether the server had the request or not.
     fileprivate func mayBegin() -> Bool {
@@ -147,6 +149,7 @@ final class CurlTransfer: @unchecked Sendable {
     }
 
     fileprivate func readHeader(_ line: UnsafeRawBufferPointer) {
+        hasResponse = true
         var line = line[...]
         while let last = line.last, last == 0x0D || last == 0x0A { line = line.dropLast() }
         if line.starts(with: "HTTP/".utf8) {
