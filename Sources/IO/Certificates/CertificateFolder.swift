@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// The folder with an authority and the certificates that it signed.
 package struct CertificateFolder: Sendable {
@@ -33,7 +33,7 @@ package struct CertificateFolder: Sendable {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 1 << 14)
         while bytes.count <= Self.fileBytesMax {
-            let count = Glibc.read(descriptor, &buffer, buffer.count)
+            let count = FlotillaPOSIX.read(descriptor, &buffer, buffer.count)
             if count == 0 { return bytes }
             if count > 0 {
                 bytes += buffer[..<count]
@@ -116,7 +116,7 @@ package struct CertificateFolder: Sendable {
         defer { close(descriptor) }
         var rest = file.bytes[...]
         while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            let count = rest.withUnsafeBytes { FlotillaPOSIX.write(descriptor, $0.baseAddress, $0.count) }
             if count < 0, errno != EINTR { throw failure("write", target) }
             rest = rest.dropFirst(max(count, 0))
         }

@@ -1,4 +1,4 @@
-import Glibc
+import FlotillaPOSIX
 
 /// A name or an address by which others reach a machine, as it stands in the machine's certificate.
 package enum HostName: Hashable, Sendable, CustomStringConvertible {

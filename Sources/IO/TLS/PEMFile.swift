@@ -1,5 +1,5 @@
 import CCrypto
-import Glibc
+import FlotillaPOSIX
 
 /// Why certificates or keys could not be taken from their files.
 package struct TLSCredentialsError: Error, Hashable, Sendable, CustomStringConvertible {

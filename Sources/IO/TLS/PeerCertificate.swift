@@ -1,5 +1,5 @@
 import CCrypto
-import Glibc
+import FlotillaPOSIX
 
 /// The identity of a connection's peer, as certified by a trusted CA.
 public struct PeerCertificate: Hashable, Sendable {

@@ -1,6 +1,7 @@
 import FlotillaFeatures
 import FlotillaIO
 import FlotillaNode
+import FlotillaServices
 import FlotillaValues
 import FlotillaWorkflows
 

@@ -10,6 +10,7 @@ import Testing
 @testable import FlotillaNode
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
 
 @Suite("Revoked certificates at a node", .timeLimit(.minutes(3)))
 struct NodeRevocationsTests {

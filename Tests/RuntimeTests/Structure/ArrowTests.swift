@@ -30,15 +30,15 @@ import Testing
                 "Synchronization", "CPlatform", "FlotillaPOSIX",
             ]
         ),
-        ("Sources/Runtime/Values/", below.union(["FoundationEssentials", "Glibc"])),
-        ("Sources/Runtime/Runs/", below.union(["FlotillaValues", "Glibc", "Synchronization"])),
+        ("Sources/Runtime/Values/", below.union(["FoundationEssentials"])),
+        ("Sources/Runtime/Runs/", below.union(["FlotillaValues", "Synchronization"])),
         ("Sources/Runtime/Fleet/", below.union(["FlotillaValues"])),
         (
             "Sources/Runtime/Workflows/",
-            below.union(["FlotillaValues", "FlotillaRuns", "FoundationEssentials", "Glibc"])
+            below.union(["FlotillaValues", "FlotillaRuns", "FoundationEssentials"])
         ),
         ("Sources/Runtime/Routing/", below.union(middle)),
-        ("Sources/Runtime/API/", below.union(middle).union(["Glibc"])),
+        ("Sources/Runtime/API/", below.union(middle)),
         ("Sources/Runtime/Features/Jobs/", belowFeatures),
         ("Sources/Runtime/Features/Tasks/", belowFeatures),
         ("Sources/Runtime/Features/Services/", belowFeatures),
@@ -51,12 +51,12 @@ import Testing
         ("Sources/Runtime/Proxy/", below.union(middle).union(["FlotillaAPI"])),
         (
             "Sources/Runtime/Command/",
-            below.union(middle).union(features).union(["FlotillaNode", "FlotillaProxy", "Glibc"])
+            below.union(middle).union(features).union(["FlotillaNode", "FlotillaProxy"])
         ),
         ("Sources/Runtime/Flotilla/", below.union(middle).union(upper)),
         (
             "Sources/Runtime/Simulation/",
-            below.union(middle).union(upper).union(["Flotilla", "CSimulationHook", "Glibc"])
+            below.union(middle).union(upper).union(["Flotilla", "CSimulationHook"])
         ),
         ("Sources/Runtime/Executable/", ["Flotilla", "FlotillaIO", "FoundationEssentials", "Glibc"]),
     ]

@@ -1,11 +1,11 @@
-@testable import FlotillaValues
-@testable import FlotillaRaft
-@testable import FlotillaNode
-@testable import FlotillaJobs
 import FlotillaIO
 import FlotillaSimulation
 
 @testable import FlotillaFeatures
+@testable import FlotillaJobs
+@testable import FlotillaNode
+@testable import FlotillaRaft
+@testable import FlotillaValues
 
 /// Receivers of jobs, which answer what the test says and remember what came. They outlive the nodes.
 final class FakeReceivers: HTTPSender {
