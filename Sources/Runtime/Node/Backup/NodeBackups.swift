@@ -20,7 +20,8 @@ extension Node {
                 try await write(bytes)
             }
         } catch {
-            try? await endBackup(id)
+            // A cancelled task could not send the request.
+            await Task { try? await endBackup(id) }.value
             throw error
         }
         try? await endBackup(id)

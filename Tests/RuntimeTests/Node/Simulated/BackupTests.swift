@@ -174,6 +174,27 @@ import Testing
         }
     }
 
+    @Test("a cancelled backup releases what it captured, so that cancellations do not block the next one")
+    func cancellation() async throws {
+        try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
+            _ = try await simulation.submit(Self.approval, id: "a", input: 10)
+            let node = try simulation.node(1)
+            for _ in 0..<12 {
+                await withTaskGroup { group in
+                    group.addTask {
+                        await #expect(throws: CancellationError.self) {
+                            try await node.backUp { _ in
+                                withUnsafeCurrentTask { $0?.cancel() }
+                                try Task.checkCancellation()
+                            }
+                        }
+                    }
+                }
+            }
+            #expect(try read(await Self.backUp(node)).runCount == 1)
+        }
+    }
+
     @Test("any node serves the parts in order, repeats the latest, and releases a backup that nobody reads")
     func parts() async throws {
         try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
