@@ -51,7 +51,7 @@ demo: setup ## orders on three nodes, two of them killed; ORDERS=path for other 
 
 check: setup ## the quick tests: no optimization, simulated fleets or processes; ONLY=Jobs for one target
 	env -u FLOTILLA_OPTIMIZED_TESTS $(if $(ONLY),FLOTILLA_ONLY_TESTS=$(ONLY),FLOTILLA_QUICK_TESTS=1) FLOTILLA_FEWER_SEEDS=1 \
-	    swift test --scratch-path .build/check --disable-index-store -debug-info-format none
+	    swift test --scratch-path .build/check -debug-info-format none
 
 test: setup ## build and run all tests
 	swift build --build-tests

@@ -121,7 +121,8 @@ struct RouteTableTests {
         for route in routes {
             for (host, isOwn) in [
                 ("other.example:8001", false), ("127.0.0.1.other.example", false), ("localhost.other.example", false),
-                ("LOCALHOST.:8001", true), ("[::1]:8001", true), ("10.0.0.1", true), ("app.localhost", true),
+                ("localhost:1@other.example", false), ("[::1]", true), ("LOCALHOST.:8001", true), ("[::1]:8001", true),
+                ("10.0.0.1", true), ("app.localhost", true),
             ] {
                 var request = request(route)
                 request.headers = [("host", host)]

@@ -48,7 +48,7 @@ struct ShardProxyTests {
             "POST", "/v1/workflows", start(),
             headers: [
                 ("authorization", "Bearer secret"), ("traceparent", "00-1"), ("connection", "close, x-hop"),
-                ("x-hop", "1"), ("host", "proxy"), ("te", "trailers"), ("content-length", "17"),
+                ("x-hop", "1"), ("host", "localhost"), ("te", "trailers"), ("content-length", "17"),
             ])
         let headers = try #require(desk.shards.headers.first)
         #expect(headers.keys.sorted() == ["authorization", "traceparent", "via"])

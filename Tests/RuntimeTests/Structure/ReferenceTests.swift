@@ -159,7 +159,8 @@ struct ReferenceTests {
     @Test("every phrase that is translated for display is still written by the code, byte for byte")
     func storedWording() {
         // Long literals are written in pieces.
-        let texts = Self.sources.filter { $0.path.hasPrefix("Runs/") || $0.path.hasPrefix("Fleet/") }.map { source in
+        let folders = ["Runs/", "Fleet/", "Features/Services/Planning/"]
+        let texts = Self.sources.filter { folders.contains(where: $0.path.hasPrefix) }.map { source in
             NSString(string: source.text.replacingOccurrences(of: #""\s+\+ ""#, with: "", options: .regularExpression))
         }
         for wording in [StoredWording.refusals, .traps, .management, .services] {

@@ -55,13 +55,15 @@ package struct BrowserGuard: Sendable {
 
     /// An attacker can point only a name that they control at this server.
     private func isOwn(_ host: String) -> Bool {
-        hosts.contains(host) || host == "localhost" || host.hasSuffix(".localhost") || host.hasPrefix("[")
+        hosts.contains(host) || host == "localhost" || host.hasSuffix(".localhost")
+            || (host.hasPrefix("[") && host.hasSuffix("]"))
             || host.utf8.allSatisfy { $0 == UInt8(ascii: ".") || (48...57).contains($0) }
     }
 
     /// Lower case, without the port and a final dot.
     private static func name(_ authority: String) -> String {
-        let name = authority.prefix { $0 != ":" }.lowercased()
+        let port = authority.lastIndex(of: ":").flatMap { UInt16(authority[$0...].dropFirst()) == nil ? nil : $0 }
+        let name = authority[..<(port ?? authority.endIndex)].lowercased()
         return name.hasSuffix(".") ? String(name.dropLast()) : name
     }
 }

@@ -33,6 +33,14 @@ struct TokenSimulationTests {
         }
     }
 
+    private static func token(_ role: CertificateRole, on node: Node) async throws -> (
+        token: AccessToken, secret: AccessSecret
+    ) {
+        try await CommandPrincipal.$current.withValue("certificate:admin") {
+            try await node.createToken(role, name: "", queues: [], lifetime: nil)
+        }
+    }
+
     private static func inFleet(
         seed: UInt64, _ body: @escaping @Sendable (SimulatedCluster) async throws -> Void
     ) async throws {
@@ -48,8 +56,7 @@ struct TokenSimulationTests {
     func revocation() async throws {
         for seed in Simulation.seeds(3) {
             try await Self.inFleet(seed: seed) { simulation in
-                let (token, secret) = try await simulation.node(1).createToken(
-                    .reader, name: "", queues: [], lifetime: nil)
+                let (token, secret) = try await Self.token(.reader, on: simulation.node(1))
                 try await Self.wait(for: 200, secret, on: 1...5, simulation)
                 await simulation.advance(by: .seconds(60))
                 for node in 1...5 { #expect(try await Self.status(node, simulation, secret) == 200, "node \(node)") }
@@ -65,8 +72,7 @@ struct TokenSimulationTests {
     func deafness() async throws {
         for seed in Simulation.seeds(3) {
             try await Self.inFleet(seed: seed) { simulation in
-                let (token, secret) = try await simulation.node(1).createToken(
-                    .reader, name: "", queues: [], lifetime: nil)
+                let (token, secret) = try await Self.token(.reader, on: simulation.node(1))
                 try await Self.wait(for: 200, secret, on: 1...5, simulation)
                 let lost = try await Int(
                     simulation.node(1).running().managementGroup.membership().leader?.rawValue ?? 1)
@@ -99,7 +105,7 @@ struct TokenSimulationTests {
             simulation.configure = nil
             for node in 1...3 {
                 let error = await #expect(throws: NodeError.self) {
-                    try await simulation.node(1).createToken(.reader, name: "", queues: [], lifetime: nil)
+                    try await Self.token(.reader, on: simulation.node(1))
                 }
                 #expect(error?.code == .refused && error?.message.contains("upgrade") == true)
                 await simulation.stop(node)
@@ -107,7 +113,7 @@ struct TokenSimulationTests {
                 try await simulation.untilFormed()
             }
             try await simulation.wait(until: "a token is made", within: .seconds(20)) {
-                (try? await simulation.node(1).createToken(.reader, name: "", queues: [], lifetime: nil)) != nil
+                (try? await Self.token(.reader, on: simulation.node(1))) != nil
             }
         }
     }
