@@ -106,6 +106,9 @@ struct IPNetwork: Hashable, Sendable {
         do { try self.init(text) } catch { preconditionFailure(error.message) }
     }
 
+    /// Nil if the host is a name.
+    static func number(of host: String) -> UInt128? { SocketAddress(numeric: HostPort(host: host, port: 0))?.number }
+
     func contains(_ address: UInt128) -> Bool { bits == 0 || (address ^ start) >> (128 - bits) == 0 }
 
     /// Nil where the address is no way to an IPv4 address.

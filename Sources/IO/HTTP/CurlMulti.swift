@@ -7,6 +7,8 @@ import CLibuv
 final class CurlMulti: LoopResource, @unchecked Sendable {
     /// So many connections are kept for the next request, or as many as were ever in use at once.
     static let keptConnectionsMin = 256
+    /// How long a body that is not needed may take after its status.
+    static let bodyPatience: Duration = .seconds(1)
 
     /// Calls back on the loop with IP addresses.
     typealias LookUp =
@@ -31,6 +33,8 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
     private var transfers: [UnsafeMutableRawPointer: (transfer: CurlTransfer, phase: Phase)] = [:]
     private var polls: [curl_socket_t: UnsafeMutablePointer<uv_poll_t>] = [:]
     private var timer: TimerToken?
+    /// Transfers that have got their status since libcurl was last called, and do not need their body.
+    private var answered: [CurlTransfer] = []
     private var keptConnections = keptConnectionsMin
 
     init(loop: EventLoop, lookUp: @escaping LookUp, didEnd: @escaping DidEnd) {
@@ -44,9 +48,17 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
     /// Its outcome comes in any case.
     func begin(_ transfer: CurlTransfer) {
         loop.preconditionOnLoop()
-        let start = loop.now
-        guard let host = transfer.url.name else { return send(transfer, to: nil, since: start) }
-        if let known = names.addresses(of: host, at: start) { return send(transfer, to: known, since: start) }
+        resolve(transfer, found: [], since: loop.now)
+    }
+
+    /// Looks up the transfer's remaining names, and sends it.
+    private func resolve(_ transfer: CurlTransfer, found: [[String]], since start: MonotonicTime) {
+        guard let host = transfer.names.dropFirst(found.count).first else {
+            return send(transfer, to: found, since: start)
+        }
+        if let known = names.addresses(of: host, at: start) {
+            return resolve(transfer, found: found + [known], since: start)
+        }
         let limit = start.advanced(by: min(transfer.request.connectTimeout, transfer.request.timeout))
         let timer = loop.schedule(at: limit) { [weak self] in
             self?.end(transfer, CURLE_OPERATION_TIMEDOUT)
@@ -56,10 +68,11 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
             guard let self, case .findsHost(let timer) = self.transfers[transfer.handle]?.phase else { return }
             self.loop.cancel(timer)
             switch outcome {
-            case .success(let found):
-                self.names.keep(found, of: host, at: self.loop.now)
-                self.send(transfer, to: found, since: start)
-            case .failure: self.end(transfer, CURLE_COULDNT_RESOLVE_HOST)
+            case .success(let addresses):
+                self.names.keep(addresses, of: host, at: self.loop.now)
+                self.resolve(transfer, found: found + [addresses], since: start)
+            case .failure:
+                self.end(transfer, host == transfer.url.name ? CURLE_COULDNT_RESOLVE_HOST : CURLE_COULDNT_RESOLVE_PROXY)
             }
         }
     }
@@ -70,11 +83,13 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
         end(transfer, CURLE_ABORTED_BY_CALLBACK)
     }
 
-    private func send(_ transfer: CurlTransfer, to found: [String]?, since start: MonotonicTime) {
+    private func send(_ transfer: CurlTransfer, to found: [[String]], since start: MonotonicTime) {
         let spent = start.duration(to: loop.now)
-        transfer.prepare(
+        let isAllowed = transfer.prepare(
             found, connectTimeout: transfer.request.connectTimeout - spent, timeout: transfer.request.timeout - spent)
         transfers[transfer.handle] = (transfer, .isOut)
+        guard isAllowed else { return end(transfer, CURLE_COULDNT_CONNECT) }
+        transfer.didGetStatus = { [unowned self, unowned transfer] in answered.append(transfer) }
         guard let multi = multi ?? open(), curl_multi_add_handle(multi, transfer.handle) == CURLM_OK else {
             return end(transfer, CURLE_OUT_OF_MEMORY)
         }
@@ -91,7 +106,7 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
         case .isOut: if let multi { curl_multi_remove_handle(multi, transfer.handle) }
         }
         // It may have moved.
-        if code == CURLE_COULDNT_CONNECT, let host = transfer.url.name { names.forget(host) }
+        if code == CURLE_COULDNT_CONNECT, let host = transfer.peerName { names.forget(host) }
         didEnd(self, transfer, code == CURLE_OPERATION_TIMEDOUT && transfer.awaitsFirstByte)
         transfer.end(code)
     }
@@ -191,6 +206,13 @@ final class CurlMulti: LoopResource, @unchecked Sendable {
             let code = message.pointee.data.result
             end(transfer, code)
         }
+        // Most bodies come with their status, so most transfers need no timer.
+        for transfer in answered where transfers[transfer.handle] != nil {
+            _ = loop.schedule(at: loop.now.advanced(by: Self.bodyPatience)) { [weak self] in
+                self?.end(transfer, CURLE_OPERATION_TIMEDOUT)
+            }
+        }
+        answered.removeAll(keepingCapacity: true)
     }
 
     // MARK: The end

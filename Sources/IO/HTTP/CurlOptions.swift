@@ -34,6 +34,32 @@ struct CurlOptions {
         }
     }
 
+    /// Trusts the authorities in a PEM file in addition to the system's, for servers and for a proxy.
+    mutating func trust(also file: String) {
+        // The file replaces the system's bundle, so the system's authorities must come from their directory.
+        var builtIn: UnsafePointer<CChar>?
+        flotilla_curl_get_text(handle, CURLINFO_CAPATH, &builtIn)
+        let directory = builtIn.map { String(cString: $0) } ?? "/etc/ssl/certs"
+        set(CURLOPT_CAINFO, file)
+        set(CURLOPT_CAPATH, directory)
+        set(CURLOPT_PROXY_CAINFO, file)
+        set(CURLOPT_PROXY_CAPATH, directory)
+        set(CURLOPT_CA_CACHE_TIMEOUT, 600)
+    }
+
+    mutating func use(_ proxy: OutgoingProxy?) {
+        // An empty text overrides the environment, whose proxy would connect to any address.
+        set(CURLOPT_PROXY, proxy?.text ?? "")
+        guard let proxy else { return }
+        // libcurl's default is 1080 for HTTP proxies, which is not the port that was looked up.
+        set(CURLOPT_PROXYPORT, Int(proxy.url.port))
+        // The environment's `no_proxy` would cause direct connections, which are not checked if there is a proxy.
+        set(CURLOPT_NOPROXY, "")
+        // The proxy's "200 Connection established" is not the server's answer.
+        set(CURLOPT_SUPPRESS_CONNECT_HEADERS, 1)
+        if !proxy.resolvesNames { set(CURLOPT_HTTPPROXYTUNNEL, 1) }
+    }
+
     mutating func keep(_ result: CURLcode) {
         if code == CURLE_OK { code = result }
     }

@@ -1,14 +1,13 @@
 /// Sends requests by libcurl, on a thread of its own, so that a handshake holds up nobody else. Connections are kept and
 /// used again, and HTTP/2 is spoken with servers that have it.
 ///
-/// It connects to public addresses and to those that are allowed, directly: proxies that the environment names are not used.
+/// It connects to public addresses and to those that are allowed. Proxies that the environment names are not used.
 /// A request that may not arrive twice is not repeated where a kept connection breaks (see `OutgoingError.mayHaveArrived`);
 /// one with an `Idempotency-Key`, and GET, PUT and DELETE, are.
 package final class CurlSender: HTTPSender {
     private let loop: EventLoop
     private let transfers: ConnectionPools
-    private let addresses: AllowedAddresses
-    private let certificates: HTTPClient.Certificates?
+    private let route: OutgoingRoute
 
     /// - Parameters:
     ///   - certificates: nil trusts whom the system trusts.
@@ -16,7 +15,11 @@ package final class CurlSender: HTTPSender {
     package static func start(
         to addresses: AllowedAddresses = .publicOnly, certificates: HTTPClient.Certificates? = nil
     ) throws(LoopError) -> CurlSender {
-        try start(to: addresses, certificates: certificates) { host, loop, completion in
+        try start(OutgoingRoute(to: addresses, certificates: certificates))
+    }
+
+    package static func start(_ route: OutgoingRoute) throws(LoopError) -> CurlSender {
+        try start(route) { host, loop, completion in
             NameLookup.start(host, on: loop) { found in completion(found.map { $0.map(\.host) }) }
         }
     }
@@ -25,21 +28,15 @@ package final class CurlSender: HTTPSender {
     ///   - lifetime: how long a connection gets new requests.
     ///   - lookUp: in place of the system's names.
     static func start(
-        to addresses: AllowedAddresses, certificates: HTTPClient.Certificates? = nil,
-        lifetime: Duration = .seconds(300), lookUp: @escaping CurlMulti.LookUp
+        _ route: OutgoingRoute, lifetime: Duration = .seconds(300), lookUp: @escaping CurlMulti.LookUp
     ) throws(LoopError) -> CurlSender {
         let loop = EventLoop(name: "flotilla-http")
         try loop.start()
-        return CurlSender(
-            loop, addresses, certificates, ConnectionPools(loop: loop, lifetime: lifetime, lookUp: lookUp))
+        return CurlSender(loop, route, ConnectionPools(loop: loop, lifetime: lifetime, lookUp: lookUp))
     }
 
-    private init(
-        _ loop: EventLoop, _ addresses: AllowedAddresses, _ certificates: HTTPClient.Certificates?,
-        _ transfers: ConnectionPools
-    ) {
-        (self.loop, self.addresses, self.certificates) = (loop, addresses, certificates)
-        self.transfers = transfers
+    private init(_ loop: EventLoop, _ route: OutgoingRoute, _ transfers: ConnectionPools) {
+        (self.loop, self.route, self.transfers) = (loop, route, transfers)
     }
 
     /// Ends all requests with `failed`, closes every connection and ends the thread. Idempotent; requests that come later fail.
@@ -71,7 +68,7 @@ package final class CurlSender: HTTPSender {
     private func exchange(_ request: OutgoingRequest) async throws(OutgoingError) -> (
         answer: OutgoingAnswer, redirect: String?
     ) {
-        let transfer = try CurlTransfer(request, to: addresses, certificates)
+        let transfer = try CurlTransfer(request, route)
         loop.executeAlways { [transfers] in transfers.begin(transfer) }
         let outcome: CurlTransfer.Outcome
         do {

@@ -17,7 +17,11 @@ final class CurlTransfer: @unchecked Sendable {
     let request: OutgoingRequest
     let url: OutgoingURL
     let outcome = Promise<Outcome>()
+    /// Called by libcurl when the final response's headers are complete, if the request does not need the body.
+    var didGetStatus: (() -> Void)?
     private let addresses: AllowedAddresses
+    private let proxy: OutgoingProxy?
+    private var tunnelTarget: UnsafeMutablePointer<curl_slist>?
     private var headerLines: UnsafeMutablePointer<curl_slist>?
     private var resolvedNames: UnsafeMutablePointer<curl_slist>?
     /// libcurl's own words for what went wrong.
@@ -38,21 +42,20 @@ final class CurlTransfer: @unchecked Sendable {
     /// Some bytes of the request have left.
     private var wasSent = false
 
-    init(_ request: OutgoingRequest, to addresses: AllowedAddresses, _ certificates: HTTPClient.Certificates?)
-        throws(OutgoingError)
-    {
-        url = try OutgoingURL(request.url)
+    init(_ request: OutgoingRequest, _ route: OutgoingRoute) throws(OutgoingError) {
+        let url = try OutgoingURL(request.url)
+        self.url = url
+        proxy = route.proxy.flatMap { $0.serves(url) ? $0 : nil }
         guard CurlOptions.isReady, let handle = curl_easy_init() else {
             throw OutgoingError(.failed, "libcurl could not be started", mayHaveArrived: false)
         }
-        (self.handle, self.request, self.addresses) = (handle, request, addresses)
+        (self.handle, self.request, self.addresses) = (handle, request, route.addresses)
         errorText.pointee = 0
         try addHeaders()
         var options = CurlOptions(handle)
         options.set(CURLOPT_NOSIGNAL, 1)
         options.set(CURLOPT_PROTOCOLS_STR, "http,https")
-        // None that the environment names: it would connect in place of this process, to any address.
-        options.set(CURLOPT_PROXY, "")
+        options.use(proxy)
         options.set(CURLOPT_URL, request.url)
         // A workflow may be called "..", which libcurl would take for a path.
         options.set(CURLOPT_PATH_AS_IS, 1)
@@ -61,7 +64,8 @@ final class CurlTransfer: @unchecked Sendable {
         options.set(CURLOPT_HTTP_VERSION, url.isSecure ? Int(CURL_HTTP_VERSION_2TLS) : Int(CURL_HTTP_VERSION_1_1))
         // One connection for all where the server speaks HTTP/2, which it says in the handshake.
         options.set(CURLOPT_PIPEWAIT, url.isSecure ? 1 : 0)
-        options.trust(certificates)
+        options.trust(route.certificates)
+        if let file = route.extraAuthorities { options.trust(also: file) }
         options.send(request)
         options.callBack(self)
         guard options.code == CURLE_OK else {
@@ -75,6 +79,7 @@ final class CurlTransfer: @unchecked Sendable {
         curl_easy_cleanup(handle)
         curl_slist_free_all(headerLines)
         curl_slist_free_all(resolvedNames)
+        curl_slist_free_all(tunnelTarget)
         errorText.deallocate()
     }
 
@@ -105,20 +110,45 @@ final class CurlTransfer: @unchecked Sendable {
 
     // MARK: On the loop
 
-    /// What is left of the times allowed, and where the host is; nil where the URL has its address.
-    func prepare(_ found: [String]?, connectTimeout: Duration, timeout: Duration) {
+    /// The host that libcurl connects to; nil if its address is given.
+    var peerName: HostPort? { (proxy?.url ?? url).name }
+
+    /// What must be looked up before the transfer begins: the server behind a tunnel, and the peer.
+    var names: [HostPort] { [proxy?.resolvesNames == false ? url.name : nil, peerName].compactMap(\.self) }
+
+    /// Sets what is left of the times allowed, and where the hosts are.
+    /// - Parameter found: the addresses of each of `names`.
+    /// - Returns: false if the server behind a proxy has no allowed address.
+    func prepare(_ found: [[String]], connectTimeout: Duration, timeout: Duration) -> Bool {
         var options = CurlOptions(handle)
         options.set(CURLOPT_CONNECTTIMEOUT_MS, CurlOptions.milliseconds(connectTimeout))
         options.set(CURLOPT_TIMEOUT_MS, CurlOptions.milliseconds(timeout))
-        guard let found else { return }
-        // The plus lets libcurl forget it.
-        let text = "+\(url.host):\(url.port):" + found.joined(separator: ",")
-        resolvedNames = curl_slist_append(nil, text)
-        options.set(CURLOPT_RESOLVE, resolvedNames)
+        if let peerName, let known = found.last {
+            // The plus lets libcurl forget it.
+            let text = "+\(peerName.host):\(peerName.port):" + known.joined(separator: ",")
+            resolvedNames = curl_slist_append(nil, text)
+            options.set(CURLOPT_RESOLVE, resolvedNames)
+        }
+        guard let proxy else { return true }
+        if proxy.resolvesNames, url.name != nil { return !url.isLoopback || choose(from: ["127.0.0.1"]) != nil }
+        guard let address = choose(from: url.name == nil ? [url.host] : found[0]) else { return false }
+        guard url.name != nil else { return true }
+        tunnelTarget = curl_slist_append(nil, address.contains(":") ? "::[\(address)]:" : "::\(address):")
+        options.set(CURLOPT_CONNECT_TO, tunnelTarget)
+        return tunnelTarget != nil && options.code == CURLE_OK
+    }
+
+    /// A tunnel has one address. It is random, so that retries get past a dead one, and IPv4, which every proxy has.
+    private func choose(from found: [String]) -> String? {
+        let allowed = found.filter { IPNetwork.number(of: $0).map(addresses.allows) ?? false }
+        if allowed.isEmpty { refusedAddress = found.first }
+        return allowed.filter { !$0.contains(":") }.randomElement() ?? allowed.randomElement()
     }
 
     /// Whether some of the request may have reached the server by now.
     var mayHaveArrived: Bool {
+        // libcurl also counts the request for a proxy's tunnel.
+        guard hasConnected else { return false }
         var bytes = 0
         flotilla_curl_get_long(handle, CURLINFO_REQUEST_SIZE, &bytes)
         wasSent = wasSent || bytes > 0
@@ -131,7 +161,7 @@ final class CurlTransfer: @unchecked Sendable {
     /// libcurl is about to send the request, for the first time or once more: it does so by itself where a connection that
     /// was kept breaks before the answer (`Curl_retry_request`), whether the server had the request or not.
     fileprivate func mayBegin() -> Bool {
-        hasConnected = true
+        defer { hasConnected = true }
         return !mayHaveArrived || request.isIdempotent
     }
 
@@ -140,7 +170,8 @@ final class CurlTransfer: @unchecked Sendable {
     fileprivate func openSocket(_ wanted: UnsafeRawPointer) -> curl_socket_t {
         let address = SocketAddress(
             copying: flotilla_curl_address(wanted).assumingMemoryBound(to: sockaddr.self), port: url.port)
-        guard let address, addresses.allows(address.number) else {
+        // The operator has chosen the proxy, and `prepare` has checked what lies behind it.
+        guard let address, proxy != nil || addresses.allows(address.number) else {
             refusedAddress = refusedAddress ?? address?.host ?? "an address of another kind"
             return -1
         }
@@ -158,7 +189,10 @@ final class CurlTransfer: @unchecked Sendable {
             return
         }
         guard !line.isEmpty else {
+            guard !headIsComplete else { return }
             headIsComplete = true
+            flotilla_curl_get_long(handle, CURLINFO_RESPONSE_CODE, &status)
+            if hasEnough { didGetStatus?() }
             return
         }
         headerBytes += line.count
@@ -181,17 +215,20 @@ final class CurlTransfer: @unchecked Sendable {
         return excess <= Self.excessBytesMax
     }
 
+    private var hasEnough: Bool { !request.needsBody && headIsComplete && status >= 200 }
+
     /// - Parameter code: what libcurl ended with.
     func end(_ code: CURLcode) {
         flotilla_curl_get_long(handle, CURLINFO_RESPONSE_CODE, &status)
         // Whatever breaks behind the part that was asked for does no harm.
-        guard code == CURLE_OK || headIsComplete && excess > 0 else {
+        guard code == CURLE_OK || headIsComplete && excess > 0 || hasEnough else {
             outcome.fulfill(.failure(failure(code)))
             return
         }
         var target: UnsafePointer<CChar>?
         flotilla_curl_get_text(handle, CURLINFO_REDIRECT_URL, &target)
-        let answer = OutgoingAnswer(status: status, headers: headers, body: body)
+        var answer = OutgoingAnswer(status: status, headers: headers, body: body)
+        answer.isCut = code != CURLE_OK || excess > 0
         outcome.fulfill(.success((answer, target.map { String(cString: $0) })))
     }
 
@@ -203,6 +240,14 @@ final class CurlTransfer: @unchecked Sendable {
             return error(.refusedAddress, addresses.refusal(of: refusedAddress))
         }
         let words = String(cString: curl_easy_strerror(code))
+        if let proxy, !hasConnected, code != CURLE_ABORTED_BY_CALLBACK {
+            var answered = 0
+            flotilla_curl_get_long(handle, CURLINFO_HTTP_CONNECTCODE, &answered)
+            if answered >= 300 { return error(.connectFailed, "the proxy \(proxy.url.origin) answered \(answered)") }
+            if code == CURLE_COULDNT_CONNECT || code == CURLE_COULDNT_RESOLVE_PROXY {
+                return error(.connectFailed, "cannot reach the proxy \(proxy.url.origin): \(words)")
+            }
+        }
         switch code {
         case CURLE_OPERATION_TIMEDOUT:
             return hasConnected
@@ -210,7 +255,7 @@ final class CurlTransfer: @unchecked Sendable {
                 : error(.timedOut, "no connection within \(min(request.connectTimeout, request.timeout))")
         case CURLE_ABORTED_BY_CALLBACK:
             return error(.failed, "the connection broke before the answer; the server may have the request")
-        case CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CONNECT_ERROR:
+        case CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CONNECT_ERROR, CURLE_SSL_CACERT_BADFILE:
             let detail = String(cString: errorText)
             return error(.connectFailed, detail.isEmpty ? words : detail)
         default: return error(hasConnected ? .failed : .connectFailed, words)

@@ -15,6 +15,8 @@ package struct OutgoingRequest: Sendable {
     package var secretHeaders = ["authorization", "cookie"]
     /// What is longer is cut off: the answer is good without it.
     package var answerBytesMax = 4_096
+    /// If false, the status is the answer: a body that is slow or breaks off is cut, and the request succeeds.
+    package var needsBody = true
 
     package init(_ url: String) { self.url = url }
 }
@@ -24,6 +26,8 @@ package struct OutgoingAnswer: Sendable {
     package var status: Int
     package var headers: [(name: String, value: String)]
     package var body: [UInt8]
+    /// The server had more to say than `body`.
+    package var isCut = false
 
     package init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.status = status

@@ -88,7 +88,7 @@ import Testing
 
     @Test("a name that is never found ends at the time for the connection")
     func slowName() async throws {
-        let sender = try CurlSender.start(to: .publicOnly) { _, _, _ in }
+        let sender = try CurlSender.start(OutgoingRoute()) { _, _, _ in }
         var request = self.request("http://slow.example/")
         request.connectTimeout = .milliseconds(50)
         let error = try await sender.failure(request)

@@ -64,7 +64,7 @@ import Testing
     func expired() async throws {
         try await withLoop { loop in
             let server = try await Server(loop)
-            let sender = try CurlSender.start(to: .all, lifetime: .zero) { _, _, _ in }
+            let sender = try CurlSender.start(OutgoingRoute(to: .all), lifetime: .zero) { _, _, _ in }
             async let first = sender.send(server.request())
             let old = await server.requests.wait(for: 1)[0]
             _ = try? await server.serve(1, from: sender)

@@ -7,13 +7,15 @@ import Testing
 /// - Parameter names: where the test's own names are; without any the system is asked.
 func withSender<R>(
     to allowed: [String] = ["127.0.0.0/8", "::1"], certificates: HTTPClient.Certificates? = nil,
-    names: [String: String] = [:], _ body: (CurlSender) async throws -> R
+    names: [String: String] = [:], configure: (inout OutgoingRoute) throws -> Void = { _ in },
+    _ body: (CurlSender) async throws -> R
 ) async throws -> R {
-    let allowed = try AllowedAddresses(allowed)
+    var route = OutgoingRoute(to: try AllowedAddresses(allowed), certificates: certificates)
+    try configure(&route)
     let sender =
         names.isEmpty
-        ? try CurlSender.start(to: allowed, certificates: certificates)
-        : try CurlSender.start(to: allowed, certificates: certificates) { target, _, completion in
+        ? try CurlSender.start(route)
+        : try CurlSender.start(route) { target, _, completion in
             let failure = NetworkError(.connectFailed, "no such name")
             completion(
                 names[target.host].map { .success($0.split(separator: ",").map(String.init)) } ?? .failure(failure))
