@@ -115,7 +115,7 @@ package struct CheckpointVerification {
         guard entry.kind == .command, let command = try? Command(decoding: entry.payload) else { return false }
         return command.operations.contains { operation in
             switch try? WorkflowOperation(operation) {
-            case .pruneRun?, .pruneFinished?, .applyRetention?: true
+            case .pruneRun?, .pruneFinished?, .applyRetention?, .reviseRun?: true
             default: false
             }
         }

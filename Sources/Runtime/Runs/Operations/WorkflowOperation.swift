@@ -26,6 +26,8 @@ package enum WorkflowOperation: Hashable, Sendable {
     case suspendRuns(SuspendRuns)
     case assignRuns(AssignRuns)
     case replayRunsAhead(ReplayRunsAhead)
+    case reviseRun(ReviseRun)
+    case recordLastProgress(RecordLastProgress)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -65,6 +67,8 @@ enum OperationNumber: UInt32 {
     case applyRetention = 100
     case handOverIDs
     case replayRunsAhead = 105
+    case reviseRun = 108
+    case recordLastProgress
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -125,6 +129,8 @@ extension WorkflowOperation {
         case .suspendRuns: .suspendRuns(try SuspendRuns(from: &reader))
         case .assignRuns: .assignRuns(try AssignRuns(from: &reader))
         case .replayRunsAhead: .replayRunsAhead(try ReplayRunsAhead(from: &reader))
+        case .reviseRun: .reviseRun(try ReviseRun(from: &reader))
+        case .recordLastProgress: .recordLastProgress(try RecordLastProgress(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -186,6 +192,8 @@ extension WorkflowOperation {
         case .suspendRuns(let operation): operation.encoded
         case .assignRuns(let operation): operation.encoded
         case .replayRunsAhead(let operation): operation.encoded
+        case .reviseRun(let operation): operation.encoded
+        case .recordLastProgress(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -231,6 +239,8 @@ extension WorkflowOperation {
         case .suspendRuns(let operation): operation.subject
         case .assignRuns(let operation): operation.subject
         case .replayRunsAhead(let operation): operation.subject
+        case .reviseRun(let operation): operation.subject
+        case .recordLastProgress(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -268,6 +278,8 @@ extension WorkflowState {
         case .suspendRuns(let operation): try operation.apply(to: &self, context)
         case .assignRuns(let operation): try operation.apply(to: &self, context)
         case .replayRunsAhead(let operation): try operation.apply(to: &self, context)
+        case .reviseRun(let operation): try operation.apply(to: &self, context)
+        case .recordLastProgress(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

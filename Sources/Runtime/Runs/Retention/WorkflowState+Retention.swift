@@ -48,10 +48,12 @@ extension WorkflowState {
 
 extension Run {
     fileprivate func isIDWorthRemembering(_ key: RunKey) -> Bool {
-        // Schedules and objects are names, which may be created again.
-        guard type.name != scheduleTypeName, !isObject(key) else { return false }
-        // No caller knew a generated ID in advance, and the ID of a former execution cannot be started.
         let id = key.workflowID.text
+        // Schedules and objects are names, which may be created again. A recurring job is not.
+        guard type.name != scheduleTypeName || id.utf8.starts(with: InternalID.jobPrefix.utf8), !isObject(key) else {
+            return false
+        }
+        // No caller knew a generated ID in advance, and the ID of a former execution cannot be started.
         return !ExecutionID.isFormer(id) && (RunID(id) ?? GeneratedID(id)?.runID) != runID
     }
 }

@@ -53,9 +53,9 @@ extension RunExecution {
     }
 
     /// Asks a child to end.
-    package func closeChild(_ id: String) async throws {
+    package func closeChild(_ id: String, by policy: ParentClosePolicy = .cancel) async throws {
         let step = count("$close/\(id)", counter: .steps)
-        let message = OutboxMessage(workflowID: id, content: .closeChild(.cancel), step: step, createdAt: 0)
+        let message = OutboxMessage(workflowID: id, content: .closeChild(policy), step: step, createdAt: 0)
         _ = try await outcome(of: message, step)
     }
 }

@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaIO
 import FlotillaRuns
 package import FlotillaValues
@@ -88,6 +89,17 @@ package final class StepHeart: Sendable {
         }
     }
 
+    /// Records how far an attempt had come that a pause or a termination has interrupted. It does not wait.
+    fileprivate func recordLast(_ progress: [UInt8]) throws {
+        let environment = execution.environment
+        guard environment.context.featureLevel.agreed >= FeatureLevel.operations, let node = execution.recorded.owner
+        else { return }
+        let last = WorkflowOperation.RecordLastProgress(
+            address: execution.address, step: step, value: try environment.codec.encode(progress),
+            attempt: UInt32(clamping: attempt), node: node)
+        environment.submit(.recordLastProgress(last), ownerEpoch: execution.epoch) { _ in }
+    }
+
     /// Returns the next occurrence of a name among the calls inside this attempt.
     func countInner(_ name: String) -> UInt64 {
         state.withLock { state in
@@ -160,6 +172,11 @@ extension StepContext {
     /// The same without a command of its own: it is recorded with the failure of the attempt, and lost without one.
     package func noteProgress<Progress: Encodable>(_ progress: Progress) throws {
         heart.note(try encodeValue(progress, "the progress of a step"))
+    }
+
+    /// The same for an attempt that was cancelled. It is recorded only if the run is paused or terminated.
+    package func noteLastProgress<Progress: Encodable>(_ progress: Progress) throws {
+        try heart.recordLast(try encodeValue(progress, "the progress of a step"))
     }
 
     /// Returns the last known progress of an earlier attempt, or nil if none was reported.

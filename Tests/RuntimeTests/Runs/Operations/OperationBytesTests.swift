@@ -229,6 +229,19 @@ struct OperationBytesTests {
         (.assignRuns(limit: 5, wakes: true), "99 08051001"),
         (.replayRunsAhead(after: 3), "105 0803"),
         (
+            .reviseRun(
+                .init(
+                    address: run, step: key, mode: .reopen, identity: SHA256Digest(of: []), epoch: 4, input: [49],
+                    attributes: full.attributes, progress: [50], historyID: parent.runID)),
+            "108 0a01611210000000000000000700000000000000011a0173200328023220"
+                + "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+                + "38044201314a060a016b1201765201325a1000000000000000070000000000000002"
+        ),
+        (
+            .recordLastProgress(.init(address: run, step: key, value: [49], attempt: 2, node: NodeID(5))),
+            "109 0a01611210000000000000000700000000000000011a017320032a013130023805"
+        ),
+        (
             .finishRun(run, .failure(WorkflowFailure(type: "t", message: "m")), retryPlan: RetryPlan(steps: [key])),
             "6 0a016112100000000000000007000000000000000122060a017412016d32070a050a01731003"
         ),
@@ -266,6 +279,7 @@ struct OperationBytesTests {
         80: "recordProgress", 85: "forkRun", 90: "heartbeat", 91: "reportTrap", 92: "archiveEnded",
         93: "reportDeath", 94: "lendRun", 95: "releaseRun", 96: "commitCalls", 97: "retryChild",
         98: "suspendRuns", 99: "assignRuns", 100: "applyRetention", 101: "handOverIDs", 105: "replayRunsAhead",
+        108: "reviseRun", 109: "recordLastProgress",
     ]
 
     @Test("a number, version or field that this version does not know stops the group, and is named")

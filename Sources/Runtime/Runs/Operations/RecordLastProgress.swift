@@ -1,0 +1,60 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRaft
+package import FlotillaValues
+
+extension WorkflowOperation {
+    /// Records how far a step had come when its run was paused or terminated. Under the epoch in which the step ran.
+    /// From `FeatureLevel.operations` on.
+    package struct RecordLastProgress: Hashable, Sendable {
+        package var address: RunAddress
+        package var step: StepKey
+        package var value: [UInt8]
+        package var attempt: UInt32
+        package var node: NodeID
+
+        package init(address: RunAddress, step: StepKey, value: [UInt8], attempt: UInt32, node: NodeID) {
+            (self.address, self.step, self.value, self.attempt, self.node) = (address, step, value, attempt, node)
+        }
+    }
+}
+
+extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
+    static var number: OperationNumber { .recordLastProgress }
+    var subject: String? { address.workflowID }
+
+    func write(to writer: inout ProtobufWriter) {
+        writer.write(address, step)
+        writer.bytes(5, value)
+        writer.varint(6, UInt64(attempt))
+        writer.varint(7, node.rawValue)
+    }
+
+    init(from reader: inout ProtobufReader) throws(WireError) {
+        var fields = StepFields()
+        var (value, attempt, node) = ([UInt8](), UInt32(0), UInt64(0))
+        while let field = try reader.next() {
+            switch field {
+            case 5: value = try reader.bytes()
+            case 6: attempt = try reader.uint32()
+            case 7: node = try reader.varint()
+            default: try fields.read(field, of: Self.number, from: &reader)
+            }
+        }
+        self.init(address: try fields.address(), step: fields.key, value: value, attempt: attempt, node: NodeID(node))
+    }
+
+    /// Changes nothing once the run has gone on, because a later attempt may have recorded more.
+    func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        let isRecorded = state.update(RunKey(context.namespace, address.workflowID)) { run in
+            guard run.runID == address.runID, run.epoch == context.ownerEpoch,
+                run.status == .paused || run.status == .terminated, run.steps[step] == nil, !run.isArchived(step)
+            else { return false }
+            run.progress[step] = StepProgress(
+                value: value, attempt: attempt, recordedAt: context.time, owner: node,
+                begunAt: run.progress[step]?.begunAt ?? 0)
+            return true
+        }
+        return OperationResult(wasDone: isRecorded != true)
+    }
+}
