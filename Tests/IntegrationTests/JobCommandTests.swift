@@ -108,6 +108,10 @@ struct JobCommandTests {
         _ = try await desk.wait(job: "dead-1", is: "delivered")
         #expect(try await desk.flotilla("job", "retry", "--all", "--destination", url) == "Retrying 2 jobs.\n")
         for number in 2...3 { _ = try await desk.wait(job: "dead-\(number)", is: "delivered") }
+        try await desk.flotilla("job", "redeliver", "dead-1", "--url", "\(url)/204")
+        #expect(try await desk.wait(job: "dead-1", is: "delivered")["attempts"]?.items.last?["status"] == 204)
+        _ = try await desk.refused("job", "retry", "dead-1", "--tenant", "a", code: 64)
+        _ = try await desk.refused("job", "retry", "--all", "--attributes", "", code: 64)
     }
 
     private func waiting(_ desk: CommandDesk, _ receiver: Receiver, _ url: String) async throws {
@@ -128,6 +132,11 @@ struct JobCommandTests {
         #expect(made.contains("0 9 * * mon-fri") && made.contains("Europe/Berlin"), "\(made)")
         try await desk.waitForJobs("--made-by", "often", "--status", "delivered")
         try await desk.flotilla("job", "cancel", "often")
+        let updated = try await desk.flotilla("job", "update", "daily", "--cron", "@yearly", "--url", "\(url)/203")
+        #expect(updated.contains("@yearly") && updated.contains("Europe/Berlin"), "\(updated)")
+        try await desk.flotilla("job", "trigger", "daily")
+        try await desk.waitForJobs("--made-by", "daily", "--status", "delivered")
+        #expect(receiver.requests(at: "/203").count == 1)
         let list = try await desk.flotilla("job", "list", "--recurring")
         #expect(list.contains("often") && list.contains("daily"), "\(list)")
         #expect(try await desk.json("schedule", "list", "--json")["schedules"] == [])

@@ -90,7 +90,7 @@ public final class Node: Sendable {
         var environment =
             try givenEnvironment
             ?? .system(
-                network: TCPNetwork(tls: security?.peers), sendingTo: AllowedAddresses(configuration.jobs.allowed),
+                network: TCPNetwork(tls: security?.peers), jobsBy: configuration.jobs.route,
                 sendsSpans: configuration.collector != nil)
         let exporter = SpanExporter(configuration, environment)
         exporter?.start()

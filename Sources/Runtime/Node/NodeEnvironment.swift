@@ -66,16 +66,16 @@ public struct NodeEnvironment: Sendable {
     public static func system() throws -> NodeEnvironment { try system(network: TCPNetwork()) }
 
     /// - Parameters:
-    ///   - addresses: where jobs may go.
+    ///   - route: where jobs may go, and how.
     ///   - sendsSpans: whether there is a collector.
     static func system(
-        network: TCPNetwork, sendingTo addresses: AllowedAddresses = .publicOnly, sendsSpans: Bool = false
+        network: TCPNetwork, jobsBy route: OutgoingRoute = OutgoingRoute(), sendsSpans: Bool = false
     ) throws -> NodeEnvironment {
         let loop = EventLoop(name: "flotilla")
         try loop.start()
         let logWorker = try ThreadWorker(name: "flotilla-log")
         let bulkWorker = try ThreadWorker(name: "flotilla-bulk")
-        let sender = try CurlSender.start(to: addresses)
+        let sender = try CurlSender.start(route)
         let spanSender = sendsSpans ? try CurlSender.start(to: .all) : nil
         var environment = NodeEnvironment(
             loop: loop, network: network, fileSystem: PosixFileSystem(), logWorker: logWorker,

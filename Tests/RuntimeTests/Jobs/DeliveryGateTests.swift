@@ -94,11 +94,30 @@ struct DeliveryGateTests {
         #expect(gate.admit(at: Self.at(9)).isEmpty && gate.opensAt(after: Self.at(9)) == nil)
         gate.end(waiting[0], isUp: false, at: Self.at(9))
         #expect(gate.opensAt(after: Self.at(9)) == Self.at(19), "the pause is twice as long")
-        #expect(gate.admit(at: Self.at(19)) == [waiting[1]])
-        gate.end(waiting[1], isUp: true, at: Self.at(20))
-        #expect(gate.admit(at: Self.at(20)) == [waiting[2]])
+        #expect(gate.admit(at: Self.at(19)) == [waiting[2]])
         gate.end(waiting[2], isUp: true, at: Self.at(20))
+        #expect(gate.admit(at: Self.at(20)) == [waiting[1]])
+        gate.end(waiting[1], isUp: true, at: Self.at(20))
         #expect(gate.report(at: Self.at(20)).isEmpty, "what is up and idle is forgotten")
+    }
+
+    @Test(
+        "a healthy job gets one of the first two probes, behind jobs that have failed or were never tried",
+        arguments: [0, 1])
+    func probes(failures: Int) throws {
+        var gate = DeliveryGate()
+        for _ in 0..<CircuitBreaker.failuresMax { _ = try ticket(&gate, delivery()) }
+        for ticket in gate.admit(at: Self.at(0)) { gate.end(ticket, isUp: false, at: Self.at(0)) }
+        var poison = delivery(priority: 3)
+        poison.failures = failures
+        for _ in 0..<200 { _ = try ticket(&gate, poison) }
+        let healthy = try ticket(&gate, delivery(due: 9))
+        var probes: [DeliveryGate.Ticket] = []
+        for time in [100.0, 200] {
+            probes += gate.admit(at: Self.at(time))
+            gate.end(try #require(probes.last), isUp: false, at: Self.at(time))
+        }
+        #expect(probes.count == 2 && probes[1 - failures] == healthy)
     }
 
     @Test("whoever gives up leaves the place, also while a destination is tried")

@@ -170,6 +170,89 @@ struct JobAPITests {
         #expect(around.status == 400, "what a job may be is checked where jobs are created")
     }
 
+    @Test("a JSON body is kept as it was written: alone, in a batch and in the former shape")
+    func rawBody() async throws {
+        let caller = Caller()
+        let body = #"{"z": 19.90, "a": [1.0, 1E2, "\u00e9}\""], "body": null}"#
+        let job = #"{"url": "http://a.example", "b\u006fdy" : \#(body) }"#
+        _ = try await caller.ask("POST", "/v1/jobs", job)
+        _ = try await caller.ask("POST", "/v1/jobs", #" {"jobs": [\#(job), \#(job)]} "#)
+        _ = try await caller.ask(
+            "POST", "/jobs", #"{"type":"unico","timestamp":1,"webhook_url":"http://a.example","payload":\#(body)}"#)
+        #expect(caller.jobs.map { String(decoding: $0.job.body, as: UTF8.self) } == Array(repeating: body, count: 4))
+        let former = try JobOrder(try #require(caller.jobs.last).job, id: "a", codec: .json)
+        #expect(
+            String(decoding: former.sentBody(id: "a", due: 0), as: UTF8.self).hasPrefix(#"{"data":\#(body),"job_id""#))
+    }
+
+    @Test("JSON is recognized by its syntax alone")
+    func syntax() {
+        for text in ["25000000000000000001", "1e999", " [ ] ", #"{"a":1,"a":-0.5}"#, #""\n""#, "null"] {
+            #expect(RawJSON(Array(text.utf8)) != nil, "\(text)")
+        }
+        for text in [
+            "", "01", "1.", "-", "[1,]", #"{"a"}"#, "{1:2}", #""a"#, "nul", "1 2",
+            String(repeating: "[", count: 99_999),
+        ] {
+            #expect(RawJSON(Array(text.utf8)) == nil, "\(text.prefix(20))")
+        }
+    }
+
+    @Test("a job that a released version stored in canonical form is the same job")
+    func canonicalBody() throws {
+        func order(_ body: String) throws -> JobOrder {
+            try JobOrder(Job("http://a.example", body: Array(body.utf8)), id: "a", codec: .json)
+        }
+        #expect(try order(#"{"b": 1.0, "a": 2}"#).isSame(as: order(#"{"a":2,"b":1}"#), id: "a", codec: .json))
+        #expect(try !order(#"{"b": 1.5, "a": 2}"#).isSame(as: order(#"{"a":2,"b":1}"#), id: "a", codec: .json))
+    }
+
+    @Test("a job is updated, redelivered and triggered")
+    func updates() async throws {
+        let caller = Caller()
+        let body = #"{"url":"http://b.example","secrets":[],"every":"1m","until":"never","overlap":"skip"}"#
+        #expect(try await caller.ask("PATCH", "/v1/jobs/known", body).status == 200)
+        let update = JobUpdate.with {
+            ($0.url, $0.secrets, $0.everySeconds, $0.removesUntil, $0.overlap) = (
+                "http://b.example", [], 60, true, .skip
+            )
+        }
+        #expect(caller.changes.last == "update known \(update)")
+        #expect(try await caller.ask("POST", "/v1/jobs/known/redeliver").status == 200)
+        #expect(caller.changes.last == "redeliver known \(JobUpdate())")
+        #expect(try await caller.ask("POST", "/v1/jobs/known/trigger").status == 200)
+        for wrong in ["", #"{"body":1}"#, #"{"until":"soon"}"#, #"{"overlap":"no"}"#] {
+            #expect(try await caller.ask("PATCH", "/v1/jobs/known", wrong).status == 400, "\(wrong)")
+        }
+        for member in [#""overlap":"skip""#, #""catchUp":"5s""#, #""from":"2030-01-01""#] {
+            #expect(try await caller.ask("POST", "/v1/jobs", #"{"url":"http://a.example",\#(member)}"#).status == 400)
+        }
+    }
+
+    @Test("a list or a retry that lacks a cluster names it")
+    func partial() async throws {
+        for (method, path) in [("GET", "/v1/jobs"), ("POST", "/v1/jobs/retry")] {
+            #expect(
+                try await Caller().ask(method, path, query: [("tenant", "partial")]).json.unavailableParts == ["c2"])
+            #expect(try await Caller().ask(method, path).json["unavailable"] == nil)
+        }
+    }
+
+    @Test("settings of the proxy and the authorities are checked at the start, without showing a password")
+    func settings() {
+        let changes: [(inout JobSettings) -> Void] = [
+            { $0.proxy = "ftp://me:hush@proxy.example" }, { $0.proxyResolvesNames = true },
+            { ($0.proxy, $0.proxyBypass) = ("http://proxy.example", ["a b"]) },
+            { $0.authoritiesFile = #filePath + ".none" },
+            { $0.authoritiesFile = #filePath },
+        ]
+        for change in changes {
+            var settings = JobSettings()
+            change(&settings)
+            #expect(settings.problem?.contains("hush") == false, "\(settings)")
+        }
+    }
+
     @Test("destinations and metrics show what is down, late and waiting")
     func figures() async throws {
         let caller = Caller()
@@ -213,12 +296,12 @@ struct FormerJobAPITests {
         let caller = Caller()
         let made = try await caller.ask(
             "POST", "/jobs",
-            #"{"id":"r","type":"recurrente","cron_expression":"*/5 * * * *","last_date":1735689600,"#
+            #"{"id":"r","type":"recurrente","cron_expression":"*/5 * * * *","timestamp":1735600000,"last_date":1735689600,"#
                 + #""webhook_url":"https://a.example/w"}"#)
         #expect(made.status == 200 && made.json["id"] == "r")
         let job = try #require(caller.jobs.last?.job)
         #expect(job.time == .cron("*/5 * * * *") && job.until?.nanoseconds == 1_735_689_600_000_000_000)
-        #expect(job.envelope == .recurrente)
+        #expect(job.envelope == .recurrente && job.from?.nanoseconds == 1_735_600_000_000_000_000)
     }
 
     @Test("its errors, its statuses and its lists")

@@ -35,7 +35,9 @@ extension FakeNode: JobOperations, JobDestinationSource {
 
     func jobs(_ filter: JobFilter, isRecurring: Bool, after: String?, limit: Int) async throws -> JobPage {
         calls.withLock { $0.changes.append("list \(filter) \(isRecurring) \(after ?? "-") \(limit)") }
-        return JobPage(jobs: [Self.job("known", filter.status ?? .open)], next: "9")
+        return JobPage(
+            jobs: [Self.job("known", filter.status ?? .open)], next: "9",
+            unavailable: filter.tenant == "partial" ? ["c2"] : [])
     }
 
     func changeJob(_ id: String, _ action: JobAction, reason: String) async throws -> JobDescription {
@@ -43,11 +45,14 @@ extension FakeNode: JobOperations, JobDestinationSource {
         return Self.job(try await job(id).id, action == .cancel ? .cancelled : .open)
     }
 
-    func retryJobs(
-        _ filter: JobFilter, after: String?, limit: Int
-    ) async throws -> (count: Int, next: String?) {
+    func updateJob(_ id: String, _ update: JobUpdate, redelivers: Bool) async throws -> JobDescription {
+        calls.withLock { $0.changes.append("\(redelivers ? "redeliver" : "update") \(id) \(update)") }
+        return Self.job(try await job(id).id, .open)
+    }
+
+    func retryJobs(_ filter: JobFilter, after: String?, limit: Int) async throws -> RetriedJobs {
         calls.withLock { $0.changes.append("retry all of \(filter.destination ?? "-")") }
-        return (3, nil)
+        return (3, nil, filter.tenant == "partial" ? ["c2"] : [])
     }
 
     func deleteJob(_ id: String) async throws { calls.withLock { $0.changes.append("delete job \(id)") } }

@@ -78,6 +78,31 @@ extension Result where Success == OutgoingAnswer, Failure == OutgoingError {
     }
 }
 
+extension JobUpdate {
+    static func with(_ change: (inout JobUpdate) -> Void) -> JobUpdate {
+        var update = JobUpdate()
+        change(&update)
+        return update
+    }
+}
+
+extension Job {
+    init(_ url: String, _ time: Time) {
+        self.init(url)
+        self.time = time
+    }
+}
+
+/// The code of the error that `body` throws; nil if it succeeds.
+func errorCode<Result>(_ body: () async throws -> Result) async throws -> WorkflowError.Code? {
+    do {
+        _ = try await body()
+        return nil
+    } catch let error as WorkflowError {
+        return error.code
+    }
+}
+
 extension SimulatedCluster {
     /// Waits until a job has ended, or stands so.
     func until(_ id: String, is status: JobStatus, within: Duration = .seconds(60)) async throws -> JobDescription {

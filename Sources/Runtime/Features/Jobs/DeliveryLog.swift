@@ -49,7 +49,7 @@ package struct DeliveryLog: Codable, Hashable, Sendable {
         switch exchange.result {
         case .success(let answer):
             attempt.status = answer.status
-            let isCut = answer.body.count >= OutgoingRequest("").answerBytesMax
+            let isCut = answer.isCut || answer.body.count >= OutgoingRequest("").answerBytesMax
             let text = secrets.hiding(String(decoding: answer.body, as: UTF8.self), isCut: isCut)
             let last = attempts.last { $0.isSameAnswer == nil }?.answer
             attempt.isSameAnswer = text.isEmpty || text != last ? nil : true
@@ -57,6 +57,15 @@ package struct DeliveryLog: Codable, Hashable, Sendable {
         case .failure(let error): attempt.error = secrets.hiding("\(error)", isCut: false)
         }
         attempts.append(attempt)
+        shorten()
+    }
+
+    /// A request that was given up here. It does not count against the job's attempts.
+    mutating func addInterrupted(from start: WallTime, to end: WallTime, node: UInt64) {
+        attempts.append(
+            JobAttempt(
+                time: start.nanoseconds, milliseconds: Int(max(0, end.nanoseconds - start.nanoseconds) / 1_000_000),
+                node: node, error: "interrupted before the response; the receiver may have the request"))
         shorten()
     }
 

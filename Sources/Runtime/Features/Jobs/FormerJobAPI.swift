@@ -17,7 +17,8 @@ struct FormerJobRoutes: Sendable {
         Route(
             "GET /jobs", .reader, "listFormerJobs", "Lists jobs by status.", shard: .all(isPaged: false),
             query: ["status": .choice(FormerJobJSON.statuses.keys.sorted())], traits: .former,
-            returns: ["jobs": .list(state), "total": .whole], handler: telling { try await $0.list($1.request) }),
+            returns: ["jobs": .list(state), "total": .whole, "truncated?": .flag, "unavailable?": .list(.text)],
+            handler: telling { try await $0.list($1.request) }),
         Route(
             "POST /jobs", .writer, "createFormerJob", "Creates a job in the format of scheduled-db.",
             shard: .creation(.init()),
@@ -28,7 +29,7 @@ struct FormerJobRoutes: Sendable {
         Route(
             "GET /jobs/{id}", .reader, "describeFormerJob", "Returns a job.", shard: .name, traits: .former,
             returns: job,
-            handler: telling { .json(FormerJobJSON.value(try await $0.node.job($1[0]))) }),
+            handler: telling { .json(FormerJobJSON.value(try await $0.node.job($1[0])).bytes) }),
         Route(
             "DELETE /jobs/{id}", .writer, "deleteFormerJob", "Cancels and deletes a job.", shard: .name,
             traits: .former,
@@ -99,7 +100,7 @@ struct FormerJobRoutes: Sendable {
         guard let url = try body.string("webhook_url"), !url.isEmpty else {
             throw Problem.badRequest("webhook_url is required")
         }
-        var job = Job(url, body: body.documents["payload"]?.bytes ?? [])
+        var job = Job(url, body: RawJSON(request.body)?["payload"].map { Array($0.bytes) } ?? [])
         job.envelope = kind
         switch kind {
         case .unico:
@@ -112,10 +113,14 @@ struct FormerJobRoutes: Sendable {
                 throw Problem.badRequest("cron_expression is required for recurrente jobs")
             }
             job.time = .cron(cron)
+            // The timestamp was ignored here before, so a zero time must still be accepted.
+            if body["timestamp"]?.text?.hasPrefix("0001-") != true {
+                job.from = try moment("timestamp", body).flatMap { $0.nanoseconds > 0 ? $0 : nil }
+            }
             job.until = try moment("last_date", body)
         }
         let (made, _) = try await node.createJob(job, id: try body.string("id"), trace: request.trace)
-        return .json(FormerJobJSON.value(made))
+        return .json(FormerJobJSON.value(made).bytes)
     }
 
     /// RFC 3339, or seconds since 1970 as a number or as text.
@@ -160,8 +165,9 @@ struct FormerJobRoutes: Sendable {
         }
         guard let status = FormerJobJSON.statuses[name] else { throw Problem.badRequest("invalid status parameter") }
         var states: [JSONValue] = []
+        var page = JobPage(jobs: [])
         if let status {
-            let page = try await node.jobs(
+            page = try await node.jobs(
                 JobFilter(status: status), isRecurring: false, after: nil, limit: Self.listLimit)
             for start in stride(from: 0, to: page.jobs.count, by: Self.breadth) {
                 let portion = page.jobs[start..<min(page.jobs.count, start + Self.breadth)]
@@ -175,7 +181,9 @@ struct FormerJobRoutes: Sendable {
                 }
             }
         }
-        return .json(.object(["jobs": .array(states), "total": .integer(Int64(states.count))]))
+        var members: [String: JSONValue] = ["jobs": .array(states), "total": .integer(Int64(states.count))]
+        if page.next != nil { members["truncated"] = true }
+        return .json(JSONValue.object(members, unavailable: page.unavailable))
     }
 
     /// - Returns: nil for one that was removed meanwhile.
@@ -198,20 +206,20 @@ package enum FormerJobJSON {
 
     private static func seconds(_ nanoseconds: Int64) -> JSONValue { .integer(nanoseconds / 1_000_000_000) }
 
-    package static func value(_ job: JobDescription) -> JSONValue {
+    package static func value(_ job: JobDescription) -> JSONText {
         var object: [String: JSONValue] = [
             "id": .string(job.id), "created_at": seconds(job.createdAt), "webhook_url": .string(job.url),
         ]
         if let recurrence = job.recurrence {
             object["type"] = "recurrente"
             object["cron_expression"] = recurrence.schedule.cron.map(JSONValue.string)
+            object["timestamp"] = recurrence.from.map(seconds)
             object["last_date"] = recurrence.schedule.until.map(seconds)
         } else {
             object["type"] = "unico"
             object["timestamp"] = job.due.map(seconds)
         }
-        if !job.body.isEmpty { object["payload"] = try? JSONValue(parsing: job.body) }
-        return .object(object)
+        return .object(object, (try? JSONText(parsing: job.body)).map { ["payload": $0] } ?? [:])
     }
 
     package static func state(_ job: JobDescription) -> JSONValue {

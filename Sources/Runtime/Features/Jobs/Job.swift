@@ -1,3 +1,4 @@
+public import FlotillaFeatures
 public import FlotillaIO
 package import FlotillaValues
 
@@ -32,8 +33,14 @@ public struct Job: Hashable, Sendable {
     public var secrets: [String] = []
     /// When the job is due.
     public var time = Time.now
+    /// The start of a recurring job's schedule, or nil to start now. An interval's first occurrence is at this time.
+    public var from: WallTime?
     /// The end of a recurring job's schedule, or nil for no end.
     public var until: WallTime?
+    /// What a recurring job does if an occurrence is due while the previous one is still open.
+    public var overlap = ScheduleOverlap.allow
+    /// The catch-up window of a recurring job, in whole seconds. An occurrence that is later than this is skipped.
+    public var catchUp = Job.catchUpDefault
     /// The IDs of jobs that must be delivered first. If one of them is dead-lettered or cancelled, this job is
     /// dead-lettered too.
     public var after: [String] = []
@@ -70,6 +77,7 @@ extension Job {
     ]
     private static let headersMax = 32
     private static let headerBytesMax = 8 << 10
+    static let catchUpDefault: Duration = .seconds(3_600)
     package static let afterMax = 100
     private static let timeoutMax: Duration = .seconds(600)
 
@@ -109,10 +117,21 @@ extension Job {
         try require((0...10).contains(redirects), "redirects must be from 0 to 10, got \(redirects)")
         try require(after.count <= Self.afterMax, "a job can depend on at most \(Self.afterMax) others")
         try require(until == nil || isRecurring, "only a recurring job can have an end time")
+        try require(from == nil || isRecurring, "only a recurring job can have a start time; use 'at'")
+        try require(overlap == .allow || isRecurring, "only a recurring job can have an overlap policy")
+        try require(catchUp == Self.catchUpDefault || isRecurring, "only a recurring job can have a catch-up window")
+        try Self.check(from: from, catchUp: catchUp)
         try require(after.isEmpty || !isRecurring, "a recurring job cannot depend on other jobs")
         if case .after(let delay) = time {
             try require(delay >= .zero && delay <= DurationText.ageLimit, "delay must not exceed ten years")
         }
+    }
+
+    static func check(from: WallTime?, catchUp: Duration?) throws {
+        guard from?.nanoseconds ?? 0 >= 0 else { throw WorkflowError(.invalidInput, "from must not be before 1970") }
+        guard let catchUp, catchUp.components.attoseconds != 0 || catchUp < .zero || catchUp > .seconds(366 * 86_400)
+        else { return }
+        throw WorkflowError(.invalidInput, "the catch-up window must be a whole number of seconds, up to a year")
     }
 
     package var isRecurring: Bool {

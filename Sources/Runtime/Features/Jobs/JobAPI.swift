@@ -1,15 +1,19 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 package import FlotillaValues
+
+/// How many jobs were retried, where to continue, and the clusters that did not respond.
+package typealias RetriedJobs = (count: Int, next: String?, unavailable: [String])
 
 package protocol JobOperations: Sendable {
     /// - Returns: the job, and whether this call created it.
     func createJob(_ job: Job, id: String?, trace: TraceContext?) async throws -> (job: JobDescription, isNew: Bool)
     func job(_ id: String) async throws -> JobDescription
-    /// - Parameter isRecurring: those that are due again and again, of which the filter says nothing.
     func jobs(_ filter: JobFilter, isRecurring: Bool, after: String?, limit: Int) async throws -> JobPage
     func changeJob(_ id: String, _ action: JobAction, reason: String) async throws -> JobDescription
-    func retryJobs(_ filter: JobFilter, after: String?, limit: Int) async throws -> (count: Int, next: String?)
+    func retryJobs(_ filter: JobFilter, after: String?, limit: Int) async throws -> RetriedJobs
+    func updateJob(_ id: String, _ update: JobUpdate, redelivers: Bool) async throws -> JobDescription
     func deleteJob(_ id: String) async throws
 }
 
@@ -36,16 +40,16 @@ enum JobRoutes {
         Route(
             "GET /v1/jobs", .reader, "listJobs", "Lists jobs, or recurring jobs with recurring=1.",
             shard: .all(isPaged: true), query: filter + ["recurring?": .bit, "limit?": .count(HTTPAPI.listLimitMax)],
-            returns: ["jobs": .list(description), "next": .orNull(.text)]
+            returns: ["jobs": .list(description), "next": .orNull(.text), "unavailable?": .list(.text)]
         ) { call in
             let page = try await call.node.jobOperations.jobs(
                 filter(of: call.request), isRecurring: call.request.flag("recurring"),
                 after: call.request.text("after"),
                 limit: call.limit)
             return .json(
-                .object([
-                    "jobs": .array(page.jobs.map(JobJSON.value)), "next": page.next.map(JSONValue.string) ?? .null,
-                ]))
+                JSONValue.object(
+                    ["jobs": .array(page.jobs.map(JobJSON.value)), "next": page.next.map(JSONValue.string) ?? .null],
+                    unavailable: page.unavailable))
         },
         Route(
             "POST /v1/jobs", .writer, "createJob",
@@ -63,15 +67,18 @@ enum JobRoutes {
         Route(
             "POST /v1/jobs/retry", .operator, "retryJobs",
             "Retries up to 1,000 dead-lettered jobs. Pass 'next' as 'after' to continue.", shard: .all(isPaged: true),
-            query: filter, returns: ["retried": .whole, "next": .orNull(.text)]
+            query: filter, returns: ["retried": .whole, "next": .orNull(.text), "unavailable?": .list(.text)]
         ) { call in
             let filter = try filter(of: call.request)
             guard filter.status == nil || filter.status == .dead else {
                 throw Problem.badRequest("only dead-lettered jobs can be retried; omit status")
             }
-            let (count, next) = try await call.node.jobOperations.retryJobs(
+            let (count, next, unavailable) = try await call.node.jobOperations.retryJobs(
                 filter, after: call.request.text("after"), limit: retryLimit)
-            return .json(.object(["retried": .integer(Int64(count)), "next": next.map(JSONValue.string) ?? .null]))
+            return .json(
+                JSONValue.object(
+                    ["retried": .integer(Int64(count)), "next": next.map(JSONValue.string) ?? .null],
+                    unavailable: unavailable))
         },
         Route(
             "GET /v1/jobs/{id}", .reader, "describeJob", "Returns a job and its attempts.", shard: .name,
@@ -79,6 +86,15 @@ enum JobRoutes {
         ) {
             .json(JobJSON.value(try await $0.node.jobOperations.job($0[0])))
         },
+        Route(
+            "PATCH /v1/jobs/{id}", .operator, "updateJob", "Changes the given fields of a job.", shard: .name,
+            body: JobJSON.updateSchema, traits: .needsBody, returns: description
+        ) { try await update($0, redelivers: false) },
+        Route(
+            "POST /v1/jobs/{id}/redeliver", .operator, "redeliverJob",
+            "Sends a delivered or dead-lettered job again, after changing the given fields.", shard: .name,
+            body: JobJSON.requestSchema, returns: description
+        ) { try await update($0, redelivers: true) },
         Route("DELETE /v1/jobs/{id}", .writer, "deleteJob", "Cancels and deletes a job.", shard: .name) { call in
             try await call.node.jobOperations.deleteJob(call[0])
             return .done
@@ -102,12 +118,18 @@ enum JobRoutes {
         Route(
             "POST /v1/jobs/{id}/\(action)", action == .cancel ? .writer : .operator, "\(action)Job",
             summary(of: action),
-            shard: .name, body: ["reason?": .text], returns: description
+            shard: .name, body: action == .trigger ? [:] : ["reason?": .text], returns: description
         ) { call in
             let job = try await call.node.jobOperations.changeJob(
                 call[0], action, reason: call.body.string("reason") ?? "")
             return .json(JobJSON.value(job))
         }
+    }
+
+    private static func update(_ call: Call, redelivers: Bool) async throws -> HTTPResponse {
+        let update = try JobJSON.update(call.body)
+        return .json(
+            JobJSON.value(try await call.node.jobOperations.updateJob(call[0], update, redelivers: redelivers)))
     }
 
     private static func summary(of action: JobAction) -> String {
@@ -116,6 +138,7 @@ enum JobRoutes {
         case .pause: "Pauses a job."
         case .resume: "Resumes a paused job."
         case .retry: "Retries a dead-lettered job."
+        case .trigger: "Creates an occurrence of a recurring job now."
         }
     }
 
@@ -135,7 +158,8 @@ enum JobRoutes {
             ]),
             "nextAttemptAt?": .moment, "problem?": .text, "text?": .text, "base64?": .text, "next?": .list(.moment),
             "recent?": .list(.text), "made?": .whole, "until?": .moment, "cron?": .text, "timeZone?": .text,
-            "every?": .duration,
+            "every?": .duration, "from?": .moment, "overlap?": JobJSON.overlap, "catchUp?": .duration,
+            "skipped?": .whole, "queued?": .whole, "reason?": .text,
         ])
 
     private static func filter(of request: HTTPRequest) throws -> JobFilter {
@@ -153,29 +177,39 @@ enum JobRoutes {
     private static func create(_ call: Call) async throws -> HTTPResponse {
         let body = call.body
         guard let batch = body.documents["jobs"] else {
-            let (job, isNew) = try await create(body, call)
+            let raw = body.documents["body"] == nil ? nil : RawJSON(call.request.body)
+            let (job, isNew) = try await create(body, raw, call)
             return .json(JobJSON.value(job), status: isNew ? 201 : 200).located("/v1/jobs", job.id)
         }
         guard body.documents.count(where: { $0.value != .null }) == 1 else {
             throw Problem.badRequest("a batch must have no member other than jobs")
         }
-        let documents = batch.elements
+        let documents =
+            batch.bytes.first == UInt8(ascii: "[") ? RawJSON(call.request.body)?["jobs"]?.elements ?? [] : []
         guard (1...batchMax).contains(documents.count) else {
             throw Problem.badRequest("jobs must be a list of 1 to \(batchMax) jobs")
         }
         return .json(.object(["jobs": .array(await create(documents, call))]))
     }
 
-    private static func create(_ body: JSONObject, _ call: Call) async throws -> (job: JobDescription, isNew: Bool) {
-        try await call.node.jobOperations.createJob(JobJSON.job(body), id: body.string("id"), trace: call.request.trace)
+    private static func create(_ body: JSONObject, _ raw: RawJSON?, _ call: Call) async throws -> (
+        job: JobDescription, isNew: Bool
+    ) {
+        try await call.node.jobOperations.createJob(
+            JobJSON.job(body, raw: raw), id: body.string("id"), trace: call.request.trace)
     }
 
-    /// One answer for each, in their order. A job that comes after others is created when those before it are.
-    private static func create(_ documents: [JSONText], _ call: Call) async -> [JSONValue] {
+    /// One answer for each, in their order. A job that comes after others, or that repeats an ID, is created
+    /// when those before it are.
+    private static func create(_ documents: [RawJSON], _ call: Call) async -> [JSONValue] {
         var answers: [JSONValue] = []
         while answers.count < documents.count {
             var portion = documents[answers.count...].prefix(breadth)
-            let waiting = portion.dropFirst().firstIndex { $0.members["after"] != nil }
+            var ids: Set<ArraySlice<UInt8>> = []
+            let waiting = portion.indices.first { index in
+                let isRepeated = portion[index]["id"].map { !ids.insert($0.bytes).inserted } ?? false
+                return index > portion.startIndex && (isRepeated || portion[index]["after"] != nil)
+            }
             if let waiting { portion = portion[..<waiting] }
             answers += await withTaskGroup(of: (Int, JSONValue).self) { group in
                 for (index, document) in zip(portion.indices, portion) {
@@ -189,10 +223,11 @@ enum JobRoutes {
         return answers
     }
 
-    private static func answer(_ document: JSONText, _ call: Call) async -> JSONValue {
+    private static func answer(_ document: RawJSON, _ call: Call) async -> JSONValue {
         do {
-            let request = HTTPRequest(method: "POST", path: "/v1/jobs", segments: [], query: [], body: document.bytes)
-            let (job, isNew) = try await create(request.object(members), call)
+            let request = HTTPRequest(
+                method: "POST", path: "/v1/jobs", segments: [], query: [], body: Array(document.bytes))
+            let (job, isNew) = try await create(request.object(members), document, call)
             return .object(["status": .integer(isNew ? 201 : 200), "id": .string(job.id)])
         } catch {
             let problem = Problem(describing: error)

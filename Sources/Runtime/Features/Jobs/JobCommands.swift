@@ -1,96 +1,16 @@
 package import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 package import FlotillaValues
 
 /// `flotilla job`: HTTP requests that are sent at certain times until they are answered.
 package enum JobCommands {
     package static let all =
-        [create, list, describe, retry, delete, destinations]
+        [create, list, describe, update, retry, redeliver, trigger, delete, destinations]
         + [
             ("cancel", "Cancels a job that has not been delivered."), ("pause", "Pauses a job until it is resumed."),
             ("resume", "Resumes a paused job."),
         ].map(change)
-
-    private static let create = Subcommand(
-        description: CommandDescription(
-            "flotilla job create",
-            summary: "Schedules a one-time or recurring HTTP request, with retries.",
-            options: [
-                .value("url", "URL", "the URL to call (required)"),
-                .value("id", "ID", "job ID, which makes the creation idempotent (default: generated)"),
-                .value("method", "METHOD", "HTTP method (default: POST)").under("Request"),
-                .value("body", "TEXT|@FILE|-", "request body, sent unchanged, except that JSON is converted to UTF-8")
-                    .under("Request"),
-                .value(
-                    "headers", "JSON|@FILE|-",
-                    "request headers as an object of strings; their values are never shown again"
-                ).under("Request"),
-                .value(
-                    "secrets", "WHSEC,...|@FILE", "Standard Webhooks signing secret, or two during a rotation"
-                ).under("Request"),
-                .value("at", "TIME", "due time, such as 2026-12-24T18:00:00+01:00 (default: now)").under("Timing"),
-                .value("delay", "DURATION", "instead of --at: delay from now, such as 90s or 12h").under("Timing"),
-                .value(
-                    "cron", "EXPRESSION",
-                    "recur by a cron expression (minute hour day month weekday), such as '0 9 * * mon-fri'"
-                ).under("Timing"),
-                .value("time-zone", "NAME", "time zone of --cron, such as Europe/Berlin (default: UTC)").under("Timing")
-                    .alias("timezone"),
-                .value("every", "DURATION", "instead of --cron: recur at this interval").under("Timing"),
-                .value("until", "TIME", "with --cron or --every: stop recurring after this time").under("Timing"),
-                .value("after", "ID,...", "wait until these jobs are delivered").under("Timing"),
-                .value("priority", "0-3", "delivery priority when there is a backlog (default: 1)").under("Delivery"),
-                .value("tenant", "NAME", "tenant; a backlog is delivered round-robin across tenants").under("Delivery"),
-                .value("attempts", "N", "maximum number of attempts (default: 12, over about a day)").under("Delivery"),
-                .value("timeout", "DURATION", "timeout of each request (default: 30s)").under("Delivery"),
-                .value("redirects", "N", "maximum number of redirects to follow (default: 0)").under("Delivery"),
-                SharedOptions.attributes("search attributes"), APIClient.option, SharedOptions.json,
-            ])
-    ) { options in
-        guard let url = options.string("url") else { throw options.fail("--url is missing") }
-        var body: [String: JSONValue] = ["url": .string(url)]
-        for (option, member) in [
-            ("id", "id"), ("method", "method"), ("at", "at"), ("delay", "delay"), ("cron", "cron"),
-            ("time-zone", "timeZone"), ("every", "every"), ("until", "until"), ("tenant", "tenant"),
-            ("timeout", "timeout"),
-        ] {
-            body[member] = options.string(option).map(JSONValue.string)
-        }
-        body["priority"] = try options.number("priority", in: 0...3).map { (number: Int64) in .integer(number) }
-        body["attempts"] = try options.number("attempts", in: 1...100).map { (number: Int64) in .integer(number) }
-        body["redirects"] = try options.number("redirects", in: 0...10).map { (number: Int64) in .integer(number) }
-        body["after"] = options.string("after").map { .array($0.split(separator: ",").map { .string(String($0)) }) }
-        let attributes = try SharedOptions.attributes(options).map { ($0.name, JSONValue.string($0.value)) }
-        if !attributes.isEmpty { body["attributes"] = .object(Dictionary(attributes) { $1 }) }
-        try addContent(options, to: &body)
-        let answer = try APIClient(options).send("POST", "/v1/jobs", body: JSONText(.object(body)))
-        show(try APIClient.parse(answer.body), options)
-    }
-
-    /// What may be long, or a secret: the process's arguments show none of it from here on.
-    private static func addContent(_ options: ParsedOptions, to body: inout [String: JSONValue]) throws {
-        for name in ["headers", "secrets"] {
-            if let text = options.string(name), !text.hasPrefix("@") { ProcessArguments.hide(text) }
-        }
-        if options.has("headers") { body["headers"] = try SharedOptions.value(options, "headers") }
-        if let text = options.string("secrets") {
-            let secrets = text.hasPrefix("@") ? try InputFile.readText(String(text.dropFirst())) : Array(text.utf8)
-            let words = String(decoding: secrets, as: UTF8.self).split { $0 == "," || $0.isWhitespace }
-            body["secrets"] = .array(words.map { .string(String($0)) })
-        }
-        guard let text = options.string("body") else { return }
-        var bytes =
-            text == "-"
-            ? try InputFile.read("/dev/stdin")
-            : text.hasPrefix("@") ? try InputFile.read(String(text.dropFirst())) : Array(text.utf8)
-        // JSON travels as UTF-8 without a byte-order mark (RFC 8259, 8.1), however an editor has saved it.
-        if let text = InputFile.text(of: bytes), text != bytes, (try? JSONText(parsing: text)) != nil { bytes = text }
-        if let text = String(validating: bytes, as: UTF8.self) {
-            body["text"] = .string(text)
-        } else {
-            body["base64"] = .string(Base64Text.encode(bytes))
-        }
-    }
 
     private static let filter: [CommandDescription.Option] = [
         .value("destination", "URL", "only jobs for this scheme, host and port, such as https://shop.example"),
@@ -100,10 +20,12 @@ package enum JobCommands {
     ]
 
     private static func query(_ options: ParsedOptions) throws -> [(String, String?)] {
-        [
+        let attributes = try SharedOptions.attributes(options).map { ("attribute", "\($0.name)=\($0.value)") }
+        guard !attributes.isEmpty || !options.has("attributes") else { throw options.fail("--attributes is empty") }
+        return [
             ("destination", options.string("destination")), ("madeBy", options.string("made-by")),
             ("tenant", options.string("tenant")), ("after", options.string("after")),
-        ] + (try SharedOptions.attributes(options).map { ("attribute", "\($0.name)=\($0.value)") })
+        ] + attributes
     }
 
     private static let list = Subcommand(
@@ -123,8 +45,8 @@ package enum JobCommands {
             ("recurring", options.has("recurring") ? "1" : nil),
         ]
         let value = try APIClient(options).get("/v1/jobs", query: try query(options) + more)
-        guard !options.has("json") else { return Terminal.writeJSON(value) }
-        Terminal.write(table(value))
+        if options.has("json") { Terminal.writeJSON(value) } else { Terminal.write(table(value)) }
+        try CommandError.requireComplete(value.unavailableParts)
     }
 
     private static let describe = Subcommand(
@@ -148,18 +70,33 @@ package enum JobCommands {
         }
         let client = APIClient(options)
         guard options.has("all") else {
+            guard try query(options).allSatisfy({ $0.1 == nil }) else { throw options.fail("a filter requires --all") }
             return show(try APIClient.parse(try client.send("POST", path(options) + "/retry").body), options)
         }
         var count: Int64 = 0
         var after: String?
+        var unavailable: Set<String> = []
         repeat {
             let query = try query(options).filter { $0.0 != "after" } + [("after", after)]
             let answer = try APIClient.parse(try client.send("POST", "/v1/jobs/retry", query: query).body)
             if case .integer(let retried)? = answer["retried"] { count += retried }
+            unavailable.formUnion(answer.unavailableParts)
             after = answer["next"]?.text
         } while after != nil
-        if options.has("json") { return Terminal.writeJSON(JSONValue.object(["retried": .integer(count)])) }
-        Terminal.writeLine("Retrying \(count) jobs.")
+        if options.has("json") {
+            Terminal.writeJSON(JSONValue.object(["retried": .integer(count)], unavailable: unavailable.sorted()))
+        } else {
+            Terminal.writeLine("Retrying \(count) jobs.")
+        }
+        try CommandError.requireComplete(unavailable.sorted())
+    }
+
+    private static let trigger = Subcommand(
+        description: CommandDescription(
+            "flotilla job trigger", summary: "Creates an occurrence of a recurring job now.", arguments: ["ID"],
+            options: [APIClient.option, SharedOptions.json])
+    ) { options in
+        show(try APIClient.parse(try APIClient(options).send("POST", path(options) + "/trigger").body), options)
     }
 
     private static let delete = Subcommand(
@@ -192,7 +129,11 @@ package enum JobCommands {
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/job-destinations")
-        guard !options.has("json") else { return Terminal.writeJSON(value) }
+        if options.has("json") { Terminal.writeJSON(value) } else { Terminal.write(table(ofDestinations: value)) }
+        try CommandError.requireComplete(value.unavailableParts)
+    }
+
+    private static func table(ofDestinations value: JSONValue) -> String {
         var table = TextTable(["DESTINATION", "STATE", "FAILURES", "RUNNING", "WAITING"], rightAligned: [2, 3, 4])
         for destination in value["destinations"]?.elements ?? [] {
             let isDown = destination["down"] == .bool(true)
@@ -203,16 +144,16 @@ package enum JobCommands {
                 destination["waiting"]?.cell ?? "",
             ])
         }
-        Terminal.write(table.text)
+        return table.text
     }
 
     // MARK: Parts
 
-    private static func path(_ options: ParsedOptions) -> String {
+    static func path(_ options: ParsedOptions) -> String {
         "/v1/jobs/" + PercentEncoding.encode(options.arguments[0])
     }
 
-    private static func show(_ job: JSONValue, _ options: ParsedOptions) {
+    static func show(_ job: JSONValue, _ options: ParsedOptions) {
         if options.has("json") { Terminal.writeJSON(job) } else { Terminal.write(text(of: job)) }
     }
 
@@ -228,8 +169,10 @@ package enum JobCommands {
         var facts = TextTable(["", ""])
         for (label, name) in [
             ("id", "id"), ("status", "status"), ("url", "url"), ("cron", "cron"), ("time zone", "timeZone"),
-            ("every", "every"), ("until", "until"), ("due", "due"), ("created", "createdAt"), ("ended", "finishedAt"),
-            ("next attempt", "nextAttemptAt"), ("problem", "problem"), ("made", "made"),
+            ("every", "every"), ("from", "from"), ("until", "until"), ("overlap", "overlap"), ("catch-up", "catchUp"),
+            ("due", "due"), ("created", "createdAt"), ("ended", "finishedAt"),
+            ("next attempt", "nextAttemptAt"), ("problem", "problem"), ("reason", "reason"), ("made", "made"),
+            ("skipped", "skipped"), ("queued", "queued"),
         ] where job[name] != nil {
             facts.add([label, job[name]?.cell ?? ""])
         }

@@ -15,12 +15,14 @@ extension JobOrder {
     /// - Parameters:
     ///   - body: what `sentBody` gives.
     ///   - key: the same for each attempt, whichever node makes it.
+    ///   - attempt: counts all requests of the job, from 1.
     package func request(
-        _ body: [UInt8], key: String, secrets: JobSecrets, at time: WallTime, trace: TraceContext?
+        _ body: [UInt8], key: String, secrets: JobSecrets, attempt: Int, due: Int64, at time: WallTime,
+        trace: TraceContext?
     ) -> OutgoingRequest {
         var request = OutgoingRequest(url)
         request.method = method ?? "POST"
-        request.body = body
+        (request.body, request.needsBody) = (body, false)
         request.timeout = timeout.map { .milliseconds($0) } ?? .seconds(30)
         request.connectTimeout = min(request.connectTimeout, request.timeout)
         request.redirects = redirects ?? 0
@@ -32,13 +34,15 @@ extension JobOrder {
             request.headers.append((name: name, value: value))
         }
         if !body.isEmpty {
-            let isJSON = (try? JSONText(parsing: body)) != nil
+            let isJSON = bytes == nil && RawJSON(body) != nil
             add(
                 "Content-Type",
                 isJSON ? "application/json" : bytes == nil ? "text/plain; charset=utf-8" : "application/octet-stream")
         }
         add("User-Agent", "Flotilla/\(FlotillaVersion.current)")
         add("Idempotency-Key", key)
+        add("Flotilla-Attempt", "\(attempt)")
+        add("Flotilla-Due", WallTime(nanoseconds: due).rfc3339)
         if let trace {
             add("traceparent", trace.traceparent)
             if !trace.tracestate.isEmpty { add("tracestate", trace.tracestate) }
@@ -75,12 +79,26 @@ struct JobDelivery {
         }
         let delivery = DeliveryGate.Delivery(
             destination: (try? JobAddress(order.url))?.destination ?? order.url, priority: order.priority ?? 1,
-            tenant: order.tenant ?? "", due: due)
+            tenant: order.tenant ?? "", due: due, failures: log.tried)
         // The run's id: a job of this id that comes later is another one.
         let key = "job_\(context.runID)"
         let body = order.sentBody(id: JobID.owner(id), due: due)
-        let exchange = try await deliver(delivery) {
-            order.request(body, key: key, secrets: secrets, at: desk.loop.wallNow, trace: step.trace)
+        let number = log.left + log.attempts.count + 1
+        let exchange: DeliveryDesk.Exchange?
+        var sentAt: WallTime?
+        do {
+            exchange = try await deliver(delivery) {
+                let now = desk.loop.wallNow
+                sentAt = now
+                return order.request(
+                    body, key: key, secrets: secrets, attempt: number, due: due, at: now, trace: step.trace)
+            }
+        } catch {
+            guard let sentAt else { throw error }
+            log.addInterrupted(from: sentAt, to: desk.loop.wallNow, node: desk.node)
+            // The step is ending, so nobody could act on an error.
+            try? step.noteLastProgress(log)
+            throw error
         }
         guard let exchange else { throw try putOff(log, delivery.destination, step) }
         // Neither a job that was retried by hand nor one that waited for others is late.

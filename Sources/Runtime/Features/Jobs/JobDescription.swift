@@ -9,7 +9,7 @@ public enum JobStatus: String, Codable, Sendable, CaseIterable {
     case open
     /// The job sends no requests until it is resumed.
     case paused
-    /// The receiver responded with a 2xx status.
+    /// The receiver responded with a 2xx status. A recurring job has ended, and none of its occurrences is dead.
     case delivered
     /// The job is dead-lettered: it has no attempts left, or its failure is not retryable. You can retry it manually.
     case dead
@@ -29,6 +29,13 @@ public struct JobDescription: Hashable, Sendable {
         public var recent: [String]
         /// The number of occurrences so far, or nil if the recurring job was cancelled.
         public var made: Int?
+        /// The number of occurrences that the overlap policy or the catch-up window has skipped, or nil if the recurring
+        /// job was cancelled.
+        public var skipped: Int?
+        /// The number of occurrences that wait for the previous one.
+        public var queued = 0
+        /// The start of the schedule, if it was given.
+        public var from: Int64?
     }
 
     /// The job's ID.
@@ -58,6 +65,8 @@ public struct JobDescription: Hashable, Sendable {
     public var nextAttemptAt: Int64?
     /// The reason why the last attempt failed, or what the job is waiting for.
     public var problem: String?
+    /// The reason that was given for cancelling or pausing the job.
+    public var reason: String?
     /// The request body.
     public var body: [UInt8] = []
     /// The recurrence, or nil for a one-time job.
@@ -70,6 +79,8 @@ public struct JobPage: Hashable, Sendable {
     public var jobs: [JobDescription]
     /// The cursor for the next page, or nil on the last page.
     public var next: String?
+    /// The clusters that did not respond. Their jobs are missing from the page.
+    public var unavailable: [String] = []
 }
 
 /// A filter for job lists. A job must match all conditions.
@@ -92,6 +103,20 @@ public struct JobFilter: Hashable, Sendable {
         self.attributes = attributes
     }
 
+    init(madeBy: String) { self.madeBy = madeBy }
+
+    /// With the destination as jobs are indexed by it.
+    /// - Throws: `WorkflowError` with `invalidInput` if it is more or less than a scheme, host and port.
+    func normalized() throws -> JobFilter {
+        guard let destination else { return self }
+        var filter = self
+        filter.destination = try JobAttribute.destination(of: destination)
+        guard destination.split(separator: "/").count == 2, !destination.contains(where: "?#".contains) else {
+            throw WorkflowError(.invalidInput, "a destination has no path; use \(filter.destination ?? "")")
+        }
+        return filter
+    }
+
     package var runs: WorkflowFilter {
         var filter = WorkflowFilter(status: status?.run, type: JobWorkflow.typeName, attributes: attributes)
         filter.attributes[JobAttribute.destination] = destination
@@ -111,6 +136,10 @@ package enum JobAttribute {
     package static let recurs = "job.recurs"
     package static let yes = "yes"
     package static let prefix = "job."
+
+    static func destination(of url: String) throws -> String {
+        try JobAddress(url).destination.cut(WorkflowLimits.attributeValueBytesMax - 10)
+    }
 }
 
 extension JobStatus {
@@ -153,8 +182,9 @@ extension JobDescription {
     /// All that is recorded.
     package init(_ run: WorkflowDescription) throws {
         self.init(run.info)
-        let order = try JSONCoding.decode(JobOrder.self, from: run.input)
+        let order = try run.jobOrder
         (url, method, body) = (order.url, order.method ?? "POST", order.body)
+        reason = run.info.reason.flatMap { $0.isEmpty ? nil : $0 }
         let value =
             run.steps.first { $0.name == JobWorkflow.step }?.value
             ?? run.progress.first { $0.name == JobWorkflow.step }?.value
@@ -170,7 +200,9 @@ extension JobDescription {
         self.init(
             id: id, status: run.status.isFinished ? .cancelled : known.isPaused ? .paused : .open, url: order.url,
             due: run.status.isFinished ? nil : known.next.first, createdAt: run.startedAt, finishedAt: run.finishedAt)
-        if status == .open, known.next.isEmpty { status = .delivered }
+        // Later executions keep the run ID, which has the time of the creation.
+        if run.execution > 1 { createdAt = Int64(run.runID.high >> 16) * 1_000_000 }
+        reason = (run.status.isFinished ? run.reason : known.note).flatMap { $0.isEmpty ? nil : $0 }
         attributes = known.schedule.attributes.filter { !$0.key.hasPrefix(JobAttribute.prefix) }
         tenant = order.tenant ?? ""
         (method, body) = (order.method ?? "POST", order.body)
@@ -178,6 +210,7 @@ extension JobDescription {
         recurrence = Recurrence(
             schedule: known.schedule, next: run.status.isFinished ? [] : known.next,
             recent: known.recent.map { JobID.job($0.workflowID) ?? $0.workflowID },
-            made: run.status.isFinished ? nil : known.fired)
+            made: run.status.isFinished ? nil : known.fired, skipped: run.status.isFinished ? nil : known.skipped,
+            queued: run.status.isFinished ? 0 : known.queued, from: order.from)
     }
 }

@@ -11,16 +11,54 @@ package enum JobJSON {
         "text?": .text, "base64?": .text, "at?": .moment, "delay?": .duration, "cron?": .text, "timeZone?": .text,
         "every?": .duration, "until?": .moment, "after?": .list(.text), "priority?": .whole, "tenant?": .text,
         "attempts?": .whole, "timeout?": .duration, "redirects?": .whole, "attributes?": .map(.text),
+        "from?": .moment, "overlap?": overlap, "catchUp?": .duration,
     ]
 
-    package static func job(_ body: JSONObject) throws -> Job {
+    static let overlap = Schema.choice(ScheduleOverlap.allCases.map(\.rawValue))
+
+    /// What a redelivery can change.
+    static let requestSchema: [String: Schema] = [
+        "url?": .text, "headers?": .map(.text), "removeHeaders?": .list(.text), "secrets?": .list(.text),
+        "priority?": .whole, "attempts?": .whole, "timeout?": .duration, "redirects?": .whole, "at?": .moment,
+        "delay?": .duration,
+    ]
+
+    /// `until` is a time, or "never".
+    static let updateSchema: [String: Schema] =
+        requestSchema + [
+            "cron?": .text, "timeZone?": .text, "every?": .duration, "from?": .moment, "until?": .text,
+            "overlap?": overlap, "catchUp?": .duration,
+        ]
+
+    static func update(_ body: JSONObject) throws -> JobUpdate {
+        var update = JobUpdate()
+        (update.url, update.secrets) = (try body.string("url"), try body.list("secrets"))
+        (update.headers, update.removeHeaders) = (
+            try body.texts("headers") ?? [:], try body.list("removeHeaders") ?? []
+        )
+        (update.priority, update.attempts) = (try body.whole("priority"), try body.whole("attempts"))
+        (update.timeout, update.redirects) = (try body.duration("timeout"), try body.whole("redirects"))
+        (update.at, update.delay) = (try body.moment(orNil: "at"), try body.duration("delay"))
+        (update.cron, update.timeZone) = (try body.string("cron"), try body.string("timeZone"))
+        (update.everySeconds, update.from) = (try interval(body), try body.moment(orNil: "from"))
+        update.removesUntil = body["until"] == "never"
+        if !update.removesUntil { update.until = try body.moment(orNil: "until") }
+        (update.overlap, update.catchUp) = (try ScheduleJSON.overlap(body), try body.duration("catchUp"))
+        return update
+    }
+
+    /// - Parameter raw: the same object as it was written.
+    static func job(_ body: JSONObject, raw: RawJSON?) throws -> Job {
         guard let url = try body.string("url") else { throw Problem.badRequest("url is missing") }
         var job = Job(url)
         job.method = try body.string("method")?.uppercased() ?? job.method
-        job.body = try content(body)
+        job.body = try content(body, raw)
         job.headers = try body.texts("headers") ?? [:]
         job.secrets = try body.list("secrets") ?? []
         job.time = try time(body)
+        job.from = try body.moment(orNil: "from")
+        job.overlap = try ScheduleJSON.overlap(body) ?? job.overlap
+        job.catchUp = try body.duration("catchUp") ?? job.catchUp
         job.until = try body.moment(orNil: "until")
         job.after = try body.list("after") ?? []
         job.priority = try body.whole("priority") ?? job.priority
@@ -33,12 +71,12 @@ package enum JobJSON {
     }
 
     /// What is sent: a document as JSON, a text as it is, or bytes.
-    private static func content(_ body: JSONObject) throws -> [UInt8] {
+    private static func content(_ body: JSONObject, _ raw: RawJSON?) throws -> [UInt8] {
         let given = body.given(of: "body", "text", "base64")
         guard given.count < 2 else {
             throw Problem.badRequest("\(given.joined(separator: " and ")) are mutually exclusive: a job has one body")
         }
-        if given == ["body"] { return body.document("body").bytes }
+        if given == ["body"] { return raw?["body"].map { Array($0.bytes) } ?? body.document("body").bytes }
         if let text = try body.string("text") { return Array(text.utf8) }
         guard let text = try body.string("base64") else { return [] }
         guard let bytes = Base64Text.decode(text) else { throw Problem.badRequest("base64 is not valid base64") }
@@ -57,11 +95,15 @@ package enum JobJSON {
         if let at = try body.moment(orNil: "at") { return .at(at) }
         if let delay = try body.duration("delay") { return .after(delay) }
         if let cron = try body.string("cron") { return .cron(cron, timeZone: try body.string("timeZone") ?? "UTC") }
-        guard let every = try body.duration("every") else { return .now }
+        return try interval(body).map { .every(seconds: $0) } ?? .now
+    }
+
+    private static func interval(_ body: JSONObject) throws -> Int? {
+        guard let every = try body.duration("every") else { return nil }
         guard every.components.attoseconds == 0 else {
             throw Problem.badRequest("every must be a whole number of seconds")
         }
-        return .every(seconds: Int(every.components.seconds))
+        return Int(every.components.seconds)
     }
 
     package static func status(_ name: String) throws -> JobStatus {
@@ -88,6 +130,7 @@ package enum JobJSON {
         object["attempts"] = .array(job.attempts.map(value))
         object["nextAttemptAt"] = job.nextAttemptAt.map(JSONValue.time)
         object["problem"] = job.problem.map(JSONValue.string)
+        object["reason"] = job.reason.map(JSONValue.string)
         if !job.body.isEmpty {
             if let text = String(validating: job.body, as: UTF8.self) {
                 object["text"] = .string(text)
@@ -105,6 +148,11 @@ package enum JobJSON {
             "recent": .array(recurrence.recent.map(JSONValue.string)),
         ]
         object["made"] = recurrence.made.map { .integer(Int64($0)) }
+        object["skipped"] = recurrence.skipped.map { .integer(Int64($0)) }
+        if recurrence.queued > 0 { object["queued"] = .integer(Int64(recurrence.queued)) }
+        object["overlap"] = .string(recurrence.schedule.overlap.rawValue)
+        object["catchUp"] = .string(DurationText.text(.seconds(recurrence.schedule.catchUpSeconds)))
+        object["from"] = recurrence.from.map(JSONValue.time)
         object["until"] = recurrence.schedule.until.map(JSONValue.time)
         if let cron = recurrence.schedule.cron {
             object["cron"] = .string(cron)

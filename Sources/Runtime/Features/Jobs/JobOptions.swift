@@ -17,6 +17,10 @@ extension JobSettings: FeatureSetting {
         .value(
             "jobs-allow", "NETWORK,...",
             "private networks that jobs may call, such as 10.0.0.0/8 (default: only public addresses)"),
+        .value("jobs-ca-file", "FILE", "PEM certificate authorities that jobs trust in addition to the system's"),
+        .value("jobs-proxy", "URL", "egress proxy for jobs, such as http://proxy.example:3128 (default: none)"),
+        .flag("jobs-proxy-resolves", "give the proxy host names; it must then block private addresses itself"),
+        .value("jobs-no-proxy", "DOMAIN|NETWORK,...", "receivers that jobs reach without the proxy"),
         .value("jobs-by", "members|leader", "which nodes of a cluster send its jobs (default: members)"),
         .value("max-jobs", "N", "reject new jobs while this many are unfinished (default: 1000000)"),
     ].under("Webhook jobs")
@@ -46,5 +50,12 @@ extension JobSettings: FeatureSetting {
         } catch {
             throw options.fail("--jobs-allow: \(error.message)")
         }
+        authoritiesFile = options.string("jobs-ca-file") ?? authoritiesFile
+        if let problem = authoritiesProblem { throw options.fail("--jobs-ca-file: \(problem)") }
+        proxy = options.string("jobs-proxy") ?? proxy
+        if let proxy, proxy.contains("@") { ProcessArguments.hide(proxy) }
+        proxyResolvesNames = proxyResolvesNames || options.has("jobs-proxy-resolves")
+        proxyBypass = options.string("jobs-no-proxy")?.split(separator: ",").map(String.init) ?? proxyBypass
+        if let problem = proxyProblem { throw options.fail("--jobs-proxy: \(problem)") }
     }
 }

@@ -17,6 +17,8 @@ package struct JobOrder: Codable, Hashable, Sendable {
     package var at: Int64?
     /// In nanoseconds, behind the start.
     package var delay: Int64?
+    /// The start of a recurring job, in nanoseconds since 1970.
+    package var from: Int64?
     package var after: [String]?
     package var priority: Int?
     package var tenant: String?
@@ -43,6 +45,7 @@ package struct JobOrder: Codable, Hashable, Sendable {
         headers = open.isEmpty ? nil : open
         if case .at(let time) = job.time { at = time.nanoseconds }
         if case .after(let duration) = job.time { delay = duration.clampedNanoseconds }
+        from = job.from?.nanoseconds
         after = job.after.isEmpty ? nil : job.after
         priority = job.priority == 1 ? nil : job.priority
         tenant = job.tenant.isEmpty ? nil : job.tenant
@@ -70,11 +73,12 @@ package struct JobOrder: Codable, Hashable, Sendable {
     ///   - due: in nanoseconds since 1970. Each attempt sends the same.
     package func sentBody(id: String, due: Int64) -> [UInt8] {
         guard let envelope else { return body }
-        var members: [String: JSONText] = [
+        let members: [String: JSONText] = [
             "job_id": .string(id), "type": .string(envelope.rawValue), "timestamp": .integer(due / 1_000_000_000),
         ]
-        members["data"] = try? JSONText(parsing: body)
-        return JSONText.object(members).bytes
+        let others = JSONText.object(members).bytes
+        guard let data = RawJSON(body) else { return others }
+        return Array(#"{"data":"#.utf8) + data.bytes + [UInt8(ascii: ",")] + others.dropFirst()
     }
 
     /// What secrets belong to: a copy of them in another job opens nothing.
@@ -101,7 +105,13 @@ package struct JobOrder: Codable, Hashable, Sendable {
     package func isSame(as other: JobOrder, id: String, codec: PayloadCoding) -> Bool {
         var (mine, others) = (self, other)
         (mine.sealed, others.sealed) = (nil, nil)
-        guard mine == others, let one = try? secrets(of: id, codec: codec) else { return false }
-        return (try? other.secrets(of: id, codec: codec)) == one
+        // Released versions stored a JSON body in its canonical form.
+        if text != other.text, let canonical = try? JSONText(parsing: body), canonical.bytes == other.body {
+            mine.text = other.text
+        }
+        guard mine == others, let one = try? secrets(of: id, codec: codec),
+            let another = try? other.secrets(of: id, codec: codec)
+        else { return false }
+        return one.headers == another.headers && one.secrets == another.secrets
     }
 }

@@ -1,4 +1,5 @@
-import FlotillaIO
+import FlotillaAPI
+package import FlotillaIO
 
 /// The job delivery settings of a node. Each node applies its limits independently.
 public struct JobSettings: Hashable, Sendable {
@@ -21,6 +22,16 @@ public struct JobSettings: Hashable, Sendable {
     /// The private networks that jobs may reach, such as 10.0.0.0/8. By default, only public addresses are allowed, to
     /// prevent SSRF.
     public var allowed: [String] = []
+    /// The path of a PEM file with certificate authorities that jobs trust in addition to the system's.
+    public var authoritiesFile: String?
+    /// The URL of an egress proxy, such as http://user:password@proxy.example:3128, or nil to connect directly.
+    ///
+    /// The node resolves each receiver's name, checks the address against `allowed`, and asks the proxy for a tunnel to it.
+    public var proxy: String?
+    /// Whether the proxy gets host names instead of addresses. The proxy must then block private addresses itself.
+    public var proxyResolvesNames = false
+    /// The domains and address ranges that jobs reach without the proxy. `allowed` still applies to them.
+    public var proxyBypass: [String] = []
     /// The maximum number of unfinished jobs in a cluster. At the limit, a job that arrives through this node is
     /// rejected.
     public var openMax = 1_000_000
@@ -38,9 +49,43 @@ public struct JobSettings: Hashable, Sendable {
         }
         do throws(NetworkError) {
             _ = try AllowedAddresses(allowed)
-            return nil
         } catch {
             return "jobs.allowed: \(error.message)"
+        }
+        return (proxyProblem.map { "jobs.proxy: \($0)" }) ?? authoritiesProblem.map { "jobs.authoritiesFile: \($0)" }
+    }
+
+    var proxyProblem: String? {
+        guard proxy != nil || !proxyResolvesNames && proxyBypass.isEmpty else {
+            return "it is missing, but other settings of the proxy are given"
+        }
+        do throws(NetworkError) {
+            _ = try route
+            return nil
+        } catch {
+            return error.message
+        }
+    }
+
+    /// libcurl would notice only at the first job.
+    var authoritiesProblem: String? {
+        guard let authoritiesFile else { return nil }
+        do throws(CommandError) {
+            let text = String(decoding: try InputFile.read(authoritiesFile), as: UTF8.self)
+            return text.contains("CERTIFICATE-----") ? nil : "\(authoritiesFile) contains no PEM certificate"
+        } catch {
+            return error.description
+        }
+    }
+
+    package var route: OutgoingRoute {
+        get throws(NetworkError) {
+            var route = OutgoingRoute(to: try AllowedAddresses(allowed))
+            route.extraAuthorities = authoritiesFile
+            if let proxy {
+                route.proxy = try OutgoingProxy(proxy, resolvesNames: proxyResolvesNames, bypassing: proxyBypass)
+            }
+            return route
         }
     }
 

@@ -12,7 +12,7 @@ package enum JobWorkflow {
     /// Returns the status of the answer.
     package static var workflow: WorkflowDefinition {
         let workflow = Workflow(typeName, version: Int(version)) { (order: JobOrder, context) in
-            try await waitForOthers(order, context)
+            try await JobDependencies.wait(for: order.after ?? [], context)
             let run = context.execution.recorded
             let due = JobID.time(context.workflowID) ?? order.due(of: run)
             // A life may leave the sleep out, unless it is on record: the step waits for the last moments itself.
@@ -65,29 +65,6 @@ package enum JobWorkflow {
             try await loop.sleep(for: start)
         }
     }
-
-    /// How they ended is recorded, so that it stays when they are removed.
-    private static func waitForOthers(_ order: JobOrder, _ context: WorkflowContext) async throws {
-        guard let others = order.after, !others.isEmpty else { return }
-        let caller = context.execution.environment.context.caller
-        var policy = RetryPolicy(attempts: nil) { !($0 is JobFailure) }
-        (policy.isCancelledWithRun, policy.hasGracePeriod) = (true, false)
-        try await context.step("after", retry: policy) { _ in
-            for id in others {
-                let outcome: WorkflowOutcome
-                do {
-                    outcome = try await caller.outcome(of: JobID.workflow(id))
-                } catch let error as WorkflowError where error.code == .notFound {
-                    throw JobFailure("job '\(id)', which this job depends on, was removed", pause: nil)
-                }
-                guard case .completed = outcome else {
-                    throw JobFailure(
-                        "job '\(id)', which this job depends on, was not delivered; retry that one, then this one",
-                        pause: nil)
-                }
-            }
-        }
-    }
 }
 
 /// Ids of jobs, and of the workflows that they are.
@@ -98,6 +75,9 @@ package enum JobID {
 
     /// The id of a job's workflow, and the name of the schedule of one that is due again and again.
     package static func workflow(_ id: String) -> String { prefix + id }
+
+    /// The workflow ID of a recurring job that was created below `FeatureLevel.operations`.
+    static func formerSchedule(_ id: String) -> String { InternalID.schedulePrefix + workflow(id) }
 
     /// - Returns: nil for what is no job's.
     package static func job(_ workflow: String) -> String? {

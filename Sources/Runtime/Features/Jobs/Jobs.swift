@@ -44,14 +44,46 @@ public struct Jobs: Sendable {
         try await node.jobOperations.jobs(JobFilter(), isRecurring: true, after: after, limit: limit)
     }
 
-    /// Cancels a job that has not been delivered. A request that is in flight can still arrive.
+    /// Returns a page of the recurring jobs that match a filter, which must not have `madeBy`.
+    public func listRecurring(_ filter: JobFilter, after: String? = nil, limit: Int = 100) async throws -> JobPage {
+        try await node.jobOperations.jobs(filter, isRecurring: true, after: after, limit: limit)
+    }
+
+    /// Changes a job's URL, headers, secrets, limits or times. The job keeps its status and its idempotency key.
+    ///
+    /// A request that is in flight is interrupted and sent again. For a recurring job, the new request also applies to
+    /// all undelivered occurrences.
+    /// - Throws: `WorkflowError` with `notFound` or `invalidInput`, or with `wrongState` if the job is delivered or
+    ///   cancelled.
+    @discardableResult
+    public func update(_ id: String, _ update: JobUpdate) async throws -> JobDescription {
+        try await node.jobOperations.updateJob(id, update, redelivers: false)
+    }
+
+    /// Sends a delivered or dead-lettered job again, with the same idempotency key.
+    /// - Parameter update: changes to make first.
+    /// - Throws: `WorkflowError` with `notFound` or `invalidInput`, or with `wrongState` if the job has another status.
+    @discardableResult
+    public func redeliver(_ id: String, with update: JobUpdate = JobUpdate()) async throws -> JobDescription {
+        try await node.jobOperations.updateJob(id, update, redelivers: true)
+    }
+
+    /// Creates an occurrence of a recurring job now, even if the job is paused. The overlap policy applies.
+    /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the job is cancelled or not recurring.
+    @discardableResult
+    public func trigger(_ id: String) async throws -> JobDescription {
+        try await node.jobOperations.changeJob(id, .trigger, reason: "")
+    }
+
+    /// Cancels a job that has not been delivered, or a recurring job and its open occurrences. A request that is in
+    /// flight can still arrive.
     /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the job has finished with another status.
     @discardableResult
     public func cancel(_ id: String, reason: String = "") async throws -> JobDescription {
         try await node.jobOperations.changeJob(id, .cancel, reason: reason)
     }
 
-    /// Pauses a job. It sends no requests until it is resumed.
+    /// Pauses a job, or a recurring job and its open occurrences. It sends no requests until it is resumed.
     @discardableResult
     public func pause(_ id: String, reason: String = "") async throws -> JobDescription {
         try await node.jobOperations.changeJob(id, .pause, reason: reason)
@@ -72,11 +104,14 @@ public struct Jobs: Sendable {
 
     /// Retries up to 1,000 dead-lettered jobs that match a filter.
     /// - Returns: the number of retried jobs, and the cursor for the next call. The cursor is nil after the last job.
+    /// - Throws: `WorkflowError` with `unavailable` after the last job if a cluster did not respond.
     @discardableResult
     public func retryAll(
         _ filter: JobFilter = JobFilter(), after: String? = nil
     ) async throws -> (count: Int, next: String?) {
-        try await node.jobOperations.retryJobs(filter, after: after, limit: 1_000)
+        let (count, next, unavailable) = try await node.jobOperations.retryJobs(filter, after: after, limit: 1_000)
+        guard next != nil || unavailable.isEmpty else { throw WorkflowError.incomplete(without: unavailable) }
+        return (count, next)
     }
 
     /// Deletes a job, and stops it first if it has not finished. Its ID can then be reused.

@@ -216,4 +216,5 @@ public struct ScheduleDescription: Codable, Hashable, Sendable {
     public var recent: [Firing]
     /// The reason why the last firing failed to start a run.
     public var problem: String?
+    package var revision: Int?
 }

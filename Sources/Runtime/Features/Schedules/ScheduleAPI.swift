@@ -12,7 +12,7 @@ extension Feature {
 package protocol ScheduleOperations: Sendable {
     func createSchedule(_ name: String, _ schedule: Schedule, isPaused: Bool) async throws -> ScheduleDescription
     func schedule(_ name: String) async throws -> ScheduleDescription
-    func schedules() async throws -> [ScheduleDescription]
+    func listSchedules() async throws -> (schedules: [ScheduleDescription], unavailable: [String])
     func changeSchedule(_ name: String, _ command: ScheduleCommand) async throws -> ScheduleDescription
     func deleteSchedule(_ name: String) async throws
 }
@@ -44,8 +44,12 @@ enum ScheduleRoutes {
     static let all: [Route] = [
         Route(
             "GET /v1/schedules", .reader, "listSchedules", "Lists schedules and their next firing times.",
-            shard: .all(isPaged: false), returns: ["schedules": .list(description)]
-        ) { .json(.object(["schedules": .array(try await $0.schedules.schedules().map(ScheduleJSON.value))])) },
+            shard: .all(isPaged: false), returns: ["schedules": .list(description), "unavailable?": .list(.text)]
+        ) { call in
+            let (schedules, unavailable) = try await call.schedules.listSchedules()
+            return .json(
+                JSONValue.object(["schedules": .array(schedules.map(ScheduleJSON.value))], unavailable: unavailable))
+        },
         Route(
             "POST /v1/schedules", .operator, "createSchedule", "Creates a schedule with 'cron' or 'everySeconds'.",
             shard: .creation(.init(nameMember: "name", isRepeatable: false)),
@@ -108,16 +112,20 @@ package enum ScheduleJSON {
         schedule.input = try body.value("input")
         schedule.attributes = try body.texts("attributes") ?? [:]
         schedule.timeZone = try body.string("timeZone") ?? schedule.timeZone
+        guard schedule.cron != nil || schedule.timeZone == "UTC" else { throw .badRequest("timeZone requires cron") }
         schedule.jitterSeconds = try whole("jitterSeconds", body) ?? schedule.jitterSeconds
         schedule.catchUpSeconds = try whole("catchUpSeconds", body) ?? schedule.catchUpSeconds
-        if let name = try body.string("overlap") {
-            guard let overlap = ScheduleOverlap(rawValue: name) else {
-                let known = ScheduleOverlap.allCases.map(\.rawValue).joined(separator: ", ")
-                throw .badRequest("overlap \(name): expected one of \(known)")
-            }
-            schedule.overlap = overlap
-        }
+        schedule.overlap = try overlap(body) ?? schedule.overlap
         return schedule
+    }
+
+    package static func overlap(_ body: JSONObject) throws(Problem) -> ScheduleOverlap? {
+        guard let name = try body.string("overlap") else { return nil }
+        guard let overlap = ScheduleOverlap(rawValue: name) else {
+            let known = ScheduleOverlap.allCases.map(\.rawValue).joined(separator: ", ")
+            throw .badRequest("overlap \(name): expected one of \(known)")
+        }
+        return overlap
     }
 
     private static func whole(_ name: String, _ body: JSONObject) throws(Problem) -> Int? {

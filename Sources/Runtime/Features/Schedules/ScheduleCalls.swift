@@ -2,7 +2,7 @@ import FlotillaActors
 import FlotillaIO
 import FlotillaRouting
 import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 import FlotillaWorkflows
 
 // Schedules, by any node. Each is a run of `ScheduleWorkflow`.
@@ -18,28 +18,23 @@ extension WorkflowRouter {
         }
         try schedule.check(at: now)
         try await checkWorkflow(of: schedule)
-        return try await beginSchedule(name, schedule, isPaused: isPaused, at: now).description
-    }
-
-    /// The same for a schedule that was checked.
-    /// - Parameter attributes: of the schedule's own run.
-    package func beginSchedule(
-        _ name: String, _ schedule: Schedule, isPaused: Bool = false, at now: Int64, attributes: [String: String] = [:]
-    ) async throws -> ScheduleState {
         var state = ScheduleState(name: name, schedule: schedule, anchor: now, last: now)
         state.isPaused = isPaused
         let id = ScheduleWorkflow.id(of: name)
-        if try await begin(id, state, attributes) { return state }
+        if try await beginSchedule(state, id: id) { return state.description }
         // One that was deleted may not have been removed at once.
         if try await hasEnded(id) {
             _ = try await perform(PruneRun(id: id), on: id)
-            if try await begin(id, state, attributes) { return state }
+            if try await beginSchedule(state, id: id) { return state.description }
         }
         throw WorkflowError(.conflict, "schedule '\(name)' already exists; replace or delete it")
     }
 
-    /// - Returns: false where the id is taken.
-    private func begin(_ id: String, _ state: ScheduleState, _ attributes: [String: String]) async throws -> Bool {
+    /// Starts the run of a schedule that was checked.
+    /// - Returns: false if the ID is taken.
+    package func beginSchedule(
+        _ state: ScheduleState, id: String, attributes: [String: String] = [:]
+    ) async throws -> Bool {
         do {
             return try await !start(ScheduleWorkflow.workflow, id: id, input: state, attributes: attributes).started
                 .existed
@@ -59,8 +54,16 @@ extension WorkflowRouter {
         }
     }
 
+    /// - Throws: `WorkflowError` with `unavailable` if a cluster does not respond.
     package func schedules() async throws -> [ScheduleDescription] {
+        let (schedules, unavailable) = try await listSchedules()
+        guard unavailable.isEmpty else { throw WorkflowError.incomplete(without: unavailable) }
+        return schedules
+    }
+
+    package func listSchedules() async throws -> (schedules: [ScheduleDescription], unavailable: [String]) {
         var found: [ScheduleDescription] = []
+        var unavailable: Set<String> = []
         var after: String?
         repeat {
             let page = try await list(WorkflowFilter(type: ScheduleWorkflow.typeName), after: after, limit: 100)
@@ -74,16 +77,20 @@ extension WorkflowRouter {
                     // Deleted meanwhile.
                 }
             }
+            unavailable.formUnion(page.unavailable)
             after = page.next
         } while after != nil
         // A new execution stands behind others, so the order of the list is not that of their making.
-        return found.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
+        return (found.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }, unavailable.sorted())
     }
 
     package func changeSchedule(_ name: String, _ command: ScheduleCommand) async throws -> ScheduleDescription {
         if case .replace(let schedule) = command { try await checkWorkflow(of: schedule) }
+        if case .backfill(let start, let end) = command, start > end {
+            throw WorkflowError(.invalidInput, "the range of a backfill ends before it begins")
+        }
         return try await naming(name) { id in
-            try await update(id, ScheduleWorkflow.control, command, updateID: randomName())
+            try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
         }
     }
 
@@ -118,5 +125,12 @@ extension WorkflowRouter {
         } catch let error as WorkflowError where error.code == .notFound {
             throw WorkflowError(.notFound, "there is no schedule '\(name)'; GET /v1/schedules lists them")
         }
+    }
+}
+
+extension WorkflowError {
+    /// For a caller that has no other way to learn that clusters were left out.
+    package static func incomplete(without clusters: [String]) -> WorkflowError {
+        WorkflowError(.unavailable, "incomplete: the clusters \(clusters.joined(separator: ", ")) do not respond")
     }
 }

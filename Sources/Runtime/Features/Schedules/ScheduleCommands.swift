@@ -69,7 +69,11 @@ package enum ScheduleCommands {
             "flotilla schedule list", summary: "Lists schedules.", options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/schedules")
-        guard !options.has("json") else { return Terminal.writeJSON(value) }
+        if options.has("json") { Terminal.writeJSON(value) } else { Terminal.write(table(value)) }
+        try CommandError.requireComplete(value.unavailableParts)
+    }
+
+    private static func table(_ value: JSONValue) -> String {
         var table = TextTable(["NAME", "WORKFLOW", "WHEN", "NEXT", "FIRED", "SKIPPED"], rightAligned: [4, 5])
         for schedule in value["schedules"]?.elements ?? [] {
             table.add([
@@ -78,7 +82,7 @@ package enum ScheduleCommands {
                 schedule["fired"]?.cell ?? "", schedule["skipped"]?.cell ?? "",
             ])
         }
-        Terminal.write(table.text)
+        return table.text
     }
 
     private static let delete = Subcommand(

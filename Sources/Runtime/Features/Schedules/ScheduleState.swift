@@ -12,6 +12,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     /// Firings that wait; more are left out.
     package static let queueMax = 1_000
     package static let recentMax = 10
+    private static let delayToleratedSeconds = 10
 
     package var name: String
     package var schedule: Schedule
@@ -27,6 +28,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var skipped = 0
     package var recent: [ScheduleDescription.Firing] = []
     package var problem: String?
+    /// Counts the amendments; nil before the first.
+    package var revision: Int?
 
     /// The workflow id of a firing: the same whoever decides about it, so that it is started once.
     package func workflowID(of firing: Int64) -> String {
@@ -59,6 +62,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var last: Int64
         /// How many of those have not fired.
         package var missed: Int
+        /// Whether the time is checked again after the wait. Nil below `FeatureLevel.operations`, because it adds a step.
+        package var checksDelay: Bool?
     }
 
     /// What comes next as of a moment. A firing that is put off waits until it is due, whatever happens before.
@@ -69,6 +74,11 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         return Plan(
             next: next, due: try next.map { try schedule.dueTime(of: $0, name, anchor: anchor) }, last: time,
             missed: try schedule.count(after: last, through: time, anchor: anchor))
+    }
+
+    /// Whether a firing that was waited for has left the catch-up window. A failover alone must not skip it.
+    package func isTooLate(due: Int64, at now: Int64) -> Bool {
+        now - due > Int64(max(schedule.catchUpSeconds, Self.delayToleratedSeconds)) * Schedule.second
     }
 
     /// Up to where firings have been due by a moment.
@@ -89,7 +99,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
             name: name, schedule: schedule, isPaused: isPaused, note: note,
             next: next.map { (try? schedule.dueTime(of: $0, name, anchor: anchor)) ?? $0 },
             running: running?.workflowID, queued: queue.count,
-            fired: fired, skipped: skipped, recent: recent, problem: problem)
+            fired: fired, skipped: skipped, recent: recent, problem: problem, revision: revision)
     }
 }
 

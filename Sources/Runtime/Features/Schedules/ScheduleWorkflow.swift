@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaRuns
 import FlotillaValues
@@ -7,7 +8,7 @@ package import FlotillaWorkflows
 /// follows from the firing's time, and a new execution begins before the record gets long.
 package enum ScheduleWorkflow {
     package static let typeName = scheduleTypeName
-    package static let control = WorkflowUpdate<ScheduleCommand, ScheduleDescription>("control")
+    package static let control = WorkflowUpdate<ScheduleRequest, ScheduleDescription>("control")
     package static let description = WorkflowQuery<Bool, ScheduleDescription>("description")
     /// What happens in an execution until the next one begins.
     private static let eventsMax = 200
@@ -19,6 +20,8 @@ package enum ScheduleWorkflow {
         for _ in 0..<eventsMax {
             try await keeper.handleEvent()
             known.set(keeper.state)
+            // A cancelled job is described by the input of its last execution.
+            if keeper.state.revision != state.revision { break }
         }
         // The end of what runs may have been heard of and not been dealt with.
         try await context.execution.continueAsNew(
@@ -52,10 +55,16 @@ package struct ScheduleKeeper {
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
     package mutating func handleEvent() async throws {
         var (next, due): (Int64?, Int64?)
+        var checksDelay = false
         if !state.isPaused {
             let (state, environment) = (self.state, context.execution.environment)
             // Recorded: nodes may know time zones differently.
-            let plan = try await context.step("next") { _ in try state.plan(at: environment.loop.wallNow.nanoseconds) }
+            let plan = try await context.step("next") { _ in
+                var plan = try state.plan(at: environment.loop.wallNow.nanoseconds)
+                if environment.context.featureLevel.agreed >= FeatureLevel.operations { plan.checksDelay = true }
+                return plan
+            }
+            checksDelay = plan.checksDelay == true
             next = plan.next
             due = plan.due ?? next.map { $0 + state.schedule.jitter(of: $0, state.name) }
             self.state.last = plan.last
@@ -65,8 +74,13 @@ package struct ScheduleKeeper {
         switch try await context.execution.nextEvent(box, child: state.running?.child, until: due) {
         case .message: try await handleCommand()
         case .time:
-            guard let next else { return }
+            guard let next, let due else { return }
             state.last = next
+            // The plan may be from before an outage.
+            if checksDelay, state.isTooLate(due: due, at: try await context.now().nanoseconds) {
+                state.skipped += 1
+                return
+            }
             try await handle(next)
         case .childEnd: try await handleEnd()
         }
@@ -94,7 +108,9 @@ package struct ScheduleKeeper {
         guard let running = state.running, !running.isToEnd else { return }
         state.running?.isToEnd = true
         do {
-            try await context.execution.closeChild(running.workflowID)
+            // A job has nothing to clean up, and lists know cancelled jobs as terminated runs.
+            let isJob = state.name.hasPrefix(InternalID.jobPrefix)
+            try await context.execution.closeChild(running.workflowID, by: isJob ? .terminate : .cancel)
         } catch let error as WorkflowError where error.code == .notFound {
             // It has ended, and was removed.
         }
@@ -141,18 +157,23 @@ package struct ScheduleKeeper {
         let request = try await context.receive(ScheduleWorkflow.control)
         do {
             switch request.input {
-            case .pause(let note): (state.isPaused, state.note) = (true, note)
-            case .resume:
+            case .amend(let amendment):
+                guard amendment.revision == state.revision else {
+                    throw WorkflowError(.invalidInput, "the schedule has changed since it was read")
+                }
+                state.apply(amendment, at: Schedule.wholeSeconds(try await context.now()))
+            case .command(.pause(let note)): (state.isPaused, state.note) = (true, note)
+            case .command(.resume):
                 (state.isPaused, state.note) = (false, "")
                 let (known, now) = (state, try await context.now().nanoseconds)
                 state.last = try await context.step("resume") { _ in try known.dueTime(by: now) }
-            case .replace(let schedule):
+            case .command(.replace(let schedule)):
                 let now = Schedule.wholeSeconds(try await context.now())
                 try await check(schedule, now)
                 state.schedule = schedule
                 (state.anchor, state.last) = (now, now)
-            case .trigger: try await handle(try await context.now().nanoseconds)
-            case .backfill(let start, let end): try await backfill(from: start, to: end)
+            case .command(.trigger): try await handle(try await context.now().nanoseconds)
+            case .command(.backfill(let start, let end)): try await backfill(from: start, to: end)
             }
         } catch let error as WorkflowError where error.code == .invalidInput {
             return try await request.reject(error.message)

@@ -87,6 +87,89 @@ struct JobRecurrenceTests {
         }
     }
 
+    @Test("a pause and a cancellation reach the occurrences that are being retried")
+    func occurrences() async throws {
+        try await withReceivers { simulation, receivers in
+            receivers.answer { _, _ in .status(429) }
+            let jobs = try simulation.node(1).jobs
+            try await jobs.create(Job(Self.url, .every(seconds: 3)), id: "r")
+            await simulation.advance(by: .seconds(10))
+            try await jobs.pause(try #require(try await jobs.describe("r").recurrence?.recent.first))
+            try await jobs.pause("r")
+            let count = receivers.arrivals.count
+            await simulation.advance(by: .seconds(60))
+            #expect(receivers.arrivals.count == count)
+            try await jobs.resume("r")
+            #expect(try await jobs.list().jobs.prefix(3).map(\.status) == [.paused, .open, .open])
+            try await jobs.cancel("r")
+            #expect(Set(try await jobs.list().jobs.map(\.status)) == [.cancelled])
+        }
+    }
+
+    @Test("the overlap policy decides about a trigger while an occurrence is open", arguments: ScheduleOverlap.allCases)
+    func overlap(policy: ScheduleOverlap) async throws {
+        try await withReceivers(takes: .seconds(5)) { simulation, receivers in
+            let jobs = try simulation.node(1).jobs
+            var job = Job(Self.url, .every(seconds: 9_000))
+            job.overlap = policy
+            try await jobs.create(job, id: "r")
+            try await jobs.trigger("r")
+            await simulation.advance(by: .seconds(1))
+            let second = try await jobs.trigger("r").recurrence
+            #expect(second?.skipped == (policy == .skip ? 1 : 0))
+            await simulation.advance(by: .seconds(20))
+            let delivered = try await jobs.list(JobFilter(status: .delivered)).jobs.count
+            let cancelled = try await jobs.list(JobFilter(status: .cancelled)).jobs.count
+            #expect(
+                delivered == (policy == .skip || policy == .cancel ? 1 : 2) && cancelled == (policy == .cancel ? 1 : 0))
+            #expect(receivers.runningMax == (policy == .allow ? 2 : 1))
+        }
+    }
+
+    @Test("nothing is due before the start, and an outage is caught up within the window only")
+    func startAndCatchUp() async throws {
+        try await withReceivers(nodes: 1) { simulation, receivers in
+            var job = Job(Self.url, .every(seconds: 20))
+            let start = Schedule.wholeSeconds(try await simulation.time(in: .seconds(100)))
+            (job.from, job.catchUp) = (WallTime(nanoseconds: start), .seconds(25))
+            #expect(try await simulation.node(1).jobs.create(job, id: "r").due == start)
+            await simulation.advance(by: .seconds(95))
+            #expect(receivers.arrivals.isEmpty)
+            await simulation.advance(by: .seconds(10))
+            simulation.crash(1, dropUnsynced: false)
+            await simulation.advance(by: .seconds(102))
+            simulation.restart(1)
+            await simulation.advance(by: .seconds(8))
+            let known = try await simulation.node(1).jobs.describe("r").recurrence
+            #expect(known?.recent.last.flatMap { JobID.time(JobID.workflow($0)) } == start + 100 * Schedule.second)
+            #expect(known?.skipped == 4 && receivers.arrivals.count == 2, "\(String(describing: known))")
+        }
+    }
+
+    @Test("a new schedule applies at once and leaves a paused job paused; lists and a cancelled job show it")
+    func rescheduled() async throws {
+        try await withReceivers { simulation, receivers in
+            let jobs = try simulation.node(1).jobs
+            let made = try await jobs.create(Job(Self.url, .cron("@yearly", timeZone: "Europe/Berlin")), id: "r")
+            try await jobs.create(Job(Self.url, .cron("@yearly")), id: "other")
+            await simulation.advance(by: .seconds(5))
+            try await jobs.pause("r")
+            let paused = try await jobs.update("r", .with { ($0.cron, $0.url) = ("* * * * *", "https://new.example/") })
+            #expect(paused.status == .paused && paused.recurrence?.schedule.timeZone == "Europe/Berlin")
+            try await jobs.resume("r")
+            await simulation.advance(by: .seconds(60))
+            #expect(receivers.arrivals.map(\.request.url) == ["https://new.example/"])
+            #expect(
+                try await jobs.listRecurring(JobFilter(destination: "https://new.example"), limit: 1).jobs.map(\.id)
+                    == ["r"])
+            let cancelled = try await jobs.cancel("r")
+            #expect(
+                cancelled.recurrence?.schedule.cron == "* * * * *"
+                    && abs(cancelled.createdAt - made.createdAt) < Schedule.second)
+            #expect(try await jobs.listRecurring(JobFilter(status: .open)).jobs.map(\.id) == ["other"])
+        }
+    }
+
     @Test("a job in the former shape sends what its receivers know")
     func formerShape() async throws {
         try await withReceivers { simulation, receivers in

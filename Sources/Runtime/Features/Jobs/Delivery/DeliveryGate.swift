@@ -31,6 +31,8 @@ package struct DeliveryGate: Sendable {
         package var tenant: String
         /// In nanoseconds since 1970.
         package var due: Int64
+        /// How many of the job's requests have failed; nil from nodes of released versions.
+        package var failures: Int?
 
         fileprivate func place(_ ticket: Ticket) -> FairPlace {
             FairPlace(priority: priority, due: due, number: ticket)
@@ -41,7 +43,10 @@ package struct DeliveryGate: Sendable {
 
     private struct Destination {
         var line = FairQueue<Ticket>(.priorityFirst)
-        var waitingCount = 0
+        var tickets: Set<Ticket> = []
+        var waitingCount: Int { tickets.count }
+        /// How many probes it has been sent.
+        var probes = 0
         var running = 0
         var breaker = CircuitBreaker()
         var pace: RateLimiter?
@@ -86,7 +91,7 @@ package struct DeliveryGate: Sendable {
         lastTicket += 1
         destinations[delivery.destination, default: Destination()].line.insert(
             lastTicket, at: delivery.place(lastTicket), of: delivery.tenant, last: turns[delivery.tenant] ?? 0)
-        destinations[delivery.destination]?.waitingCount += 1
+        destinations[delivery.destination]?.tickets.insert(lastTicket)
         wanted.insert(delivery.destination)
         waiting[lastTicket] = delivery
         return lastTicket
@@ -101,6 +106,7 @@ package struct DeliveryGate: Sendable {
             turns[delivery.tenant] = turnCount
             for other in wanted { destinations[other]?.line.note(turnCount, of: delivery.tenant) }
             let isTrial = destinations[name]?.breaker.begin() ?? false
+            if isTrial { destinations[name]?.probes += 1 }
             destinations[name]?.running += 1
             if let rate = limits.perSecondEach {
                 var pace = destinations[name]?.pace ?? RateLimiter(rate: rate, now: now)
@@ -123,7 +129,26 @@ package struct DeliveryGate: Sendable {
             else { continue }
             best = first
         }
-        return best?.element
+        guard let ticket = best?.element, let name = waiting[ticket]?.destination, let destination = destinations[name],
+            destination.breaker.isDown
+        else { return best?.element }
+        return probe(of: destination)
+    }
+
+    /// Chooses the request that tries a destination that is down.
+    ///
+    /// The destination may fail only for some jobs, and those are at the head of the line. So a probe is one of the jobs
+    /// that have failed least often, and tenants take turns. Every second probe is the newest of these jobs, and the others
+    /// are spread over all of them.
+    private func probe(of destination: Destination) -> Ticket? {
+        func rank(_ ticket: Ticket) -> (Int, UInt64) {
+            waiting[ticket].map { ($0.failures ?? 0, turns[$0.tenant] ?? 0) } ?? (.max, .max)
+        }
+        guard let least = destination.tickets.lazy.map(rank).min(by: <) else { return nil }
+        let candidates = destination.tickets.filter { rank($0) == least }.sorted()
+        guard destination.probes.isMultiple(of: 2) else { return candidates.last }
+        // Multiples of the golden ratio are spread evenly.
+        return candidates[destination.probes / 2 * 618 % 1_000 * candidates.count / 1_000]
     }
 
     /// - Returns: nil if it does not wait.
@@ -131,7 +156,7 @@ package struct DeliveryGate: Sendable {
         guard let delivery = waiting.removeValue(forKey: ticket) else { return nil }
         let name = delivery.destination
         destinations[name]?.line.remove(delivery.place(ticket), of: delivery.tenant)
-        destinations[name]?.waitingCount -= 1
+        destinations[name]?.tickets.remove(ticket)
         if destinations[name]?.waitingCount == 0 { wanted.remove(name) }
         return delivery
     }

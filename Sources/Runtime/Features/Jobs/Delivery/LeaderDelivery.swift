@@ -99,7 +99,7 @@ private struct SendJob: RemoteRequest {
 
     var request: OutgoingRequest {
         var request = OutgoingRequest(url)
-        (request.method, request.body) = (method, body)
+        (request.method, request.body, request.needsBody) = (method, body, false)
         (request.headers, request.secretHeaders) = (headers.map { ($0.name, $0.value) }, secretHeaders)
         (request.connectTimeout, request.timeout, request.redirects) = (connectTimeout, timeout, redirects)
         return request
@@ -116,6 +116,7 @@ private struct SendJob: RemoteRequest {
         var status = 0
         var headers: [Header] = []
         @Base64 var body: [UInt8] = []
+        var isCut: Bool?
 
         init(_ exchange: DeliveryDesk.Exchange?) {
             guard let exchange else { return }
@@ -123,13 +124,15 @@ private struct SendJob: RemoteRequest {
             switch exchange.result {
             case .success(let answer):
                 (status, headers, body) = (answer.status, answer.headers.map(Header.init), answer.body)
+                isCut = answer.isCut
             case .failure(let failure): error = failure
             }
         }
 
         var exchange: DeliveryDesk.Exchange? {
             guard let node else { return nil }
-            let answer = OutgoingAnswer(status: status, headers: headers.map { ($0.name, $0.value) }, body: body)
+            var answer = OutgoingAnswer(status: status, headers: headers.map { ($0.name, $0.value) }, body: body)
+            answer.isCut = isCut ?? false
             return DeliveryDesk.Exchange(
                 result: error.map { .failure($0) } ?? .success(answer), node: node, time: WallTime(nanoseconds: time),
                 duration: duration)
