@@ -235,7 +235,9 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
         return ScheduleState(name: name, schedule: Schedule("t", cron: "@daily"), anchor: 0, last: 0).description
     }
 
-    func schedules() async throws -> [ScheduleDescription] { [try await schedule("nightly")] }
+    func listSchedules() async throws -> (schedules: [ScheduleDescription], unavailable: [String]) {
+        ([try await schedule("nightly")], [])
+    }
 
     func changeSchedule(_ name: String, _ command: ScheduleCommand) async throws -> ScheduleDescription {
         calls.withLock { $0.changes.append("\(name) \(command)") }
