@@ -78,7 +78,10 @@ extension HTTPRequest {
             guard let attribute = AttributeText(text) else {
                 throw .badRequest("attribute=\(text): expected attribute=NAME=VALUE")
             }
-            attributes[attribute.name] = attribute.value
+            guard attributes.updateValue(attribute.value, forKey: attribute.name) ?? attribute.value == attribute.value
+            else {
+                throw .badRequest("the attribute \(attribute.name) appears twice in the query, with different values")
+            }
         }
         return attributes
     }
