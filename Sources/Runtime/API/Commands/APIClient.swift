@@ -59,6 +59,10 @@ package struct APIClient {
         _ method: String, _ path: String, query: [(String, String?)] = [], body: JSONText? = nil,
         headers: [(name: String, value: String)] = [], wait: Duration = .zero
     ) throws -> (status: Int, body: [UInt8]) {
+        // A node ignores a final slash, and would answer for the whole collection.
+        guard !path.hasSuffix("/") else {
+            throw CommandError("the ID or name is empty", exitStatus: UsageError.exitCode)
+        }
         let pairs = query.compactMap { name, value in
             value.map { name + "=" + PercentEncoding.encode($0) }
         }
