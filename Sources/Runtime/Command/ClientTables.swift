@@ -67,21 +67,14 @@ enum ClientTables {
             table.add(names.map { cell(workflow, $0) })
         }
         let more = page["next"]?.text.map { "More: --after \($0)\n" } ?? ""
-        return table.text + missing(page) + more
+        return table.text + more
     }
 
     static func count(_ count: JSONValue) -> String {
         var table = TextTable(["STATUS", "WORKFLOWS"], rightAligned: [1])
         for status in WorkflowStatus.allCases { table.add(["\(status)", cell(count["byStatus"], "\(status)")]) }
         table.add(["all", cell(count, "count")])
-        return table.text + missing(count) + "As of \(cell(count, "asOf")).\n"
-    }
-
-    /// What is not in an answer, and why.
-    private static func missing(_ answer: JSONValue) -> String {
-        let clusters = (answer["unavailable"]?.elements ?? []).map(\.cell)
-        return clusters.isEmpty
-            ? "" : "Incomplete: the clusters \(clusters.joined(separator: ", ")) do not respond.\n"
+        return table.text + "As of \(cell(count, "asOf")).\n"
     }
 
     static func description(_ workflow: JSONValue) -> String {

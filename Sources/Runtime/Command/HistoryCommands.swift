@@ -1,4 +1,5 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 import FlotillaValues
 import FlotillaWorkflows
@@ -129,6 +130,7 @@ enum HistoryCommands {
         }
         _ = try options.number("keep", in: 0...Int.max)
         var count: Int64 = 0
+        var unavailable: Set<String> = []
         while true {
             try Task.checkCancellation()
             let answer = try APIClient.parse(
@@ -140,8 +142,10 @@ enum HistoryCommands {
                     ]
                 ).body)
             if case .integer(let pruned)? = answer["pruned"] { count += pruned }
+            unavailable.formUnion(answer.unavailableParts)
             guard answer["hasMore"] == .bool(true) else { break }
         }
         Terminal.writeLine("Removed \(count) workflows.")
+        try CommandError.requireComplete(unavailable.sorted())
     }
 }

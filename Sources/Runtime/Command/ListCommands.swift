@@ -1,4 +1,5 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 import FlotillaRuns
 
@@ -34,6 +35,7 @@ enum ListCommands {
         } else {
             Terminal.write(ClientTables.list(value))
         }
+        try CommandError.requireComplete(value.unavailableParts)
     }
 
     private static let count = Subcommand(
@@ -47,6 +49,7 @@ enum ListCommands {
         } else {
             Terminal.write(ClientTables.count(value))
         }
+        try CommandError.requireComplete(value.unavailableParts)
     }
 
     /// - Throws: `UsageError` where `--limit` is no number that a node takes.

@@ -63,6 +63,11 @@ package struct Route: Sendable {
         parts = path.split(separator: "/").map(String.init)
         (self.need, self.name, self.summary, self.shard) = (need, name, summary, shard)
         (self.query, self.body, self.traits, self.handler) = (query, body, traits, handler)
+        var returns = returns
+        // Behind a proxy, any answer of all shards can be partial.
+        if case .all = shard, case .members(let members)? = returns, members["unavailable"] == nil {
+            returns = .members(members.merging(["unavailable?": .list(.text)]) { $1 })
+        }
         self.answers = returns.map { [200: .json($0)] } ?? answers
         parameters = Schema.byName(query)
         members = Schema.byName(body ?? [:])
