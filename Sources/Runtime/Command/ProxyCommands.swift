@@ -154,7 +154,7 @@ enum ProxyCommands {
         description: CommandDescription(
             "flotilla proxy moves",
             summary:
-                "Counts unfinished runs whose IDs now map to another shard. Point --http at the proxy.",
+                "Counts the runs whose IDs now map to another shard. Point --http at the proxy.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let client = APIClient(options)
@@ -166,6 +166,7 @@ enum ProxyCommands {
             let rows = counts.map { move in
                 JSONValue.object([
                     "from": .string(move.from), "to": .string(move.to), "count": .integer(Int64(move.count)),
+                    "finished": .integer(Int64(move.finished)),
                 ])
             }
             return Terminal.writeJSON(.object(["moves": .array(rows)]))
@@ -173,8 +174,9 @@ enum ProxyCommands {
         guard !counts.isEmpty else {
             return Terminal.writeLine("Every run is in its current shard: restart the proxies without --previous.")
         }
-        var table = TextTable(["FROM", "TO", "UNFINISHED"], rightAligned: [2])
-        for move in counts { table.add([move.from, move.to, "\(move.count)"]) }
+        var table = TextTable(["FROM", "TO", "UNFINISHED", "FINISHED"], rightAligned: [2, 3])
+        for move in counts { table.add([move.from, move.to, "\(move.count)", "\(move.finished)"]) }
         Terminal.write(table.text)
+        Terminal.writeLine("Keep --previous until these runs are deleted, or a repeated creation runs them again.")
     }
 }

@@ -3,8 +3,25 @@ package import FlotillaValues
 /// The answers of several shards to one question, put together by their form: lists follow each other, numbers are
 /// added, of two moments the earlier counts, and what holds for one holds for all.
 package struct MergedAnswer: Sendable {
-    /// What says when a thing began: lists stand in that order.
-    private static let moments = ["startedAt", "createdAt"]
+    /// The place of an element in a node's list.
+    private struct Rank: Comparable {
+        /// Lists are sorted by the first of these members that their elements have. Times compare as text.
+        private static let keys = ["name", "startedAt", "createdAt", "created_at", "destination", "type"]
+
+        private var text: [UInt8] = []
+        private var number: Int64 = 0
+
+        init(_ element: JSONText) {
+            let members = element.members
+            guard let key = Self.keys.first(where: { members[$0] != nil }) else { return }
+            text = Array(((try? members[key]?.value)?.text ?? "").utf8)
+            if case .integer(let value)? = try? members[key == "type" ? "version" : key]?.value { number = value }
+        }
+
+        static func < (one: Rank, other: Rank) -> Bool {
+            one.text == other.text ? one.number < other.number : one.text.lexicographicallyPrecedes(other.text)
+        }
+    }
 
     package private(set) var members: [String: JSONText] = [:]
 
@@ -26,21 +43,31 @@ package struct MergedAnswer: Sendable {
             let known = members["unavailable"]?.elements ?? []
             members["unavailable"] = .array(known + missing.map(JSONText.string))
         }
-        for (name, value) in members where value.bytes.first == UInt8(ascii: "[") {
-            let elements = value.elements.map { element -> (moment: String, element: JSONText) in
-                let members = element.members
-                let moment = Self.moments.lazy.compactMap { members[$0].flatMap { try? $0.value }?.text }.first
-                return (moment ?? "", element)
-            }
-            guard elements.contains(where: { !$0.moment.isEmpty }) else { continue }
-            // RFC 3339 in UTC, with as many digits each.
-            let sorted = elements.sorted { isNewestFirst ? $0.moment > $1.moment : $0.moment < $1.moment }
-            members[name] = .array(sorted.map(\.element))
+        for (name, value) in members where value.isArray && name != "unavailable" {
+            let ranked = value.elements.map { (rank: Rank($0), element: $0) }
+            members[name] = .array(
+                ranked.sorted { isNewestFirst ? $0.rank > $1.rank : $0.rank < $1.rank }.map(\.element))
         }
     }
 
+    /// How many elements from the start of each list are among the first `limit` of all.
+    package static func shares(of lists: [[JSONText]], limit: Int, isNewestFirst: Bool) -> [Int] {
+        guard lists.reduce(0, { $0 + $1.count }) > limit else { return lists.map(\.count) }
+        var shares = lists.map { _ in 0 }
+        var heads = lists.map { $0.first.map(Rank.init) }
+        for _ in 0..<limit {
+            let open = heads.enumerated().compactMap { list, rank in rank.map { (list: list, rank: $0) } }
+            guard let next = open.min(by: { isNewestFirst ? $0.rank > $1.rank : $0.rank < $1.rank })?.list else {
+                break
+            }
+            shares[next] += 1
+            heads[next] = lists[next].dropFirst(shares[next]).first.map(Rank.init)
+        }
+        return shares
+    }
+
     private static func placed(_ value: JSONText, in shard: String) -> JSONText {
-        guard value.bytes.first == UInt8(ascii: "[") else { return value }
+        guard value.isArray else { return value }
         return .array(
             value.elements.map { element in
                 guard element.bytes.first == UInt8(ascii: "{") else { return element }
@@ -54,7 +81,7 @@ package struct MergedAnswer: Sendable {
     }
 
     private static func sum(_ one: JSONText, _ other: JSONText) -> JSONText {
-        if one.bytes.first == UInt8(ascii: "[") { return .array(one.elements + other.elements) }
+        if one.isArray { return .array(one.elements + other.elements) }
         if one.bytes.first == UInt8(ascii: "{") {
             return .object(one.members.merging(other.members, uniquingKeysWith: sum))
         }
@@ -69,8 +96,11 @@ package struct MergedAnswer: Sendable {
     }
 }
 
-/// Where a page of a merged list begins: behind a place in each shard's own list. Shards that were asked last stand
-/// last.
+extension JSONText {
+    var isArray: Bool { bytes.first == UInt8(ascii: "[") }
+}
+
+/// Where a page of a merged list begins: behind a place in each shard's own list.
 package struct MergedPlace: Hashable, Sendable {
     package struct Part: Hashable, Sendable {
         package var shard: String
@@ -95,7 +125,10 @@ package struct MergedPlace: Hashable, Sendable {
             else { return nil }
             parts.append(Part(shard: shard, after: pair[1].text))
         }
+        if parts.isEmpty { return nil }
     }
+
+    package func after(in shard: String) -> String? { parts.first { $0.shard == shard }?.after }
 
     /// The next page goes on there for this shard; nil where it has told all.
     package mutating func move(_ shard: String, to next: String?) {

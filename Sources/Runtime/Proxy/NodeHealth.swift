@@ -8,7 +8,18 @@ package struct NodeHealth: Hashable, Sendable {
     /// Probes in a row that say otherwise.
     private var streak = 0
 
+    /// Probes in a row without any response. A node that is not ready still responds, and may serve some requests.
+    package private(set) var silences = 0
+    /// Whether the last of them timed out.
+    package private(set) var timesOut = false
+
     package init() {}
+
+    package var isUnreachable: Bool { silences >= Self.failuresMax }
+
+    package mutating func noteSilence(timedOut: Bool) { (silences, timesOut) = (silences + 1, timedOut) }
+
+    package mutating func noteAnswer() { (silences, timesOut) = (0, false) }
 
     /// - Returns: whether that changed it.
     package mutating func note(isGood: Bool) -> Bool {

@@ -1,4 +1,5 @@
 package import FlotillaAPI
+import FlotillaIO
 import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
@@ -43,6 +44,13 @@ package enum ProxyRoute: Hashable, Sendable {
         case .creation(let creation): self = .creation(creation)
         case .all(let isPaged): self = .all(isPaged: isPaged)
         }
+    }
+
+    /// The schedule or recurring job that has started NAME@TIME, and whose shard has it; nil for other IDs.
+    package static func schedule(of id: String) -> String? {
+        guard let mark = id.lastIndex(of: "@"), mark != id.startIndex else { return nil }
+        let time = String(id[mark...].dropFirst())
+        return time.hasSuffix("Z") && WallTime(rfc3339: time) != nil ? String(id[..<mark]) : nil
     }
 
     /// Whether a deployment may have made the id by itself: those of children, of a schedule's runs and of forks. They

@@ -53,7 +53,14 @@ package func withProxy<Result: Sendable>(
             front.open()
             return try await ending(front.stop) {
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    group.addTask { try await proxy.watch(every: configuration.probeInterval) }
+                    for shard in proxy.shards {
+                        group.addTask {
+                            while true {
+                                await shard.probe()
+                                try await loop.sleep(for: shard.isInDoubt ? .zero : configuration.probeInterval)
+                            }
+                        }
+                    }
                     let running = RunningProxy(address: front.address, configuration, tls)
                     group.addTask {
                         while true {
@@ -90,18 +97,6 @@ extension ProxyConfiguration {
                 certificate: certificate.path, key: certificate.key, authorities: authorities ?? certificate.path)
         } catch {
             throw ProxyError(error.message)
-        }
-    }
-}
-
-extension ShardProxy {
-    /// Until the task is cancelled.
-    fileprivate func watch(every interval: Duration) async throws {
-        while true {
-            await withDiscardingTaskGroup { group in
-                for shard in shards { group.addTask { await shard.probe() } }
-            }
-            try await loop.sleep(for: interval)
         }
     }
 }

@@ -10,6 +10,8 @@ package struct ShardFailure: Error, Hashable, Sendable {
 
 /// Asks the nodes of one shard: any of them answers for all, so that the next one is asked where one does not.
 package final class ShardClient: Sendable {
+    package typealias Outcome = Result<OutgoingAnswer, ShardFailure>
+
     /// So many nodes may say that they cannot answer now; more would only make a shard busier that has too much to do.
     private static let refusalsMax = 2
     private static let probeTimeout: Duration = .seconds(2)
@@ -21,6 +23,11 @@ package final class ShardClient: Sendable {
         var turn = 0
         var answered: UInt64 = 0
         var failed: UInt64 = 0
+        /// One for each open request. Fulfilling it ends the request.
+        var alarms: [ObjectIdentifier: Promise<Void>] = [:]
+
+        /// No node answers, and a request would wait for its timeout. A refused connection fails quickly by itself.
+        var isHung: Bool { nodes.allSatisfy(\.isUnreachable) && nodes.contains(where: \.timesOut) }
     }
 
     package let shard: Shard
@@ -36,31 +43,48 @@ package final class ShardClient: Sendable {
 
     // MARK: Requests
 
-    package func send(_ request: ShardRequest) async throws(ShardFailure) -> OutgoingAnswer {
+    package func outcome(of request: ShardRequest) async -> Outcome {
+        let alarm = Promise<Void>()
         let begun = state.withLock { state -> (nodes: [Int], isTrial: Bool)? in
-            guard state.breaker.lets(at: loop.now) else { return nil }
+            guard !state.isHung, state.breaker.lets(at: loop.now) else { return nil }
+            state.alarms[alarm.id] = alarm
             state.turn = (state.turn + 1) % state.nodes.count
             let order = state.nodes.indices.map { ($0 + state.turn) % state.nodes.count }
             let nodes = order.filter { state.nodes[$0].isUp } + order.filter { !state.nodes[$0].isUp }
             return (nodes, state.breaker.begin())
         }
-        guard let (nodes, isTrial) = begun else {
-            throw ShardFailure(
-                message: "shard \(shard.name) is down, and will be retried shortly",
-                mayHaveArrived: false)
+        var down = ShardFailure(
+            message: "shard \(shard.name) is down, and will be retried shortly", mayHaveArrived: false)
+        guard let (nodes, isTrial) = begun else { return .failure(down) }
+        var outcome = await withTaskGroup(of: Outcome?.self) { group in
+            group.addTask { [self] in await ask(nodes, request) }
+            group.addTask {
+                try? await alarm.wait()
+                return nil
+            }
+            var outcome = Outcome.failure(down)
+            for await result in group {
+                group.cancelAll()
+                outcome = result ?? outcome
+            }
+            return outcome
         }
-        let outcome = await ask(nodes, request)
+        if alarm.value != nil, case .failure(let failure) = outcome {
+            down.mayHaveArrived = failure.mayHaveArrived
+            outcome = .failure(down)
+        }
         state.withLock { state in
+            state.alarms[alarm.id] = nil
             var isUp: Bool? = true
             if case .failure = outcome { isUp = Task.isCancelled ? nil : false }
             state.breaker.end(isUp: isUp, wasTrial: isTrial, at: loop.now)
             if isUp == true { state.answered += 1 }
             if isUp == false { state.failed += 1 }
         }
-        return try outcome.get()
+        return outcome
     }
 
-    private func ask(_ nodes: [Int], _ request: ShardRequest) async -> Result<OutgoingAnswer, ShardFailure> {
+    private func ask(_ nodes: [Int], _ request: ShardRequest) async -> Outcome {
         let end = loop.now.advanced(by: request.timeout)
         var refusals: [OutgoingAnswer] = []
         var failure = ShardFailure(message: "", mayHaveArrived: false)
@@ -71,6 +95,7 @@ package final class ShardClient: Sendable {
             else { break }
             do throws(OutgoingError) {
                 let answer = try await sender.send(request.outgoing(to: shard.nodes[node], within: left))
+                state.withLock { $0.nodes[node].noteAnswer() }
                 guard answer.body.count <= ShardRequest.answerBytesMax else {
                     failure = ShardFailure(
                         message: "the response is longer than \(ShardRequest.answerBytesMax) bytes",
@@ -97,24 +122,39 @@ package final class ShardClient: Sendable {
 
     /// Asks each node whether it can be given work.
     package func probe() async {
-        await withTaskGroup { group in
-            for (node, origin) in shard.nodes.enumerated() {
-                group.addTask { [self] in
-                    var request = OutgoingRequest(origin + "/health/ready")
-                    (request.method, request.timeout) = ("GET", Self.probeTimeout)
-                    let answer = try? await sender.send(request)
-                    guard !Task.isCancelled else { return }
-                    note(node, isGood: answer?.status == 200)
-                    // The request that tries a shard again may be one that waits for a minute.
-                    if answer?.status == 200 {
-                        state.withLock { state in
-                            guard state.breaker.isDown else { return }
-                            state.breaker.end(isUp: true, wasTrial: false, at: loop.now)
-                        }
-                    }
-                }
-            }
+        await withDiscardingTaskGroup { group in
+            for node in shard.nodes.indices { group.addTask { [self] in await probe(node) } }
         }
+    }
+
+    private func probe(_ node: Int) async {
+        var request = OutgoingRequest(shard.nodes[node] + "/health/ready")
+        (request.method, request.timeout) = ("GET", Self.probeTimeout)
+        var (status, timedOut) = (Int?.none, false)
+        do throws(OutgoingError) { status = try await sender.send(request).status } catch {
+            timedOut = error.code == .timedOut
+        }
+        guard !Task.isCancelled else { return }
+        let alarms = state.withLock { state -> [Promise<Void>] in
+            if status == nil {
+                state.nodes[node].noteSilence(timedOut: timedOut)
+            } else {
+                state.nodes[node].noteAnswer()
+            }
+            // The request that tries a shard again may be one that waits for a minute.
+            if status == 200, state.breaker.isDown { state.breaker.end(isUp: true, wasTrial: false, at: loop.now) }
+            return state.isHung ? Array(state.alarms.values) : []
+        }
+        note(node, isGood: status == 200)
+        for alarm in alarms { alarm.fulfill(()) }
+    }
+
+    /// Whether a probe has timed out, and further ones must show whether the node hangs.
+    package var isInDoubt: Bool { state.withLock { $0.nodes.contains { $0.timesOut && !$0.isUnreachable } } }
+
+    /// Whether a request that any shard can take should come here.
+    package var isHealthy: Bool {
+        state.withLock { !$0.breaker.isDown && $0.nodes.contains { $0.isUp && $0.silences == 0 } }
     }
 
     private func note(_ node: Int, isGood: Bool) {

@@ -69,12 +69,16 @@ package struct ShardMap: Sendable {
         }
     }
 
+    /// Whether any ID belongs to a shard.
+    package func hasIDs(in shard: String) -> Bool {
+        rule == .hint ? members.contains { $0.name == shard } : takers.contains(shard)
+    }
+
     /// A new id that belongs to a shard.
     /// - Parameter shard: one that takes new ids, or that ids name: what comes after something there is there as well.
     package func newID(in shard: String, at now: WallTime, using generator: inout some RandomNumberGenerator) -> String
     {
-        if rule == .hint { precondition(members.contains { $0.name == shard }, "there is no \(shard)") }
-        if rule != .hint { precondition(takers.contains(shard), "\(shard) takes no new ids") }
+        precondition(hasIDs(in: shard), "no ID belongs to \(shard)")
         while true {
             let id = RunID(
                 milliseconds: now.nanoseconds / 1_000_000, random: (generator.next(), generator.next())

@@ -1,12 +1,15 @@
 package import FlotillaRuns
 package import FlotillaValues
 
-/// What has not ended in a shard that it does not belong to any more: only then can the former shards be forgotten.
+/// Counts the runs in a shard that they no longer belong to. Without `--previous`, a repeated creation would run them again,
+/// also those that have finished.
 package struct ShardMoves {
     package struct Move: Hashable, Sendable {
         package var from: String
         package var to: String
-        package var count: Int
+        /// Of unfinished runs.
+        package var count = 0
+        package var finished = 0
     }
 
     private let map: ShardMap
@@ -38,8 +41,9 @@ package struct ShardMoves {
     ) throws -> [Move] {
         var moves: [Move] = []
         for shard in former {
-            var counts: [String: Int] = [:]
-            for status in WorkflowStatus.allCases where !status.isFinished {
+            var counts: [String: Move] = [:]
+            for status in WorkflowStatus.allCases {
+                let counter: WritableKeyPath<Move, Int> = status.isFinished ? \.finished : \.count
                 var after: String?
                 repeat {
                     let answer = try page(shard, status, after)
@@ -52,13 +56,15 @@ package struct ShardMoves {
                     // Children are where their parents are, and what a shard has named itself is found in any.
                     for run in answer["workflows"]?.elements ?? [] where run["parent"] == nil {
                         guard let id = run["id"]?.text, GeneratedID(id) == nil else { continue }
-                        let home = map.home(of: InternalID.givenName(of: id))
-                        if home != shard { counts[home, default: 0] += 1 }
+                        let name = InternalID.givenName(of: id)
+                        let target = map.home(of: ProxyRoute.schedule(of: name) ?? name)
+                        guard target != shard else { continue }
+                        counts[target, default: Move(from: shard, to: target)][keyPath: counter] += 1
                     }
                     after = answer["next"]?.text
                 } while after != nil
             }
-            moves += counts.sorted { $0.key < $1.key }.map { Move(from: shard, to: $0.key, count: $0.value) }
+            moves += counts.sorted { $0.key < $1.key }.map(\.value)
         }
         return moves
     }

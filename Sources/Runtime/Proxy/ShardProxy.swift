@@ -43,7 +43,14 @@ package final class ShardProxy: Sendable {
             let problem: Problem =
                 Task.isCancelled ? .unavailable("this proxy is shutting down; use another one") : error
             if problem.retryAfter != nil, request.wantsEvents { return .retryingEvents(problem.detail) }
-            return .problem(problem)
+            guard (try? table.route(request.method, request.segments))?.traits.contains(.former) == true else {
+                return .problem(problem)
+            }
+            // Clients of scheduled-db read the reason from `error`.
+            var response = HTTPResponse.problem(problem)
+            let members = (try? JSONText(parsing: response.body))?.members ?? [:]
+            response.body = JSONText.object(["error": .string(problem.detail)], members).bytes
+            return response
         }
     }
 
@@ -58,23 +65,25 @@ package final class ShardProxy: Sendable {
         try browsers.check(request, need: route?.need)
         // Merging rewrites the query, so a shard would not see every mistake in it.
         try route?.checkQuery(of: request)
-        switch ProxyRoute(request.segments, route) {
-        case .live: return .json(.object(["status": "live"]))
-        case .ready: return try ready()
-        case .shards: return .json(description)
-        case .metrics: return .text(metrics, contentType: "text/plain; version=0.0.4; charset=utf-8")
-        case .one(let name): return try await ask(request, about: name)
-        case .object(let name): return try await call(request, name)
-        case .creation(let creation): return try await create(request, creation)
-        case .all(let isPaged): return try await merge(request, isPaged: isPaged)
-        case .shard(let name):
+        switch (ProxyRoute(request.segments, route), route) {
+        case (.live, _): return .json(.object(["status": "live"]))
+        case (.ready, _): return try ready()
+        case (.shards, _): return .json(description)
+        case (.metrics, _): return .text(metrics, contentType: "text/plain; version=0.0.4; charset=utf-8")
+        case (.one(let name), let route?) where route.startsRun: return try await fork(request, route, of: name)
+        case (.one(let name), let route?):
+            return try await ask(ShardRequest(request, by: self.name), route, about: name)
+        case (.object(let name), _): return try await call(ShardRequest(request, by: self.name), object: name)
+        case (.creation(let creation), let route?): return try await create(request, route, creation)
+        case (.all(let isPaged), _): return try await merge(request, isPaged: isPaged)
+        case (.shard(let name), _):
             guard let shard = shards.first(where: { $0.shard.name == name }) else {
                 throw .notFound("there is no shard \(name); GET /shards lists them")
             }
             var inner = ShardRequest(request, by: self.name)
             inner.path.removeFirst(2)
             return try await passOn(inner, to: shard)
-        case .unknown:
+        case (.unknown, _), (_, nil):
             do { _ = try table.route(request.method, segments) } catch { if error.status == 405 { throw error } }
             throw .notFound(
                 "this proxy has no route \(request.path): resources of a single fleet are at paths such as "
@@ -89,69 +98,12 @@ package final class ShardProxy: Sendable {
         return client
     }
 
-    // MARK: What is in one shard
-
-    /// Asks where a thing belongs, and then where else it may be.
-    private func ask(_ request: HTTPRequest, about name: String) async throws(Problem) -> HTTPResponse {
-        let inner = ShardRequest(request, by: self.name)
-        let likely = likelyPlaces(of: name)
-        let others = shards.map(\.shard.name).filter { !likely.contains($0) }
-        var missing: OutgoingAnswer?
-        var failure: ShardFailure?
-        for place in likely + others {
-            let isLikely = likely.contains(place)
-            // A shard that is down must not cost the others a look-up for each request that it does not answer.
-            guard isLikely || failure == nil || ProxyRoute.isMadeByShards(name) else { break }
-            do throws(ShardFailure) {
-                let answer = try await client(place).send(inner)
-                guard answer.status == 404 else { return HTTPResponse(answer) }
-                missing = missing ?? answer
-            } catch {
-                guard inner.isRepeatable || !error.mayHaveArrived else { throw .outcomeUnknown(error) }
-                if isLikely { failure = failure ?? error }
-            }
-        }
-        if let failure { throw .shardUnavailable(failure, "'\(name)' belongs there") }
-        guard let missing else { preconditionFailure("\(name) belongs nowhere") }
-        return HTTPResponse(missing)
-    }
-
-    /// Where a thing belongs, and where it went before shards were added, or while its own could not be reached.
-    func likelyPlaces(of name: String) -> [String] {
-        var places = Array(map.order(of: name).prefix(movesNamed ? 2 : 1))
-        if let former = formerMap?.home(of: name), !places.contains(former) { places.append(former) }
-        return places
-    }
-
-    /// An object begins where it is called first, so that it is called in one place alone.
-    private func call(_ request: HTTPRequest, _ name: String) async throws(Problem) -> HTTPResponse {
-        let inner = ShardRequest(request, by: self.name)
-        var home = map.home(of: name)
-        if let former = formerMap?.home(of: name), former != home {
-            var look = inner
-            (look.method, look.body, look.query, look.isRepeatable) = ("GET", [], [], true)
-            look.path.removeLast()
-            if try await isThere(look, in: former) { home = former }
-        }
-        return try await passOn(inner, to: client(home))
-    }
-
-    /// - Parameter look: a request whose answer is 404 where the thing is not.
-    /// - Throws: what the shard says where it is neither.
-    func isThere(_ look: ShardRequest, in place: String) async throws(Problem) -> Bool {
-        let answer: OutgoingAnswer
-        do throws(ShardFailure) { answer = try await client(place).send(look) } catch {
-            throw .shardUnavailable(error, "it may have the resource from before shards were added")
-        }
-        if answer.status == 404 { return false }
-        guard (200...299).contains(answer.status) else { throw Problem(answer, from: place) }
-        return true
-    }
-
     func passOn(_ request: ShardRequest, to shard: ShardClient) async throws(Problem) -> HTTPResponse {
-        do throws(ShardFailure) { return HTTPResponse(try await shard.send(request)) } catch {
-            guard request.isRepeatable || !error.mayHaveArrived else { throw .outcomeUnknown(error) }
-            throw .shardUnavailable(error, "try again later")
+        switch await shard.outcome(of: request) {
+        case .success(let answer): return HTTPResponse(answer)
+        case .failure(let failure):
+            guard request.isRepeatable || !failure.mayHaveArrived else { throw .outcomeUnknown(failure) }
+            throw .shardUnavailable(failure, "try again later")
         }
     }
 }
@@ -177,7 +129,7 @@ extension Problem {
         let value = try? JSONValue(parsing: answer.body)
         self.init(
             "shard-refused", value?["title"]?.text ?? "A shard rejected the request", status: answer.status,
-            "shard \(shard): " + (value?["detail"]?.text ?? "status \(answer.status)"))
+            "shard \(shard): " + (value?["detail"]?.text ?? value?["error"]?.text ?? "status \(answer.status)"))
         challenge = answer.header("www-authenticate")
     }
 }

@@ -46,6 +46,14 @@ package struct ShardRequest: Sendable {
         wait = min(request.query("wait").flatMap { DurationText.parse($0) } ?? usual, Self.waitMax)
     }
 
+    /// A GET of a path, with the same credentials.
+    func lookUp(_ path: [String]) -> ShardRequest {
+        var read = self
+        (read.method, read.path, read.query, read.body) = ("GET", path, [], [])
+        (read.isRepeatable, read.wait) = (true, .zero)
+        return read
+    }
+
     /// For all nodes that are asked together.
     package var timeout: Duration { Self.timeLimit + wait }
 

@@ -17,6 +17,10 @@ final class FakeShards: HTTPSender {
         case silent
         /// Says that it cannot answer now.
         case busy
+        /// Probes time out, and other requests wait until they are cancelled.
+        case hung
+        /// Does not accept the client's token.
+        case locked
     }
 
     struct Seen: Hashable {
@@ -32,6 +36,7 @@ final class FakeShards: HTTPSender {
         var seen: [Seen] = []
         var headers: [[String: String]] = []
         var timeouts: [Duration] = []
+        var bodies: [String] = []
         var created = 0
         var moments: [String: Int] = [:]
     }
@@ -41,6 +46,9 @@ final class FakeShards: HTTPSender {
     func set(_ fault: Fault?, _ name: String) { state.withLock { $0.faults[name] = fault } }
     func put(_ name: String, in shard: String) { state.withLock { Self.create(name, in: shard, &$0) } }
     var headers: [[String: String]] { state.withLock { $0.headers } }
+    var bodies: [String] { state.withLock { $0.bodies } }
+    /// Opens when a request has begun to hang.
+    let hanging = Latch()
     /// How long answers were waited for.
     var timeouts: [Duration] { state.withLock { $0.timeouts } }
 
@@ -63,6 +71,7 @@ final class FakeShards: HTTPSender {
             let fault = state.faults[node] ?? state.faults[shard]
             if path.first != "health" {
                 state.seen.append(Seen(node: node, line: "\(request.method) /\(path.joined(separator: "/"))"))
+                state.bodies.append(String(decoding: request.body, as: UTF8.self))
                 state.timeouts.append(request.timeout)
                 state.headers.append(Dictionary(request.headers.map { ($0.name.lowercased(), $0.value) }) { $1 })
             }
@@ -74,6 +83,12 @@ final class FakeShards: HTTPSender {
         case .mute?: throw OutgoingError(.failed, "\(node): the connection broke", mayHaveArrived: true)
         case .silent?: throw OutgoingError(.timedOut, "\(node): no answer", mayHaveArrived: true)
         case .busy?: return Self.problem(503, "busy")
+        case .locked?: return Self.problem(401, "the token is unknown")
+        case .hung?:
+            guard path.first != "health" else { throw OutgoingError(.timedOut, "no answer", mayHaveArrived: true) }
+            hanging.open()
+            try? await Promise<Void>().wait()
+            throw OutgoingError(.failed, "\(node): the request was cancelled", mayHaveArrived: true)
         case nil: return answer ?? Self.problem(500, "no answer")
         }
     }
@@ -95,6 +110,7 @@ final class FakeShards: HTTPSender {
                 "count": .integer(Int64(things.count)), "byStatus": ["running": .integer(Int64(things.count))],
             ])
         }
+        if request.method == "DELETE", path.count == 2 { return json(["pruned": .integer(Int64(things.count))]) }
         guard path.count > 2 else {
             if request.method == "GET" { return page(shard, things, query, state) }
             if let batch = body["jobs"]?.elements {
@@ -122,6 +138,7 @@ final class FakeShards: HTTPSender {
     private static func page(
         _ shard: String, _ things: [String], _ query: [String: String], _ state: State
     ) -> OutgoingAnswer {
+        let things = query["order"] == "newest" ? things.reversed() : things
         let start = Int(query["after"] ?? "") ?? 0
         let end = min(things.count, start + (Int(query["limit"] ?? "") ?? 100))
         let runs = things[start..<end].map { name -> JSONValue in
@@ -172,7 +189,8 @@ struct ProxyDesk {
     }
 
     func ask(
-        _ method: String, _ path: String, _ body: JSONValue? = nil, headers: [(name: String, value: String)] = []
+        _ method: String, _ path: String, _ body: JSONValue? = nil, headers: [(name: String, value: String)] = [],
+        text: String? = nil
     ) async -> (status: Int, value: JSONValue) {
         let url = URLComponents(string: path)
         let segments = (url?.percentEncodedPath ?? "").split(separator: "/").map { $0.removingPercentEncoding ?? "" }
@@ -180,7 +198,7 @@ struct ProxyDesk {
             to: HTTPRequest(
                 method: method, path: url?.path ?? "", segments: segments,
                 query: (url?.queryItems ?? []).map { ($0.name, $0.value ?? "") }, headers: headers,
-                body: body?.canonicalBytes ?? []))
+                body: text.map { Array($0.utf8) } ?? body?.canonicalBytes ?? []))
         return (answer.status, (try? JSONValue(parsing: answer.body)) ?? .null)
     }
 

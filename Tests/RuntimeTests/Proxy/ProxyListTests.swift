@@ -43,6 +43,25 @@ struct ProxyListTests {
         }
     }
 
+    @Test("pages are full and in order, however the runs are spread", arguments: ["oldest", "newest"], [1, 4, 7])
+    func order(order: String, limit: Int) async throws {
+        let desk = try ProxyDesk("a", "b", "c")
+        var ids: [String] = []
+        for (number, shard) in "aaaaaaaaabcbcbbbbbbbbacca".enumerated() {
+            ids.append("run-\(number)")
+            desk.shards.put("run-\(number)", in: String(shard))
+        }
+        var left = order == "newest" ? ids.reversed()[...] : ids[...]
+        var after = ""
+        while !left.isEmpty {
+            let page = await desk.ask("GET", "/v1/workflows?order=\(order)&limit=\(limit)&after=\(after)").value
+            try #require(page["workflows"]?.elements.compactMap { $0["id"]?.text } == Array(left.prefix(limit)))
+            left = left.dropFirst(limit)
+            after = page["next"]?.text ?? ""
+            #expect(after.isEmpty == left.isEmpty)
+        }
+    }
+
     @Test("counts are added, and say which shard is missing")
     func counts() async throws {
         let desk = try ProxyDesk("a", "b", "c")
@@ -129,22 +148,24 @@ struct ProxyListTests {
 
     // MARK: Moves
 
-    @Test("what has not ended in a shard that it does not belong to any more is counted")
+    @Test("runs in a shard that they no longer belong to are counted, also finished ones")
     func moves() async throws {
         let desk = try ProxyDesk("a", "b", "c") { $0.former = [("a", 1), ("b", 1)] }
         let former = try #require(desk.proxy.formerMap)
         let ids = (0..<300).map { "order-\($0)" }
         let moved = ids.filter { former.home(of: $0) != desk.proxy.map.home(of: $0) }
         let moves = try ShardMoves(await desk.ask("GET", "/shards").value).count { shard, status, after in
-            guard status == .running else { return ["workflows": [], "next": .null] }
+            guard status == .running || status == .completed else { return ["workflows": [], "next": .null] }
             let own = ids.filter { former.home(of: $0) == shard }
             let start = after.flatMap { Int($0) } ?? 0
             var runs = own[start..<min(own.count, start + 50)].map { JSONValue.object(["id": .string($0)]) }
             // What follows others.
             runs += [["id": "child", "parent": "order-1"]]
+            runs += (10..<20).map { ["id": .string("$job/\(desk.name(in: shard))@2026-01-\($0)T00:00:00Z")] }
             return ["workflows": .array(runs), "next": start + 50 < own.count ? .string("\(start + 50)") : .null]
         }
         #expect(moves.map(\.count).reduce(0, +) == moved.count && moves.allSatisfy { $0.to == "c" })
+        #expect(moves.allSatisfy { $0.finished == $0.count })
         #expect(throws: ProxyError.self) { try ShardMoves(["by": "ring", "shards": []]) }
         #expect(throws: ProxyError.self) { try ShardMoves(["status": "live"]) }
     }

@@ -102,7 +102,7 @@ struct ShardProxyTests {
             switch fault {
             // It has failed often enough to be asked last.
             case .absent: #expect(signals.map(\.status) == [200, 200] && seen.count == 2)
-            case .silent: break
+            case .silent, .hung, .locked: break
             case .busy: #expect(signals.map(\.status).sorted() == [200, 503] && seen.count == 2)
             case .mute:
                 #expect(signals.map(\.status).sorted() == [200, 502] && seen.count == 2)
