@@ -42,6 +42,33 @@ struct ProxyCommandTests {
         }
     }
 
+    @Test("lists, counts and bulk changes print their partial result, name the missing shard, and fail")
+    func partial() async throws {
+        try await CommandDesk.with("proxy-partial") { desk in
+            let node = await desk.cluster.api(1).address
+            // A node of the same fleet stands in for the shard that is down.
+            let lost = await desk.cluster.api(3).address
+            let log = "\(desk.directory)/proxy.log"
+            let process = try ChildProcess(
+                path: try nodeExecutable(),
+                arguments: [
+                    "proxy", "--listen", "127.0.0.1:0", "--shard", "a=http://\(node)", "--shard", "lost=http://\(lost)",
+                ], environment: [:], log: log)
+            defer { process.send(signal: SIGKILL) }
+            let address = try await address(of: process, log)
+            _ = await desk.cluster.kill(3)
+            for line in [
+                "workflow list", "workflow list --json", "workflow count", "workflow versions", "schedule list",
+                "workflow prune --finished", "job list", "job retry --all", "job destinations",
+            ] {
+                let outcome = try await desk.run(line.split(separator: " ").map(String.init) + ["--http", address])
+                #expect(outcome.code == .exited(1) && !outcome.output.isEmpty, "\(line): \(outcome)")
+                #expect(outcome.errors.contains("lost"), "\(line): \(outcome)")
+            }
+            #expect(try await desk.refused("workflow", "describe", "", "--http", address, code: 64).contains("empty"))
+        }
+    }
+
     /// As its log says.
     private func address(of process: ChildProcess, _ log: String) async throws -> String {
         let deadline = ContinuousClock.now + CommandDesk.patience

@@ -17,19 +17,11 @@ struct ProxyNodeTests {
         return text
     }
 
-    /// Runs a deployment of one node for each name.
     private func withShards(
-        _ names: ArraySlice<String>, _ known: [Shard] = [], certificates: String? = nil,
+        _ names: ArraySlice<String>, certificates: String? = nil,
         _ body: @escaping @Sendable ([Shard]) async throws -> Void
     ) async throws {
-        guard let name = names.first else { return try await body(known) }
-        var configuration = NodeConfiguration(listen: "127.0.0.1:0", http: "127.0.0.1:0", data: .memory)
-        configuration.certificates = certificates.map { NodeCertificates(folder: $0, node: 1) }
-        try await withNode(configuration, workflows: [Self.doubling, Self.telling]) { node async throws in
-            let http = try #require(try await node.addresses().http)
-            let shard = try Shard("\(name)=\(certificates == nil ? "http" : "https")://\(http)")
-            try await withShards(names.dropFirst(), known + [shard], certificates: certificates, body)
-        }
+        try await withDeployments(names, workflows: [Self.doubling, Self.telling], certificates: certificates, body)
     }
 
     private func ask(
@@ -94,6 +86,7 @@ struct ProxyNodeTests {
                 for run in list["workflows"]?.elements ?? [] { places.insert(run["shard"]?.text ?? "") }
                 #expect(places.count > 1)
                 #expect(try await ask(proxy, "GET", "/v1/workflow-count?type=doubling").value["count"] == 12)
+                #expect(try await ask(proxy, "GET", "/v1/workflows?attribute=a%3D1&attribute=a%3D2").status == 400)
 
                 let told = try await ask(proxy, "POST", "/v1/workflows", ["type": "telling", "input": "hello"])
                 let id = try #require(told.value["id"]?.text)

@@ -127,6 +127,10 @@ struct ClusterIsolationTests {
             let part = try await simulation.node(2).list()
             #expect(part.next == nil)
             #expect(part.isPartial && part.unavailable == [clusters[2]])
+            let request = HTTPRequest(method: "GET", path: "/v1/schedules", segments: ["v1", "schedules"], query: [])
+            let schedules = try JSONValue(parsing: await HTTPAPI(node: simulation.node(2)).respond(to: request).body)
+            #expect(schedules == ["schedules": [], "unavailable": [.string(clusters[2])]])
+            await #expect(throws: WorkflowError.self) { try await simulation.node(2).schedules() }
             let lost = try await simulation.node(1).cluster(clusters[2]).group
             #expect(Set(part.runs.map(\.workflowID)) == ids.filter { GeneratedID($0)?.group.rawValue != lost })
             for number in 7...9 { simulation.restart(number) }
