@@ -116,21 +116,31 @@ extension CurlSender {
         }
     }
 
-    @Test("a name at an address of the network is refused before anything is sent, and the option is named")
+    /// Every name leads to the test's own server. `AllowedAddressesTests` has the other ranges, without sockets.
+    @Test("a name at a private address is refused before anything is sent, and the option is named")
     func refusedAddress() async throws {
         let names = [
-            "inside.example": "10.1.2.3", "mapped.example": "::ffff:169.254.169.254", "two.example": "10.1.2.3,fd00::1",
-            "localhost": "127.0.0.1",
+            "inside.example": "127.0.0.1", "mapped.example": "::ffff:127.0.0.1",
+            "two.example": "127.0.0.1,::ffff:127.0.0.1", "localhost": "127.0.0.1",
         ]
-        try await withSender(to: [], names: names) { sender in
-            for host in Array(names.keys) + ["127.0.0.1", "[::1]", "2130706433", "0x7f.1", "localhost"] {
-                let error = try await sender.failure(request("http://\(host):1/secret"))
-                #expect(error.code == .refusedAddress && !error.mayHaveArrived, "\(host): \(error)")
-                #expect(error.message.contains("--jobs-allow ") && !error.message.contains("secret"), "\(error)")
-            }
-            let error = try await sender.failure(request("http://inside.example/"))
-            #expect(error.message.contains("inside.example") && error.message.contains("--jobs-allow 10.1.2.3"))
+        let seen = Collector<String>()
+        let handler: HTTPServer.Handler = { request in
+            seen.append(request.path)
+            return HTTPResponse(status: 200)
         }
+        try await withServer(handler: handler) { server in
+            let port = server.address.split(separator: ":")[1]
+            try await withSender(to: [], names: names) { sender in
+                for host in Array(names.keys) + ["127.0.0.1", "[::ffff:127.0.0.1]", "2130706433", "0x7f.1"] {
+                    let error = try await sender.failure(request("http://\(host):\(port)/secret"))
+                    #expect(error.code == .refusedAddress && !error.mayHaveArrived, "\(host): \(error)")
+                    #expect(error.message.contains("--jobs-allow ") && !error.message.contains("secret"), "\(error)")
+                }
+                let error = try await sender.failure(request("http://inside.example:\(port)/"))
+                #expect(error.message.contains("inside.example") && error.message.contains("--jobs-allow 127.0.0.1"))
+            }
+        }
+        #expect(seen.values.isEmpty)
     }
 
     @Test("a request that is none is refused")
@@ -173,14 +183,16 @@ extension CurlSender {
             case "/307": return to(307, "/303")
             case "/303": return to(303, "next")
             case "/next": return to(302, "http://other.example:\(port.withLock { $0 })/end")
-            case "/inside": return to(302, "http://inside.example/")
+            case "/inside": return to(302, "http://inside.example:\(port.withLock { $0 })/")
             case "/file": return to(302, "file:///etc/passwd")
             default: return HTTPResponse(status: 200)
             }
         }
         try await withServer(handler: handler) { server in
             port.withLock { $0 = String(server.address.split(separator: ":")[1]) }
-            try await withSender(names: ["other.example": "127.0.0.1", "inside.example": "10.1.2.3"]) { sender in
+            try await withSender(
+                to: ["127.0.0.1"], names: ["other.example": "127.0.0.1", "inside.example": "127.0.0.2"]
+            ) { sender in
                 func answer(_ path: String, _ redirects: Int) async throws -> Int {
                     var request = self.request(
                         "http://\(server.address)\(path)", "POST", "x", headers: [("Authorization", "secret")])
