@@ -32,13 +32,15 @@ package enum ChildProgram {
     /// - Parameters:
     ///   - words: the program, which is looked up in PATH, and its arguments.
     ///   - environment: added to this process's own; nil removes a variable.
+    ///   - directory: the working directory; nil for this process's own.
     ///   - grace: the time from SIGTERM to SIGKILL.
     /// - Throws: `ChildProgramError` if it cannot be started.
     package static func run(
-        _ words: [String], input: [UInt8], environment: [String: String?] = [:], limits: Limits = Limits(),
-        grace: Duration = .zero
+        _ words: [String], input: [UInt8], environment: [String: String?] = [:], directory: String? = nil,
+        limits: Limits = Limits(), grace: Duration = .zero
     ) async throws -> End {
-        let policy = ProgramSupervisor.Policy(limits: limits, measureInterval: .milliseconds(50), grace: { grace })
+        let policy = ProgramSupervisor.Policy(
+            limits: limits, measureInterval: .milliseconds(50), grace: { grace }, directory: directory)
         let end = try await ProgramSupervisor.with(policy) { supervisor in
             var (output, errors) = ([UInt8](), [UInt8]())
             var end = try supervisor.run(words, environment: environment, input: input, started: {}) { stream, bytes in

@@ -7,6 +7,7 @@ package enum SupervisedProgram {
     /// - Parameters:
     ///   - words: the program, which is looked up in PATH, and its arguments.
     ///   - environment: added to this process's own; nil removes a variable.
+    ///   - directory: the working directory; nil for this process's own.
     ///   - memory: the bytes that the program and its descendants may use together.
     ///   - grace: the time from SIGTERM to SIGKILL. It is read repeatedly, and may shrink.
     ///   - started: called once the program runs.
@@ -14,13 +15,14 @@ package enum SupervisedProgram {
     /// - Returns: its exit status, or the signal that killed it.
     /// - Throws: `ChildProgramError` if it cannot be started, exceeds its memory, or outlives its lease.
     package static func run(
-        _ words: [String], environment: [String: String?] = [:], memory: Int? = nil, lease: ProgramLease? = nil,
-        grace: @escaping @Sendable () -> Duration,
+        _ words: [String], environment: [String: String?] = [:], directory: String? = nil, memory: Int? = nil,
+        lease: ProgramLease? = nil, grace: @escaping @Sendable () -> Duration,
         started: @escaping @Sendable () -> Void = {}, output: @escaping @Sendable (_ line: String) -> Void
     ) async throws -> (status: Int32?, signal: Int32?) {
         var limits = ChildProgram.Limits()
         (limits.memory, limits.output) = (memory, .max)
-        let policy = ProgramSupervisor.Policy(limits: limits, measureInterval: .seconds(1), grace: grace, lease: lease)
+        let policy = ProgramSupervisor.Policy(
+            limits: limits, measureInterval: .seconds(1), grace: grace, lease: lease, directory: directory)
         let end = try await ProgramSupervisor.with(policy) { supervisor in
             var (lines, errorLines) = (LineSplitter(), LineSplitter())
             defer {

@@ -21,13 +21,14 @@ package enum LocalPort {
         return UInt16(bigEndian: address.sin_port)
     }
 
-    /// Whether somebody takes connections there. Blocks for a second at most.
-    package static func accepts(_ port: UInt16) -> Bool {
+    /// Whether somebody takes connections there. Blocks for `timeout` at most.
+    package static func accepts(_ port: UInt16, timeout: Duration = .seconds(1)) -> Bool {
         let socket = open()
         guard socket >= 0 else { return false }
         defer { close(socket) }
         // socket(7): counts for connect as well.
-        var limit = timeval(tv_sec: 1, tv_usec: 0)
+        let microseconds = Int(max(timeout, .milliseconds(1)) / .microseconds(1))
+        var limit = timeval(tv_sec: microseconds / 1_000_000, tv_usec: microseconds % 1_000_000)
         setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
         var address = Self.address(port)
         return withUnsafePointer(to: &address) { pointer in

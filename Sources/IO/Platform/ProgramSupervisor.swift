@@ -11,6 +11,8 @@ final class ProgramSupervisor: Sendable {
         /// The time from SIGTERM to SIGKILL. It is read repeatedly during a stop, because it can shrink.
         var grace: @Sendable () -> Duration
         var lease: ProgramLease?
+        /// The working directory; nil for this process's own.
+        var directory: String?
     }
 
     private struct State {
@@ -112,6 +114,10 @@ final class ProgramSupervisor: Sendable {
 
     /// - Returns: the socket to the guardian.
     private func start(_ words: [String], _ environment: [String: String?], on streams: [Int32]) throws -> Int32 {
+        // Checked here, because the error number alone would blame the program.
+        if let directory = policy.directory, access(directory + "/.", X_OK) != 0 {
+            throw ChildProgramError("the working directory \(directory) cannot be used: \(systemErrorText(errno))")
+        }
         let orders = try state.withLock { state in
             guard !state.mustStop else { throw CancellationError() }
             state.deadline = policy.limits.time.map { SystemClock.continuous.nanoseconds + $0.bounded } ?? .max
@@ -120,7 +126,7 @@ final class ProgramSupervisor: Sendable {
         let arguments = words.map { strdup($0) } + [nil]
         let variables = Self.variables(adding: environment).map { strdup($0) } + [nil]
         defer { for pointer in arguments + variables { free(pointer) } }
-        let control = flotilla_guardian_start(arguments, variables, streams, orders)
+        let control = flotilla_guardian_start(arguments, variables, policy.directory, streams, orders)
         guard control >= 0 else { throw Self.failure(words, -control) }
         // A cancellation since the check above reaches the guardian with the next orders, which `run` sends at once.
         state.withLock { $0.control = control }

@@ -29,6 +29,19 @@ import Testing
         #expect(try await shell("kill -9 $$", said).signal == SIGKILL)
     }
 
+    @Test("it runs in its working directory, and does not start without it")
+    func directory() async throws {
+        let said = Said()
+        _ = try await SupervisedProgram.run(["./pwd"], directory: "/usr/bin", grace: { .zero }, output: said.add)
+        #expect(said.all == ["/usr/bin"])
+        for path in ["/missing", "/usr/bin/pwd"] {
+            let error = await #expect(throws: ChildProgramError.self) {
+                try await SupervisedProgram.run(["pwd"], directory: path, grace: { .zero }, output: said.add)
+            }
+            #expect(error?.message.contains("the working directory \(path)") == true)
+        }
+    }
+
     @Test("long lines come in parts, and bytes in any portions make the same lines")
     func splitting() {
         var splitter = LineSplitter()

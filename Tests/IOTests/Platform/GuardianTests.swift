@@ -14,7 +14,7 @@ import Testing
             let arguments = ["/bin/sh", "-c", script].map { (word: String) in strdup(word) } + [nil]
             defer { for pointer in arguments { free(pointer) } }
             let orders = flotilla_orders(stop_at: .max, kill_at: .max, grace: 0, orphan_grace: grace)
-            let control = flotilla_guardian_start(arguments, [nil], pipes.childEnds, orders)
+            let control = flotilla_guardian_start(arguments, [nil], nil, pipes.childEnds, orders)
             try #require(control >= 0)
             pipes.closeChildEnds()
             var output: [UInt8] = []

@@ -132,7 +132,8 @@ static int request_guardian(const int *descriptors) {
     return error;
 }
 
-int flotilla_guardian_start(char *const *arguments, char *const *environment, const int *streams, flotilla_orders orders) {
+int flotilla_guardian_start(
+    char *const *arguments, char *const *environment, const char *path, const int *streams, flotilla_orders orders) {
     struct program_header header = {orders, (uint32_t)length(arguments), (uint32_t)length(environment), 0};
     for (char *const *next = arguments; *next; next++) header.bytes += strlen(*next) + 1;
     for (char *const *next = environment; *next; next++) header.bytes += strlen(*next) + 1;
@@ -145,13 +146,14 @@ int flotilla_guardian_start(char *const *arguments, char *const *environment, co
     int ends[2];
     int error = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0 ? 0 : errno;
     if (!error) {
-        int directory = open(".", O_PATH | O_CLOEXEC);
-        error = request_guardian((int[]){streams[0], streams[1], streams[2], ends[1], directory});
+        int directory = open(path ? path : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
+        if (path && directory < 0) error = errno;
+        else error = request_guardian((int[]){streams[0], streams[1], streams[2], ends[1], directory});
         if (directory >= 0) close(directory);
         close(ends[1]);
         // If sending fails, the guardian has gone, and its reports say why.
         ssize_t sent = 0;
-        for (char *next = request; sent >= 0 && next < end; next += sent)
+        for (char *next = request; !error && sent >= 0 && next < end; next += sent)
             sent = TEMP_FAILURE_RETRY(send(ends[0], next, (size_t)(end - next), MSG_NOSIGNAL));
         if (error) close(ends[0]);
     }

@@ -42,10 +42,12 @@ typedef struct {
     int guardian;
 } flotilla_report;
 
-/// Starts a program under a new guardian. `streams` become its standard input, output and error.
+/// Starts a program under a new guardian. `streams` become its standard input, output and error. `path` is its
+/// working directory, or NULL for this process's own.
 /// - Returns: a socket that carries reports and ends when the whole tree has exited, or a negated error number. Closing
 ///   the socket stops the program.
-int flotilla_guardian_start(char *const *arguments, char *const *environment, const int *streams, flotilla_orders orders);
+int flotilla_guardian_start(
+    char *const *arguments, char *const *environment, const char *path, const int *streams, flotilla_orders orders);
 
 /// Replaces a guardian's orders. Never blocks.
 void flotilla_guardian_order(int control, flotilla_orders orders);
