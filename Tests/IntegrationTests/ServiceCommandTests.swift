@@ -157,6 +157,69 @@ struct ServiceCommandTests {
         }
     }
 
+    /// A blueprint with one service, which runs a shell script.
+    private func shell(_ script: String, _ members: String) -> String {
+        #"{"services": {"job": {"command": ["sh", "-c", \#(quoted(script))], "release": {"watch": "1s"}, \#(members)}}}"#
+    }
+
+    @Test("waiting follows a start, a restart, a rollback and a stop, and the output is readable from every node")
+    func waiting() async throws {
+        try await CommandDesk.with("waiting", nodeArguments: ["--programs"], files: ["marker": "found\n"]) { desk in
+            let script = "trap 'sleep 1; echo saved; exit' TERM; cat marker; while :; do sleep 0.1; done"
+            let members =
+                #""directory": "\#(desk.directory)", "health": {"check": ["test", "-e", "marker"], "interval": "200ms"}"#
+            try await desk.flotilla(
+                "service", "apply", "-", "--wait", input: shell(script, members + #", "timeouts": {"stop": "0s"}"#))
+            for _ in desk.cluster.nodes {
+                #expect(try await desk.flotilla("service", "logs", "job").contains("[1] found"))
+            }
+            // The running instance gets the longer stop timeout.
+            try await desk.flotilla("service", "apply", "-", "--wait", input: shell(script, members))
+            try await desk.flotilla("service", "restart", "job", "--wait")
+            let lines = try await desk.flotilla("service", "logs", "job")
+            #expect(lines.contains("[1] saved") && lines.contains("[2] found"), "\(lines)")
+
+            let failed = try await desk.run(
+                ["service", "apply", "-", "--wait"], input: shell(script, #""directory": "/missing""#))
+            #expect(failed.code == .exited(1) && failed.errors.contains("rolled back"), "\(failed)")
+            #expect(failed.errors.contains("the working directory /missing cannot be used"), "\(failed)")
+            _ = try await until(desk, "job", isReady: 1)
+
+            try await desk.flotilla(
+                "service", "apply", "-", "--wait", input: shell(script, members + #", "instances": 0"#))
+            #expect(try await desk.json("service", "describe", "job", "--json")["state"] == "stopped")
+        }
+    }
+
+    @Test("waiting fails for a first version that crashes, and for one that cannot be placed in time")
+    func failedWaits() async throws {
+        try await CommandDesk.with("waiting", nodeArguments: ["--programs"]) { desk in
+            let crash = try await desk.run(
+                ["service", "apply", "-", "--wait"], input: shell("exit 3", #""version": 1"#))
+            #expect(crash.code == .exited(1) && crash.errors.contains("it exited with 3"), "\(crash)")
+            let late = try await desk.run(
+                ["service", "apply", "-", "--wait", "--timeout", "1s"], input: #"{"services": {"none": {}}}"#)
+            #expect(late.code == .exited(1) && late.errors.contains("it cannot be placed"), "\(late)")
+            #expect(
+                try await desk.refused("service", "restart", "none", "--timeout", "1s", code: 64).contains("--wait"))
+        }
+    }
+
+    @Test("a health check that exceeds its timeout restarts the program, after the configured number of failures")
+    func healthTiming() async throws {
+        try await CommandDesk.with("health", nodeArguments: ["--programs"]) { desk in
+            let check = #"["sh", "-c", "test ! -e slow || exec sleep 600"]"#
+            let health = #"{"check": \#(check), "interval": "100ms", "timeout": "500ms", "failures": 2}"#
+            let members = #""directory": "\#(desk.directory)", "health": \#(health)"#
+            try await desk.flotilla("service", "apply", "-", "--wait", input: shell("exec sleep 600", members))
+            try write("", to: "\(desk.directory)/slow")
+            let end = ContinuousClock.now + CommandDesk.patience
+            while try await !desk.flotilla("service", "logs", "job").contains("it failed 2 consecutive health checks") {
+                try #require(ContinuousClock.now < end)
+            }
+        }
+    }
+
     @Test("mistakes are told all at once, with or without a node")
     func mistakes() async throws {
         let file = #"{"services": {"a": {"instances": "x", "after": ["b"]}, "b": {"versoin": 1}}}"#

@@ -80,6 +80,40 @@ import Testing
         }
     }
 
+    @Test("sizes have binary units, and anything ambiguous is rejected")
+    func sizes() throws {
+        func file(_ size: String) -> String { #"{"services": {"a": {"memory": \#(size)}}}"# }
+        for (text, bytes): (String, UInt64) in [
+            ("512M", 512 << 20), ("512mb", 512 << 20), ("512 MiB", 512 << 20), ("1.5G", 3 << 29), ("2Ki", 2_048),
+            ("1T", 1 << 40), ("0.0001K", 1),
+        ] {
+            #expect(try read(file("\"\(text)\"")).services[0].placement.memory == bytes, "\(text)")
+        }
+        for text in ["", "M", "512", "-1M", "1e3M", "1.2.3M", "512X", "512Mbit", "2000T", "99999999999999999999T"] {
+            #expect(try faults(file("\"\(text)\"")).count == 1, "\(text)")
+        }
+    }
+
+    @Test("a program has a working directory and the timing of its health check, and neither is silently ignored")
+    func directoryAndTiming() throws {
+        func file(_ members: String) -> String { #"{"services": {"a": {"command": ["a", "{port}"], \#(members)}}}"# }
+        let members =
+            #""directory": "/srv", "health": {"check": "/", "delay": "1s", "interval": "5s", "timeout": "3s", "failures": 9}"#
+        let program = try #require(try read(file(members)).services[0].program)
+        let timing = program.timing
+        #expect(program.directory == "/srv" && program.health == .http(path: "/") && timing.failures == 9)
+        #expect([timing.delay, timing.interval, timing.timeout] == [.seconds(1), .seconds(5), .seconds(3)])
+        for members in [
+            #""directory": """#, #""health": {"interval": "1s"}"#, #""health": {"check": "running"}"#,
+            #""health": {"check": "port", "interval": "0s"}"#, #""health": {"check": "port", "timeout": "2m"}"#,
+            #""health": {"check": "port", "failures": 0}"#, #""health": {"check": "port", "delay": "2m"}"#,
+            #""health": {"check": "port", "retries": 1}"#,
+        ] {
+            #expect(try faults(file(members)).count == 1, "\(members)")
+        }
+        #expect(try faults(#"{"services": {"a": {"directory": "/srv"}}}"#).count == 1)
+    }
+
     @Test("all faults are told at once, each with its place")
     func allFaults() throws {
         let faults = try faults(
@@ -110,7 +144,7 @@ import Testing
         #expect(
             try faults(#"{"services": {"a": {"after": ["b"]}, "b": {"after": ["a"]}}}"#)
                 .contains { $0.contains("services.a.after") && $0.contains("a, b, a") })
-        #expect(try faults(#"{"services": {"a": {"instances": 0}}}"#).count == 1)
+        #expect(try faults(#"{"services": {"a": {"instances": -1}}}"#).count == 1)
         #expect(try faults(#"{"services": {"a b": {}}}"#).count == 1)
         #expect(try faults("{}") == ["services: there are none; an empty list is {}"])
     }

@@ -46,7 +46,7 @@ struct ServiceAPITests {
         let two = try await ask(
             "PUT", "/v1/services", #"{"revision": 7, "services": {}}"#, headers: [("if-match", "\"6\"")])
         #expect(two.response.status == 400)
-        let bad = try await ask("PUT", "/v1/services", #"{"services": {"web": {"instances": 0}, "a": 1}}"#)
+        let bad = try await ask("PUT", "/v1/services", #"{"services": {"web": {"instances": -1}, "a": 1}}"#)
         let detail = bad.json["detail"]?.text ?? ""
         #expect(bad.response.status == 400)
         #expect(detail.contains("services.web.instances") && detail.contains("services.a"), "\(detail)")
@@ -85,6 +85,19 @@ struct ServiceAPITests {
         #expect(node.calls.withLock { $0.changes } == ["web pause lunch", "web resume ", "web undo "])
         #expect(try await ask("POST", "/v1/services/none/pause").response.status == 404)
         #expect(try await ask("POST", "/v1/services/web/explode").response.status == 404)
+    }
+
+    @Test("a restart is passed on with its reason")
+    func restart() async throws {
+        #expect(try await ask("POST", "/v1/services/web/restart", #"{"reason": "new key"}"#).response.status == 204)
+        #expect(node.calls.withLock { $0.changes } == ["web restart new key"])
+    }
+
+    @Test("logs name the nodes whose lines are missing")
+    func logs() async throws {
+        let (_, json) = try await ask("GET", "/v1/services/web/logs")
+        #expect(json["lines"]?.elements.map { $0["text"] } == ["listening", "GET /"] && json["missingNodes"] == [2])
+        #expect(try await ask("GET", "/v1/services/none/logs").response.status == 404)
     }
 
     @Test("metrics tell how many are wanted and ready")

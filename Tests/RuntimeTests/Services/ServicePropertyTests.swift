@@ -2,6 +2,7 @@ import FlotillaRaft
 import FlotillaSimulation
 import Testing
 
+@testable import FlotillaActors
 @testable import FlotillaFleet
 @testable import FlotillaServices
 @testable import FlotillaValues
@@ -12,10 +13,12 @@ struct ServicePropertyTests {
 
     private static let names = ["a", "b", "c", "d"]
 
-    @Test("whatever happens, each plan is whole, and what is wanted runs once nothing happens any more")
-    func convergence() throws {
+    @Test(
+        "whatever happens, each plan is whole, and what is wanted runs once nothing happens any more",
+        arguments: [FeatureLevel.services, FeatureLevel.operations])
+    func convergence(level: UInt32) throws {
         for seed in Simulation.seeds(30) {
-            var world = try World(seed: seed, nodes: 5) { [NodeLabel("zone", "\($0 % 2)")] }
+            var world = try World(seed: seed, nodes: 5, level: level) { [NodeLabel("zone", "\($0 % 2)")] }
             for _ in 0..<60 {
                 try happen(&world)
                 try world.pass(time: .random(in: 100_000_000...4_000_000_000, using: &world.random))
@@ -36,12 +39,20 @@ struct ServicePropertyTests {
 
     private func check(_ world: World) {
         let services = world.state.services
+        // A rollback can bring back a dependency on a service that was since removed, or scaled to zero.
+        let isBlocked = services.releases.values.contains {
+            $0.wanted.after.contains { services.spec(of: $0)?.instances ?? 0 == 0 }
+        }
+        guard !isBlocked else { return }
         for (name, release) in services.releases {
             let versions = world.versions(name)
             #expect(
                 versions == Array(repeating: release.wanted.version, count: release.wanted.instances)
                     && services.instances(of: name).count == versions.count && release.isDone,
                 "seed \(world.seed): \(name) is to be \(release.wanted), and is \(services.instances(of: name))")
+        }
+        for status in ServiceStatus.all(of: world.state, world.observation) {
+            #expect(status.state == (status.wanted == 0 ? .stopped : .stable), "seed \(world.seed): \(status)")
         }
         #expect(world.planner?.troubles.isEmpty == true, "seed \(world.seed): \(world.planner?.troubles ?? [:])")
         for instance in services.instances {
@@ -61,7 +72,7 @@ struct ServicePropertyTests {
         case 11: world.broken.insert(WorkflowType(name, version: .random(in: 1...3, using: &world.random)))
         case 12: world.broken = []
         case 13, 14:
-            let steps = [ServiceChange.ReleaseStep.pause, .resume, .resume, .undo]
+            let steps = [ServiceChange.ReleaseStep.pause, .resume, .resume, .undo, .undo, .restart, .restart]
             let step = steps.randomElement(using: &world.random) ?? .resume
             // Refused where there is nothing to steer.
             try? world.apply([.changeServices(.steer(service: name, step, reason: "chance"))])
@@ -74,7 +85,8 @@ struct ServicePropertyTests {
         for name in Self.names where Int.random(in: 0..<5, using: &world.random) > 0 {
             var spec = ServiceSpec(
                 name: name, version: .random(in: 1...3, using: &world.random),
-                instances: .random(in: 1...6, using: &world.random))
+                instances: .random(
+                    in: (world.state.featureLevel < FeatureLevel.operations ? 1 : 0)...6, using: &world.random))
             if Bool.random(using: &world.random) { spec.placement.spread = "zone" }
             let strategies = [ReleasePolicy.Strategy.rolling, .canary, .blueGreen]
             spec.release.strategy = strategies.randomElement(using: &world.random) ?? .rolling
@@ -89,7 +101,9 @@ struct ServicePropertyTests {
                 )
             }
             // What comes before has a lower name, so that nobody waits in a circle.
-            if let other = specs.last?.name, Int.random(in: 0..<4, using: &world.random) == 0 { spec.after = [other] }
+            if let other = specs.last, other.instances > 0, Int.random(in: 0..<4, using: &world.random) == 0 {
+                spec.after = [other.name]
+            }
             specs.append(spec)
         }
         let revision = world.state.services.blueprint(named: Blueprint.defaultName)?.revision ?? 0

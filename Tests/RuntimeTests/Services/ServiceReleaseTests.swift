@@ -208,6 +208,23 @@ struct ServiceReleaseTests {
         #expect(world.state.services.releases["a"]?.note == "it loses mails")
     }
 
+    @Test("the rollback of a canary rollout starts no further instance of the rejected version")
+    func canaryRollback() throws {
+        var world = try World(nodes: 3)
+        for version in [UInt32(1), 2] {
+            try world.want(spec(version, 4, .canary))
+            _ = try follow(&world, least: 0, most: 4)
+        }
+        let last = world.state.services.lastInstance
+        try world.apply([.changeServices(.steer(service: "a", .undo, reason: ""))])
+        try world.plan()
+        world.lose(try #require(world.ready("a").last).node)
+        try world.plan()
+        let services = world.state.services
+        let placed = services.instances.filter { $0.number > last }.map { services.spec(of: $0)?.version }
+        #expect(placed.count > 1 && placed.allSatisfy { $0 == 1 }, "\(placed)")
+    }
+
     @Test("one instance is replaced with a gap, and never two of them")
     func single() throws {
         var world = try World(nodes: 3)

@@ -26,17 +26,20 @@ struct ServiceWorld {
     /// Longer than a lease.
     static let step: Int64 = 2_000_000_000
 
-    init(seed: UInt64 = 1, nodes: Int, labels: (UInt64) -> [NodeLabel] = { _ in [] }) throws {
+    init(
+        seed: UInt64 = 1, nodes: Int, level: UInt32 = FeatureLevel.operations,
+        labels: (UInt64) -> [NodeLabel] = { _ in [] }
+    ) throws {
         self.seed = seed
         random = SeededGenerator(seed: seed)
         for node in 1...UInt64(nodes) { try add(node, labels: labels(node)) }
-        try apply([.raiseFeatureLevel(FeatureLevel.services)])
+        try apply([.raiseFeatureLevel(level)])
         for node in state.nodes.keys.sorted() { try offer(node) }
     }
 
     mutating func add(_ id: UInt64, labels: [NodeLabel] = []) throws {
         var node = ManagementBench.node(id, labels: labels)
-        node.featureLevel = FeatureLevel.services
+        node.featureLevel = FeatureLevel.operations
         try apply([.registerNode(node)])
         if state.featureLevel >= FeatureLevel.services { try offer(node.node) }
     }

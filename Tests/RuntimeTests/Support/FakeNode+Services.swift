@@ -49,4 +49,12 @@ extension FakeNode: ServiceOperations {
         calls.withLock { $0.changes.append("\(name) \(action) \(reason)") }
     }
 
+    func serviceLog(_ query: ServiceLogQuery) async throws -> ServiceLog {
+        let buffer = ServiceLogBuffer { 1_000_000_000 }
+        for text in ["listening", "GET /"] { buffer.add(text, of: Self.serviceState.services.instances[0]) }
+        return try await query.run(on: [NodeID(1), NodeID(2)]) { request, node in
+            guard node == NodeID(1) else { throw WorkflowError(.unavailable, "no connection") }
+            return buffer.read(request)
+        }
+    }
 }

@@ -8,10 +8,9 @@ struct BlueprintReader {
 
     private static let serviceFields: Set<String> = [
         "version", "instances", "labels", "spread", "near", "apart", "processors", "memory", "after", "command",
-        "variables", "health", "timeouts", "release",
-        "reconciling",
+        "variables", "directory", "health", "timeouts", "release", "reconciling",
     ]
-    private static let programFields = ["variables", "health"]
+    private static let programFields = ["variables", "directory", "health"]
 
     mutating func members(
         of document: BlueprintDocument, at place: String, allowing names: Set<String>? = nil
@@ -49,6 +48,9 @@ struct BlueprintReader {
         }
         if let policy = members["release"] { spec.release = release(policy, "\(place).release") }
         spec.program = program(members, place)
+        if let delay = spec.program?.timing.delay, delay > .zero, delay >= spec.timeouts.start {
+            faults.append("\(place).health.delay: it must be shorter than timeouts.start")
+        }
         if spec.program != nil, spec.instancesMost != nil {
             faults.append(
                 "\(place).instances: a program cannot autoscale, because it reports no load; use a single number")
@@ -59,7 +61,7 @@ struct BlueprintReader {
     /// A number, or a range such as "2...5".
     private mutating func instances(_ value: BlueprintDocument?, _ place: String) -> ClosedRange<Int>? {
         guard value?.text != nil else {
-            return whole(value, place, in: 1...ServiceSpec.instancesMax).map { $0...$0 }
+            return whole(value, place, in: 0...ServiceSpec.instancesMax).map { $0...$0 }
         }
         return read(value, place, #"a number of instances, or a range such as "2...5""#) { value in
             let ends = (value.text ?? "").split(separator: "...", omittingEmptySubsequences: false).map { Int($0) }
@@ -88,8 +90,24 @@ struct BlueprintReader {
             Self.number($0, upTo: 1_000)
         }
         placement.processors = Int(((processors ?? 0) * 1_000).rounded())
-        placement.memory = UInt64(whole(members["memory"], "\(place).memory", in: 0...1 << 50) ?? 0)
+        placement.memory =
+            read(
+                members["memory"], "\(place).memory", #"an integer of bytes, or a size such as "512M" or "1.5G""#,
+                Self.size) ?? 0
         return placement
+    }
+
+    /// Units are powers of 1,024, as in Docker and systemd, and "M", "MB", "Mi" and "MiB" mean the same.
+    private static func size(_ value: BlueprintDocument) -> UInt64? {
+        if case .integer(let number)? = value.scalar { return UInt64(exactly: number) }
+        guard let text = value.text?.lowercased() else { return nil }
+        let digits = text.prefix { "0123456789.".contains($0) }
+        let unit = text.dropFirst(digits.count).trimmingPrefix(" ")
+        guard let number = Double(digits), let power = ["k", "m", "g", "t"].firstIndex(of: unit.prefix(1)),
+            ["", "b", "i", "ib"].contains(unit.dropFirst())
+        else { return nil }
+        // Rounded up, because 0 means no limit.
+        return UInt64(exactly: (number * Double(1 << (10 * power + 10))).rounded(.up))
     }
 
     private mutating func release(_ document: BlueprintDocument, _ place: String) -> ReleasePolicy {
@@ -126,19 +144,41 @@ struct BlueprintReader {
         let form = #"a program and its arguments, such as ["./server", "--port", "{port}"]"#
         var program = ServiceProgram(words: read(command, "\(place).command", form, Self.words) ?? [])
         program.variables = texts(members["variables"], "\(place).variables")
-        let checks = #""running", "port", a path such as "/health", or a program such as ["./check", "{port}"]"#
-        program.health =
-            read(members["health"], "\(place).health", checks) { value -> ServiceProgram.HealthCheck? in
-                if let words = Self.words(value) { return .command(words) }
-                return switch value.text {
-                case "running": .running
-                case "port": .port
-                case let path? where path.hasPrefix("/") && path.utf8.allSatisfy({ (0x21...0x7E).contains($0) }):
-                    .http(path: path)
-                default: nil
-                }
-            } ?? .running
+        program.directory = read(members["directory"], "\(place).directory", #"a path such as "/srv/web""#, \.text)
+        guard let health = members["health"], case .object = health else {
+            program.health = check(members["health"], "\(place).health") ?? .running
+            return program
+        }
+        let place = "\(place).health"
+        let parts = self.members(
+            of: health, at: place, allowing: ["check", "delay", "interval", "timeout", "failures"])
+        let check = check(parts["check"], "\(place).check")
+        if parts["check"] == nil || check == .running {
+            faults.append(#"\#(place).check: timing needs a check of "port", a path or a program"#)
+        }
+        program.health = check ?? .running
+        var timing = HealthTiming()
+        timing.delay = duration(parts["delay"], "\(place).delay") ?? timing.delay
+        timing.interval = duration(parts["interval"], "\(place).interval") ?? timing.interval
+        timing.timeout = duration(parts["timeout"], "\(place).timeout") ?? timing.timeout
+        timing.failures =
+            whole(parts["failures"], "\(place).failures", in: HealthTiming.failureCounts) ?? timing.failures
+        program.timing = timing
         return program
+    }
+
+    private mutating func check(_ value: BlueprintDocument?, _ place: String) -> ServiceProgram.HealthCheck? {
+        let checks = #""running", "port", a path such as "/health", or a program such as ["./check", "{port}"]"#
+        return read(value, place, checks) { value -> ServiceProgram.HealthCheck? in
+            if let words = Self.words(value) { return .command(words) }
+            return switch value.text {
+            case "running": .running
+            case "port": .port
+            case let path? where path.hasPrefix("/") && path.utf8.allSatisfy({ (0x21...0x7E).contains($0) }):
+                .http(path: path)
+            default: nil
+            }
+        }
     }
 
     private static func words(_ value: BlueprintDocument) -> [String]? {

@@ -55,7 +55,7 @@ public struct FleetServiceContext: Sendable {
     public let node: NodeID
     /// The host at which this node is reachable.
     public let host: String
-    /// A logger that writes to the node's log, and names the instance in each line.
+    /// A logger that writes to the service's log and to the node's log, where each line names the instance.
     public let logger: FlotillaLogger
     /// The node's clock, which uses virtual time in a simulation.
     public let clock: NodeClock
@@ -141,7 +141,7 @@ package final class ServiceStart: Sendable {
     let outcomes: ServiceOutcomes
     let lease: ProgramLease?
     private let didBecomeReady: @Sendable (_ address: String?) -> Void
-    private let grace: Lock<Duration>
+    private let grace: Lock<(wanted: Duration, limit: Duration?)>
 
     /// - Parameters:
     ///   - grace: how long the body may go on after its cancellation.
@@ -152,7 +152,7 @@ package final class ServiceStart: Sendable {
         endpoints: @escaping @Sendable (String) -> [ServiceEndpoint],
         didBecomeReady: @escaping @Sendable (_ address: String?) -> Void
     ) {
-        self.grace = Lock(grace)
+        self.grace = Lock((grace, nil))
         self.lease = lease
         self.outcomes = outcomes
         self.endpoints = endpoints
@@ -162,7 +162,10 @@ package final class ServiceStart: Sendable {
     func becomeReady(at address: String?) { didBecomeReady(address) }
 
     /// Counts for a cancellation that comes later.
-    package func limitGrace(to limit: Duration) { grace.withLock { $0 = min($0, limit) } }
+    package func limitGrace(to limit: Duration) { grace.withLock { $0.limit = min($0.limit ?? limit, limit) } }
 
-    var graceNow: Duration { grace.withLock { $0 } }
+    /// Takes over a changed stop timeout.
+    func setGrace(_ wanted: Duration) { grace.withLock { $0.wanted = wanted } }
+
+    var graceNow: Duration { grace.withLock { min($0.wanted, $0.limit ?? $0.wanted) } }
 }

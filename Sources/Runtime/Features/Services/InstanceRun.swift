@@ -10,6 +10,8 @@ import FlotillaWorkflows
 /// An instance of a service on this node: starts its body until it is to end, or has failed too often.
 final class InstanceRun: Sendable {
     private struct State {
+        /// Timeouts can change without a rollout.
+        var spec: ServiceSpec
         var start: ServiceStart?
         /// How long a body may go on after its cancellation, at most.
         var graceLimit: Duration?
@@ -22,9 +24,8 @@ final class InstanceRun: Sendable {
 
     let instance: ServiceInstance
     let outcomes = ServiceOutcomes()
-    private let spec: ServiceSpec
     private let node: ServiceKeeper.Parts
-    private let state = Lock(State())
+    private let state: Lock<State>
 
     /// So many starts in a row that came to nothing, and the fleet looks for another place.
     static let startsMax = 3
@@ -38,12 +39,29 @@ final class InstanceRun: Sendable {
 
     init(_ instance: ServiceInstance, _ spec: ServiceSpec, _ node: ServiceKeeper.Parts) {
         self.instance = instance
-        self.spec = spec
+        state = Lock(State(spec: spec))
         self.node = node
     }
 
     var title: String { "\(instance.service) \(instance.number)" }
     var isOver: Bool { state.withLock { $0.isOver } }
+
+    private var spec: ServiceSpec { state.withLock { $0.spec } }
+
+    /// Takes over a changed spec. The stop timeout applies at once, and the rest from the next start.
+    func update(_ spec: ServiceSpec) {
+        state.withLock { state in
+            state.spec = spec
+            state.start?.setGrace(spec.timeouts.stop)
+        }
+    }
+
+    /// Whether the instance belongs to a rollout that can still be rolled back.
+    private var isOnTrial: Bool {
+        node.directory.read { view in
+            view.services.releases[instance.service].map { $0.isWatched && $0.revision == instance.revision } ?? false
+        }
+    }
 
     /// What it says of itself from now on interests nobody. Its task is to be cancelled.
     /// - Returns: after how long, since somebody may be on the way to it; nil where that was told before.
@@ -73,11 +91,11 @@ final class InstanceRun: Sendable {
     /// Until the task is cancelled, or the instance has failed.
     func run() async {
         defer { state.withLock { $0.isOver = true } }
-        guard let body else { return }
+        guard body != nil else { return }
         var (starts, failures) = (instance.starts, 0)
         // Before this node ended it was there, and is no more.
         if instance.phase == .ready { report(.starting, starts: starts, "its node was restarted") }
-        while !Task.isCancelled {
+        while !Task.isCancelled, let body {
             if let lease = instance.lease {
                 do { try await node.leases.untilHeld(instance.number, lease) } catch { break }
             }
@@ -89,7 +107,9 @@ final class InstanceRun: Sendable {
                 report(.starting, starts: starts, "this node has lost contact with the management group")
                 continue
             }
-            failures = isGood ? 1 : failures + 1
+            // Otherwise a version that crashes slowly would neither finish its rollout nor be rolled back.
+            failures = isGood && !isOnTrial ? 1 : failures + 1
+            node.logs.add("flotilla: \(trouble)", of: instance)
             node.logger.warning("\(title): \(trouble)", ["starts": "\(starts)"])
             guard failures < Self.startsMax else {
                 report(.failed, starts: starts, trouble)
@@ -103,6 +123,7 @@ final class InstanceRun: Sendable {
     }
 
     private var body: FleetService.Body? {
+        let spec = spec
         if let program = spec.program {
             guard node.runsPrograms else {
                 report(.failed, starts: 0, "\(node.core.node) does not allow programs; start it with --programs")
@@ -129,7 +150,7 @@ final class InstanceRun: Sendable {
     /// Runs the body once.
     /// - Returns: why it has ended, nil where that was for its lease; and whether it had been ready for long enough.
     private func start(_ body: @escaping FleetService.Body, _ starts: Int) async -> (trouble: String?, isGood: Bool) {
-        let loop = node.core.loop
+        let (loop, spec) = (node.core.loop, spec)
         let deadline = loop.now.advanced(by: spec.timeouts.start)
         let (isReady, giveUp) = loop.promise(fulfilledAt: deadline, with: false)
         let readySince = Lock<MonotonicTime?>(nil)
@@ -191,20 +212,22 @@ final class InstanceRun: Sendable {
     }
 
     private func context(_ didBecomeReady: @escaping @Sendable (String?) -> Void) -> FleetServiceContext {
-        let (node, title) = (node, title)
+        let (node, title, instance) = (node, title, instance)
         let start = ServiceStart(
             grace: spec.timeouts.stop, lease: instance.lease.map { node.leases.programLease(instance.number, $0) },
             outcomes: outcomes,
             endpoints: { [directory = node.directory] in directory.read { $0.services }.addresses(of: $0) },
             didBecomeReady: didBecomeReady)
         state.withLock { state in
+            start.setGrace(state.spec.timeouts.stop)
             if let limit = state.graceLimit { start.limitGrace(to: limit) }
             state.start = start
         }
         return FleetServiceContext(
             number: instance.number, node: instance.node, host: node.host,
-            logger: FlotillaLogger(level: node.logger.level) { [logger = node.logger] level, message, metadata in
-                logger.log(level, "\(title): \(message)", metadata)
+            logger: FlotillaLogger(level: min(node.logger.level, .info)) { level, message, metadata in
+                node.logs.add(metadata.reduce(message) { "\($0) \($1.key)=\($1.value)" }, of: instance)
+                node.logger.log(level, "\(title): \(message)", metadata)
             }, clock: NodeClock(loop: node.core.loop), start: start)
     }
 }

@@ -9,12 +9,8 @@ package struct ProgramBody: Sendable {
     /// In bytes; 0 for any.
     private let memory: UInt64
 
-    /// How often a program is asked until it is ready, and from then on.
+    /// How often a program is checked until it is ready.
     private static let startInterval: Duration = .milliseconds(100)
-    private static let checkInterval: Duration = .seconds(2)
-    /// So many times in a row without a good answer, and it is started again.
-    private static let failuresMax = 3
-    private static let checkLimit: Duration = .seconds(2)
 
     package init(_ program: ServiceProgram, of service: String, memory: UInt64 = 0) {
         self.program = program
@@ -30,7 +26,7 @@ package struct ProgramBody: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask {
                 let end = try await SupervisedProgram.run(
-                    words, environment: environment(service, port),
+                    words, environment: environment(service, port), directory: program.directory,
                     memory: memory == 0 ? nil : Int(clamping: memory), lease: service.start.lease,
                     grace: { service.start.graceNow }, started: { hasStarted.fulfill(()) },
                     output: { line in service.logger.info(line) })
@@ -55,6 +51,8 @@ package struct ProgramBody: Sendable {
         for name in Terminal.environmentNames where name.hasPrefix("FLOTILLA_") { variables[name] = .some(nil) }
         variables["FLOTILLA_SERVICE"] = name
         variables["FLOTILLA_INSTANCE"] = "\(service.number)"
+        // The inherited value would name the node's directory.
+        if let directory = program.directory { variables["PWD"] = .some(directory.hasPrefix("/") ? directory : nil) }
         for (name, value) in program.variables { variables[name] = fill(value, port) }
         return variables
     }
@@ -63,13 +61,18 @@ package struct ProgramBody: Sendable {
 
     private func watch(_ service: FleetServiceContext, _ port: UInt16) async throws {
         if program.health == .running { return await service.ready(at: address(service, port)) }
+        let timing = program.timing
+        try await service.clock.sleep(for: timing.delay)
         while try await !isHealthy(service, port) { try await service.clock.sleep(for: Self.startInterval) }
         await service.ready(at: address(service, port))
         var failures = 0
         while true {
-            try await service.clock.sleep(for: Self.checkInterval)
+            try await service.clock.sleep(for: timing.interval)
             failures = try await isHealthy(service, port) ? 0 : failures + 1
-            if failures == Self.failuresMax { throw ServiceFailure("it stopped responding") }
+            if failures == timing.failures {
+                throw ServiceFailure(
+                    "it failed \(failures == 1 ? "its health check" : "\(failures) consecutive health checks")")
+            }
         }
     }
 
@@ -81,20 +84,22 @@ package struct ProgramBody: Sendable {
     }
 
     private func isHealthy(_ service: FleetServiceContext, _ port: UInt16) async throws -> Bool {
+        let timeout = program.timing.timeout
         switch program.health {
         case .running: return true
-        case .port: return try await onThread("flotilla-health") { LocalPort.accepts(port) }
+        case .port: return try await onThread("flotilla-health") { LocalPort.accepts(port, timeout: timeout) }
         case .http(let path):
             return try await onThread("flotilla-health") {
                 let answer = try? HTTPClient.send(
-                    method: "GET", url: "http://127.0.0.1:\(port)\(path)", timeout: Self.checkLimit)
+                    method: "GET", url: "http://127.0.0.1:\(port)\(path)", timeout: timeout)
                 return answer.map { (200..<300).contains($0.status) } ?? false
             }
         case .command(let words):
             var limits = ChildProgram.Limits()
-            limits.time = Self.checkLimit
+            limits.time = timeout
             let end = try await ChildProgram.run(
-                words.map { fill($0, port) }, input: [], environment: environment(service, port), limits: limits)
+                words.map { fill($0, port) }, input: [], environment: environment(service, port),
+                directory: program.directory, limits: limits)
             return end.status == 0 && end.limit == nil
         }
     }

@@ -58,6 +58,7 @@ struct RunningServices: RunningFeature {
         [
             NodeAnswer(to: RenewServices.self) { try await renew($0, at: core.node) },
             NodeAnswer(to: InspectServices.self) { _ in keeper.outcomes },
+            NodeAnswer(to: ReadServiceLog.self) { keeper.logs.read($0) },
         ]
     }
 
@@ -109,7 +110,8 @@ extension RunningServices: ServiceOperations {
         let state = router.directory.state
         let seen = await core.observe(state)
         var observation = ServiceObservation(now: seen.now, failureTimeout: failureTimeout)
-        observation.lost = Set(state.nodes.keys.filter { seen.isSilent($0, for: failureTimeout) })
+        // Nodes that share no group exchange only one heartbeat a second, and must not look lost in between.
+        observation.lost = Set(state.nodes.keys.filter { seen.isSilent($0, for: failureTimeout + .seconds(1)) })
         return (state, observation)
     }
 
@@ -126,7 +128,7 @@ extension RunningServices: ServiceOperations {
         var blueprint = file.blueprint
         let former = try await current()
         if file.revision == nil { blueprint.revision = former?.revision ?? 0 }
-        try await core.manage([.changeServices(.apply(blueprint))])
+        try await propose(.apply(blueprint))
         return try await current() ?? Blueprint(name: file.name, revision: 0, services: [])
     }
 
@@ -134,6 +136,30 @@ extension RunningServices: ServiceOperations {
         guard core.featureLevel.agreed >= FeatureLevel.services else {
             throw NodeError(.refused, "there is no service \(name)")
         }
-        try await core.manage([.changeServices(.steer(service: name, action.step, reason: reason))])
+        try await propose(.steer(service: name, action.step, reason: reason))
+        // The next status from this node shows the change.
+        try await core.hosted.group(ManagementState.group).barrier()
+    }
+
+    private func propose(_ change: ServiceChange) async throws {
+        func obstacle() -> String? { change.obstacle(atLevel: router.directory.read { $0.featureLevel }) }
+        // This node may only be behind.
+        if obstacle() != nil { try await core.hosted.group(ManagementState.group).barrier() }
+        if let obstacle = obstacle() { throw NodeError(.refused, obstacle) }
+        try await core.manage([.changeServices(change)])
+    }
+
+    func serviceLog(_ query: ServiceLogQuery) async throws -> ServiceLog {
+        let state = router.directory.state
+        guard let release = state.services.releases[query.service] else {
+            throw NodeError(.refused, "there is no service \(query.service)")
+        }
+        // The state does not remember where past instances ran.
+        var nodes = Set(state.services.instances(of: query.service).map(\.node))
+        nodes.formUnion(state.services.offers.filter { release.specs.values.contains(where: $0.value.canRun) }.keys)
+        if let instance = query.instance.flatMap({ state.services[$0] }) { nodes = [instance.node] }
+        return try await query.run(on: nodes.filter { state.nodes[$0] != nil }.sorted()) { request, node in
+            node == core.node ? keeper.logs.read(request) : try await router.perform(request, on: node)
+        }
     }
 }

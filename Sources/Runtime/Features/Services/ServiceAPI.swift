@@ -5,13 +5,23 @@ import FlotillaValues
 
 /// What operators do to the change of a service.
 package enum ServiceAction: String, CaseIterable, Sendable {
-    case pause, resume, undo
+    case pause, resume, undo, restart
 
     package var step: ServiceChange.ReleaseStep {
         switch self {
         case .pause: .pause
         case .resume: .resume
         case .undo: .undo
+        case .restart: .restart
+        }
+    }
+
+    var summary: String {
+        switch self {
+        case .pause: "Pauses a service's rollout."
+        case .resume: "Resumes a paused rollout."
+        case .undo: "Rolls a service back to its previous spec."
+        case .restart: "Replaces a service's instances, following its rollout strategy."
         }
     }
 }
@@ -22,6 +32,7 @@ package protocol ServiceOperations: Sendable {
     /// - Returns: the blueprint as it is kept, with its revision; that is 0 where it had no services, and is gone.
     func applyBlueprint(_ file: BlueprintFile) async throws -> Blueprint
     func steerService(_ name: String, _ action: ServiceAction, reason: String) async throws
+    func serviceLog(_ query: ServiceLogQuery) async throws -> ServiceLog
 }
 
 extension NodeOperations {
@@ -32,17 +43,26 @@ extension NodeOperations {
 
 /// Services over HTTP.
 enum ServiceRoutes {
-    static let all = services + actions
+    static let all = services + actions + [logs]
 
     private static let services: [Route] = [
         Route(
             "GET /v1/services", .reader, "listServices", "Lists blueprints and their services.",
-            returns: ["blueprints": .list(blueprint), "services": .list(service)]
+            returns: [
+                "blueprints": .list(blueprint), "services": .list(service),
+                "removed": .list(["name": .text, "instances": .whole]),
+            ]
         ) { call in
             let (state, observation) = try await call.node.serviceOperations.fleetServices()
             let blueprints = state.services.blueprints.sorted { $0.key < $1.key }.map { ServiceJSON.value($0.value) }
             let services = ServiceStatus.all(of: state, observation).map(ServiceJSON.value)
-            return .json(.object(["blueprints": .array(blueprints), "services": .array(services)]))
+            // Services that no blueprint lists any more, and whose instances are still stopping.
+            let orphans = state.services.instances.filter { state.services.releases[$0.service] == nil }
+            let removed = Dictionary(grouping: orphans, by: \.service).sorted { $0.key < $1.key }.map {
+                JSONValue.object(["name": .string($0.key), "instances": .integer(Int64($0.value.count))])
+            }
+            return .json(
+                .object(["blueprints": .array(blueprints), "services": .array(services), "removed": .array(removed)]))
         },
         // Whoever writes a blueprint may name programs.
         Route(
@@ -72,7 +92,7 @@ enum ServiceRoutes {
 
     private static let actions: [Route] = ServiceAction.allCases.map { action in
         Route(
-            "POST /v1/services/{name}/\(action)", .operator, "\(action)Service", summary(of: action),
+            "POST /v1/services/{name}/\(action)", .operator, "\(action)Service", action.summary,
             body: ["reason?": .text]
         ) { call in
             let reason = try call.body.string("reason") ?? ""
@@ -82,12 +102,23 @@ enum ServiceRoutes {
         }
     }
 
-    private static func summary(of action: ServiceAction) -> String {
-        switch action {
-        case .pause: "Pauses a service's rollout."
-        case .resume: "Resumes a paused rollout."
-        case .undo: "Rolls a service back to its previous version."
-        }
+    /// Not for readers, because a program may print its variables.
+    private static let logs = Route(
+        "GET /v1/services/{name}/logs", .operator, "readServiceLogs",
+        "Returns the recent output of a service's instances, from all nodes.",
+        query: ["instance?": .whole, "limit?": .whole, "after?": .text],
+        returns: [
+            "lines": .list(["time": .moment, "node": .whole, "instance": .whole, "text": .text]), "cursor": .text,
+            "missingNodes": .list(.whole), "gap": .flag,
+        ]
+    ) { call in
+        let request = call.request
+        let query = try ServiceLogQuery(
+            call[0], instance: request.number("instance", in: 1...UInt64.max),
+            limit: request.number("limit", in: ServiceLogQuery.limits) ?? ServiceLogQuery.limitDefault,
+            after: request.text("after"))
+        _ = try await known(call)
+        return .json(ServiceJSON.value(try await call.node.serviceOperations.serviceLog(query)))
     }
 
     private static let blueprint = Schema.named(
@@ -97,9 +128,10 @@ enum ServiceRoutes {
         "Service",
         [
             "name": .text, "blueprint": .text, "version": .whole, "wanted": .whole, "ready": .whole, "paused": .flag,
+            "state": .choice(ServiceStatus.State.allCases.map(\.rawValue)), "rolledBack": .flag,
             "instances": .list([
                 "number": .whole, "node": .whole, "phase": .text, "since": .moment, "starts": .whole, "reason": .text,
-                "version?": .whole, "address?": .text, "trouble?": .text,
+                "current": .flag, "version?": .whole, "address?": .text, "trouble?": .text,
             ]),
             "note?": .text, "problem?": .text,
         ])
@@ -109,8 +141,9 @@ enum ServiceRoutes {
         "name?": .text, "revision?": .whole, "atomic?": .flag,
         "services": .map([
             "version?": .whole, "instances?": .any, "labels?": .map(.text), "spread?": .text, "near?": .any,
-            "apart?": .any, "processors?": .number, "memory?": .whole, "after?": .any, "command?": .list(.text),
-            "variables?": .map(.text), "health?": .any, "timeouts?": ["start?": .duration, "stop?": .duration],
+            "apart?": .any, "processors?": .number, "memory?": .any, "after?": .any, "command?": .list(.text),
+            "variables?": .map(.text), "directory?": .text, "health?": .any,
+            "timeouts?": ["start?": .duration, "stop?": .duration],
             "release?": [
                 "strategy?": .choice(["rolling", "canary", "blueGreen"]), "minAvailable?": .whole, "watch?": .duration,
                 "failuresMax?": .number,
@@ -170,11 +203,25 @@ enum ServiceJSON {
         return .object(members)
     }
 
+    static func value(_ log: ServiceLog) -> JSONValue {
+        let lines = log.lines.map { line in
+            JSONValue.object([
+                "time": .time(line.time), "node": .whole(line.node), "instance": .whole(line.instance),
+                "text": .string(line.text),
+            ])
+        }
+        return .object([
+            "lines": .array(lines), "cursor": .string(log.cursor), "gap": .bool(log.hasGap),
+            "missingNodes": .array(log.missingNodes.map { .whole($0) }),
+        ])
+    }
+
     static func value(_ service: ServiceStatus) -> JSONValue {
         var members: [String: JSONValue] = [
             "name": .string(service.name), "blueprint": .string(service.blueprint),
             "version": .integer(Int64(service.version)), "wanted": .integer(Int64(service.wanted)),
             "ready": .integer(Int64(service.ready)), "paused": .bool(service.isPaused),
+            "state": .string(service.state.rawValue), "rolledBack": .bool(service.isRolledBack),
             "instances": .array(service.instances.map(value)),
         ]
         if !service.note.isEmpty { members["note"] = .string(service.note) }
@@ -186,7 +233,7 @@ enum ServiceJSON {
         var members: [String: JSONValue] = [
             "number": .whole(instance.number), "node": .whole(instance.node), "phase": .string(instance.phase.rawValue),
             "since": .time(instance.since), "starts": .integer(Int64(instance.starts)),
-            "reason": .string(instance.reason),
+            "reason": .string(instance.reason), "current": .bool(instance.isCurrent),
         ]
         members["version"] = instance.version.map { .integer(Int64($0)) }
         members["address"] = instance.address.map(JSONValue.string)

@@ -1,15 +1,11 @@
 import FlotillaAPI
+import FlotillaFleet
 import FlotillaIO
 import FlotillaValues
 
 /// `flotilla service`: what a fleet keeps running.
 enum ServiceCommands {
-    static let all = [apply, plan, validate, status, endpoints] + steps.map(steer)
-
-    private static let steps: [(ServiceAction, String)] = [
-        (.pause, "Pauses a service's rollout."), (.resume, "Resumes a paused rollout."),
-        (.undo, "Rolls a service back to its previous version."),
-    ]
+    static let all = [apply, plan, validate, status, endpoints, logs] + ServiceAction.allCases.map(steer)
 
     private static let apply = Subcommand(
         description: CommandDescription(
@@ -18,22 +14,32 @@ enum ServiceCommands {
                 "Applies a blueprint (manifest) of services. Its services that the file no longer lists are stopped.",
             arguments: ["FILE"],
             options: [
-                .value("revision", "N", "apply only if this is the current revision (default: always apply)"),
-                APIClient.option, SharedOptions.json,
-            ])
+                .value("revision", "N", "apply only if this is the current revision (default: always apply)")
+            ] + RolloutWait.options + [APIClient.option, SharedOptions.json])
     ) { options in
         let file = try read(options)
         let revision = try options.number("revision", in: 0...UInt64.max)
-        let answer = try APIClient(options).send(
+        let (client, limit) = (APIClient(options), try RolloutWait.limit(options))
+        // Afterwards, the services that the file removes belong to no blueprint.
+        let before = limit == nil ? [] : try client.get("/v1/services")["services"]?.elements ?? []
+        let answer = try client.send(
             "PUT", "/v1/services", body: file.document,
             headers: revision.map { [(name: "If-Match", value: "\"\($0)\"")] } ?? [])
         let blueprint = try APIClient.parse(answer.body)
-        guard !options.has("json") else { return Terminal.writeJSON(blueprint) }
         let (name, number) = (blueprint["name"]?.cell ?? "", blueprint["revision"]?.cell ?? "")
-        Terminal.writeLine(
-            file.services == 0
-                ? "Removed \(name). Its services are stopping."
-                : "Applied revision \(number) of \(name), with \(file.services) services.")
+        if options.has("json") {
+            Terminal.writeJSON(blueprint)
+        } else {
+            Terminal.writeLine(
+                file.services.isEmpty
+                    ? "Removed \(name). Its services are stopping."
+                    : "Applied revision \(number) of \(name), with \(file.services.count) services.")
+        }
+        guard let limit else { return }
+        let former = before.filter { $0["blueprint"]?.text == name }.compactMap { $0["name"]?.text }
+        var wait = RolloutWait(services: file.services, removed: Set(former).subtracting(file.services))
+        if !file.services.isEmpty { wait.blueprint = (name, Int64(number) ?? 0) }
+        try await wait.run(client, limit: limit, isQuiet: options.has("json"))
     }
 
     private static let plan = Subcommand(
@@ -54,15 +60,15 @@ enum ServiceCommands {
             "flotilla service validate", summary: "Validates a blueprint without contacting a node.",
             arguments: ["FILE"])
     ) { options in
-        Terminal.writeLine("\(options.arguments[0]) describes \(try read(options).services) services.")
+        Terminal.writeLine("\(options.arguments[0]) describes \(try read(options).services.count) services.")
     }
 
-    private static func read(_ options: ParsedOptions) throws -> (document: JSONText, services: Int) {
+    private static func read(_ options: ParsedOptions) throws -> (document: JSONText, services: [String]) {
         let path = options.arguments[0]
         let bytes = try InputFile.readText(path == "-" ? "/dev/stdin" : path)
         do {
             let file = try BlueprintFile(parsing: bytes)
-            return (try JSONText(parsing: bytes), file.services.count)
+            return (try JSONText(parsing: bytes), file.services.map(\.name))
         } catch let error as WorkflowError {
             throw CommandError("\(path): \(error.message)")
         }
@@ -87,23 +93,34 @@ enum ServiceCommands {
 
     static func text(of value: JSONValue) -> String {
         let services = value["services"]?.elements ?? []
-        guard !services.isEmpty else { return "No services. Create some with 'flotilla service apply FILE'.\n" }
-        var table = TextTable(["SERVICE", "VERSION", "DESIRED", "READY", ""], rightAligned: [1, 2, 3])
+        let removed = value["removed"]?.elements ?? []
+        guard !services.isEmpty || !removed.isEmpty else {
+            return "No services. Create some with 'flotilla service apply FILE'.\n"
+        }
+        var table = TextTable(["SERVICE", "VERSION", "DESIRED", "READY", "STATE", ""], rightAligned: [1, 2, 3])
         var places = TextTable(
-            ["INSTANCE", "NODE", "VERSION", "STATE", "SINCE", "ADDRESS", "REASON"], rightAligned: [1, 2])
+            ["INSTANCE", "NODE", "VERSION", "STATE", "SINCE", "STARTS", "ADDRESS", "REASON"], rightAligned: [1, 2, 5])
         for service in services {
             let name = service["name"]?.cell ?? ""
-            let state = service["paused"] == true ? "paused" : nil
+            let state = service["paused"] == true && service["state"] != "paused" ? "paused" : nil
             let notes = [state, service["problem"]?.cell, service["note"]?.cell].compactMap(\.self)
             table.add(
-                ["name", "version", "wanted", "ready"].map { service[$0]?.cell ?? "" } + [notes.joined(separator: "; ")]
+                ["name", "version", "wanted", "ready", "state"].map { service[$0]?.cell ?? "" } + [
+                    notes.joined(separator: "; ")
+                ]
             )
             for instance in service["instances"]?.elements ?? [] {
                 places.add(
                     ["\(name) \(instance["number"]?.cell ?? "")"]
-                        + ["node", "version", "phase", "since", "address"].map { instance[$0]?.cell ?? "" }
+                        + ["node", "version", "phase", "since", "starts", "address"].map { instance[$0]?.cell ?? "" }
                         + [instance["trouble"]?.cell ?? instance["reason"]?.cell ?? ""])
             }
+        }
+        for service in removed {
+            table.add([
+                service["name"]?.cell ?? "", "", "0", "0", "stopping",
+                "removed; instances left: \(service["instances"]?.cell ?? "")",
+            ])
         }
         return table.text + "\n" + places.text
     }
@@ -118,25 +135,75 @@ enum ServiceCommands {
         for endpoint in value["endpoints"]?.elements ?? [] { Terminal.writeLine(endpoint["address"]?.cell ?? "") }
     }
 
-    private static func steer(_ action: ServiceAction, _ summary: String) -> Subcommand {
+    private static let logs = Subcommand(
+        description: CommandDescription(
+            "flotilla service logs", summary: "Prints the recent output of a service's instances, from all nodes.",
+            arguments: ["NAME"],
+            options: [
+                .value("instance", "N", "only the lines of this instance"),
+                .value("limit", "N", "the number of recent lines (default: \(ServiceLogQuery.limitDefault))"),
+                .flag("follow", "keep printing new lines"), APIClient.option, SharedOptions.json,
+            ])
+    ) { options in
+        let instance = try options.number("instance", in: 1...UInt64.max).map { "\($0)" }
+        var limit = try options.number("limit", in: ServiceLogQuery.limits)
+        var (cursor, missing) = (String?.none, "")
+        let client = APIClient(options)
+        while true {
+            let page = try client.get(
+                path(options) + "/logs",
+                query: [("instance", instance), ("limit", limit.map { "\($0)" }), ("after", cursor)])
+            let lines = page["lines"]?.elements ?? []
+            if page["gap"] == true {
+                Terminal.writeLine("Some lines were discarded before they could be read.", to: .error)
+            }
+            if !options.has("json") {
+                for line in lines {
+                    Terminal.writeLine(
+                        "\(line["time"]?.cell ?? "") [\(line["instance"]?.cell ?? "")] \(line["text"]?.text ?? "")")
+                }
+            } else if cursor == nil || !lines.isEmpty {
+                Terminal.writeJSON(page)
+            }
+            let silent = (page["missingNodes"]?.elements ?? []).map(\.cell).joined(separator: ", ")
+            let warning = "lines may be missing, because these nodes did not respond: \(silent)"
+            guard options.has("follow") else {
+                if !silent.isEmpty { throw CommandError(warning) }
+                return
+            }
+            if !silent.isEmpty, silent != missing { Terminal.writeLine(warning, to: .error) }
+            (cursor, missing, limit) = (page["cursor"]?.text, silent, ServiceLogQuery.limits.upperBound)
+            if lines.count != limit { try await Task.sleep(for: RolloutWait.interval) }
+        }
+    }
+
+    private static func steer(_ action: ServiceAction) -> Subcommand {
         Subcommand(
             description: CommandDescription(
-                "flotilla service \(action == .undo ? "rollback" : action.rawValue)", summary: summary,
+                "flotilla service \(action == .undo ? "rollback" : action.rawValue)", summary: action.summary,
                 arguments: ["NAME"],
                 options: [
-                    .value("reason", "TEXT", "a reason, which is shown in the service's status"), APIClient.option,
-                ])
+                    .value("reason", "TEXT", "a reason, which is shown in the service's status")
+                ] + (action == .pause ? [] : RolloutWait.options) + [APIClient.option])
         ) { options in
+            let limit = try RolloutWait.limit(options)
             let body = options.string("reason").map { ["reason": JSONValue.string($0)] } ?? [:]
-            _ = try APIClient(options).send("POST", path(options) + "/\(action)", body: JSONText(.object(body)))
-            let name = options.arguments[0]
+            let (client, name) = (APIClient(options), options.arguments[0])
+            let before = limit == nil ? [] : try client.get("/v1/services")["services"]?.elements ?? []
+            let wasRolledBack = before.contains { $0["name"]?.text == name && $0["rolledBack"] == true }
+            _ = try client.send("POST", path(options) + "/\(action)", body: JSONText(.object(body)))
             let text =
                 switch action {
                 case .pause: "Paused the rollout of \(name)."
                 case .resume: "Resumed the rollout of \(name)."
-                case .undo: "Rolling \(name) back to its previous version."
+                case .undo: "Rolling \(name) back to its previous spec."
+                case .restart: "Restarting \(name)."
                 }
             Terminal.writeLine(text)
+            guard let limit else { return }
+            var wait = RolloutWait(services: [name])
+            wait.failsOnRollback = action == .restart || action == .resume && !wasRolledBack
+            try await wait.run(client, limit: limit, isQuiet: false)
         }
     }
 

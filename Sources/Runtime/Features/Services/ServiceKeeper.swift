@@ -20,6 +20,7 @@ final class ServiceKeeper: Sendable {
         let directory: FleetDirectory
         let reports: ServiceReports
         let leases: InstanceLeases
+        let logs: ServiceLogBuffer
         let logger: FlotillaLogger
     }
 
@@ -52,7 +53,8 @@ final class ServiceKeeper: Sendable {
             registered: registered, runsPrograms: settings.runsPrograms,
             host: (try? HostPort(context.address))?.host ?? context.address, core: core,
             directory: context.router.directory,
-            reports: ServiceReports(core, logger: logger), leases: InstanceLeases(core, logger: logger), logger: logger)
+            reports: ServiceReports(core, logger: logger), leases: InstanceLeases(core, logger: logger),
+            logs: ServiceLogBuffer { core.loop.wallNow.nanoseconds }, logger: logger)
         offer =
             registered.isEmpty && !settings.runsPrograms
             ? ServiceOffer()
@@ -61,6 +63,7 @@ final class ServiceKeeper: Sendable {
                 processors: context.capacity.processors, memory: context.capacity.memory)
     }
 
+    var logs: ServiceLogBuffer { parts.logs }
     private var core: NodeCore { parts.core }
     private var services: FleetServices { parts.directory.read { $0.services } }
 
@@ -127,6 +130,7 @@ final class ServiceKeeper: Sendable {
             var ending: [Kept] = []
             for instance in wanted {
                 let known = state.kept[instance.number]
+                if let spec = services.spec(of: instance) { known?.run.update(spec) }
                 switch instance.phase {
                 case .failed: break
                 case .starting, .ready:
@@ -148,6 +152,7 @@ final class ServiceKeeper: Sendable {
             }
             return ending
         }
+        parts.logs.keep { services.releases[$0] != nil }
         // It runs what bodies do on cancellation.
         for instance in ending {
             // Somewhere else its place may be taken already.

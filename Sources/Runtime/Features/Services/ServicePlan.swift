@@ -16,6 +16,11 @@ struct ServicePlan {
         } catch {
             throw NodeError(.refused, ManagementRefused.display(error.message))
         }
+        for spec in blueprint.services {
+            guard let old = state.services.releases[spec.name], old.described != spec else { continue }
+            let isInPlace = next.services.releases[spec.name]?.revision == old.revision
+            steps.append(isInPlace ? "update \(spec.name) without a rollout" : "roll out \(spec.name)")
+        }
         for instance in state.services.instances where instance.isLiving {
             guard let kept = next.services[instance.number], !kept.isLiving else { continue }
             steps.append("end \(instance.service) \(instance.number) on \(instance.node): \(kept.trouble)")

@@ -4,6 +4,30 @@ import FlotillaValues
 
 /// The status of a service, as one node sees it.
 public struct ServiceStatus: Hashable, Sendable {
+    /// What is happening to a service.
+    public enum State: String, CaseIterable, Sendable {
+        /// The desired instances are ready, and no others run.
+        case stable
+        /// Instances are starting, or have only just become ready.
+        case starting
+        /// Surplus instances are stopping.
+        case stopping
+        /// The service has `instances: 0`, and nothing runs.
+        case stopped
+        /// A changed spec is replacing the previous one.
+        case rollingOut
+        /// The previous spec is being restored.
+        case rollingBack
+        /// The instances are being replaced with the same spec.
+        case restarting
+        /// An unfinished rollout is paused.
+        case paused
+        /// Instances are failing, or cannot be placed.
+        case degraded
+        /// The fleet is on hold, and runs no services.
+        case held
+    }
+
     /// An instance that is running or has been placed on a node.
     public struct Instance: Hashable, Sendable {
         /// The lifecycle phase of an instance.
@@ -24,6 +48,8 @@ public struct ServiceStatus: Hashable, Sendable {
         public var node: UInt64
         /// The version that the instance runs.
         public var version: UInt32?
+        /// Whether the instance runs the desired spec. A rollout replaces the others, even if their version is the same.
+        public var isCurrent: Bool
         /// The instance's lifecycle phase.
         public var phase: Phase
         /// The time when the phase began, in nanoseconds since 1970.
@@ -46,8 +72,12 @@ public struct ServiceStatus: Hashable, Sendable {
     public var version: UInt32
     /// The desired number of instances.
     public var wanted: Int
-    /// The number of ready instances of the desired version.
-    public var ready: Int { instances.count { $0.phase == .ready && $0.version == version } }
+    /// The number of ready instances of the desired spec.
+    public var ready: Int { instances.count { $0.phase == .ready && $0.isCurrent } }
+    /// What is happening to the service.
+    public var state = State.stable
+    /// Whether the current or last rollout is a rollback.
+    public var isRolledBack: Bool
     /// Whether the service's rollout is paused.
     public var isPaused: Bool
     /// The reason that was given for the last manual or automatic change, such as a pause or a rollback.
@@ -68,24 +98,43 @@ extension ServiceStatus {
         return services.releases.sorted { $0.key < $1.key }.map { name, release in
             var status = ServiceStatus(
                 name: name, blueprint: release.blueprint, version: release.wanted.version,
-                wanted: release.wanted.instances, isPaused: release.isPaused,
+                wanted: release.wanted.instances, isRolledBack: release.cause == .rollback, isPaused: release.isPaused,
                 note: StoredWording.services.display(release.note),
                 instances: services.instances(of: name).map { instance in
-                    Instance(instance, version: release.specs[instance.revision]?.version)
+                    Instance(instance, of: release)
                 })
-            if status.ready < status.wanted {
-                let troubled = status.instances.last { !$0.trouble.isEmpty && $0.phase != .stopping }
-                status.problem =
-                    troubles[name].map(StoredWording.services.display)
-                    ?? troubled.map { "on node \($0.node): \($0.trouble)" }
+            status.problem = troubles[name].map(StoredWording.services.display)
+            if status.problem == nil, status.ready < status.wanted {
+                // An instance that is ready again keeps its last error.
+                let troubled = status.instances.last { !$0.trouble.isEmpty && [.starting, .failed].contains($0.phase) }
+                status.problem = troubled.map { "on node \($0.node): \($0.trouble)" }
             }
+            status.state = state.isHeld ? .held : status.state(of: release, now: observation.now)
             return status
         }
+    }
+
+    private func state(of release: ServiceRelease, now: Int64) -> State {
+        if !release.isDone {
+            if release.isPaused { return .paused }
+            if !release.isNew { return .rollingBack }
+            if release.cause == .restart { return .restarting }
+            if release.former != nil || instances.contains(where: { !$0.isCurrent }) { return .rollingOut }
+        }
+        // A program without a health check is ready as soon as it runs, even if it is about to crash.
+        let probation = min(release.described.release.watch, InstanceRun.provenAfter).clampedNanoseconds
+        let unproven = instances.filter { $0.phase == .ready && now - $0.since < probation }
+        if problem != nil || unproven.contains(where: { $0.starts > 1 }) { return .degraded }
+        if ready < wanted || !unproven.isEmpty || instances.contains(where: { $0.phase == .starting }) {
+            return .starting
+        }
+        if instances.count > wanted { return .stopping }
+        return wanted == 0 ? .stopped : release.isDone ? .stable : .starting
     }
 }
 
 extension ServiceStatus.Instance {
-    fileprivate init(_ instance: ServiceInstance, version: UInt32?) {
+    fileprivate init(_ instance: ServiceInstance, of release: ServiceRelease) {
         let phase: Phase =
             switch instance.phase {
             case .starting: .starting
@@ -94,7 +143,8 @@ extension ServiceStatus.Instance {
             case .failed: .failed
             }
         self.init(
-            number: instance.number, node: instance.node.rawValue, version: version, phase: phase,
+            number: instance.number, node: instance.node.rawValue, version: release.specs[instance.revision]?.version,
+            isCurrent: instance.revision == release.revision, phase: phase,
             since: instance.since, address: instance.address, starts: instance.starts,
             reason: StoredWording.services.display(instance.reason),
             trouble: StoredWording.services.display(instance.trouble))

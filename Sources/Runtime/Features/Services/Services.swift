@@ -52,7 +52,27 @@ public struct Services: Sendable {
         try await node.serviceOperations.steerService(service, .resume, reason: reason)
     }
 
-    /// Rolls a service back to what it ran before.
+    /// Replaces all instances of a service, following its rollout strategy.
+    /// - Throws: `NodeError` with `refused` if the service does not exist or is paused, or if the fleet has older nodes.
+    public func restart(_ service: String, reason: String = "") async throws {
+        try await node.serviceOperations.steerService(service, .restart, reason: reason)
+    }
+
+    /// Returns the recent output of a service's instances, from all nodes.
+    /// - Parameters:
+    ///   - instance: selects the lines of one instance.
+    ///   - limit: the maximum number of lines, up to 10,000.
+    ///   - cursor: that of an earlier result, to get the lines that follow it. Nil selects the newest lines.
+    /// - Throws: `NodeError` with `refused` if the service does not exist; `WorkflowError` with `invalidInput` for an
+    ///   invalid limit or cursor.
+    public func logs(
+        of service: String, instance: UInt64? = nil, limit: Int = 200, after cursor: String? = nil
+    ) async throws -> ServiceLog {
+        try await node.serviceOperations.serviceLog(
+            ServiceLogQuery(service, instance: instance, limit: limit, after: cursor))
+    }
+
+    /// Rolls a service back to its whole previous spec.
     /// - Throws: `NodeError` with `refused` if the service does not exist.
     public func undo(_ service: String, reason: String = "") async throws {
         try await node.serviceOperations.steerService(service, .undo, reason: reason)

@@ -91,11 +91,11 @@ extension ServiceSpec {
         check(Blueprint.isName(name), "", "'\(name)' \(Blueprint.nameRule)")
         check(version > 0, ".version", "versions begin with 1")
         check(
-            (1...Self.instancesMax).contains(instances), ".instances",
+            (0...Self.instancesMax).contains(instances), ".instances",
             "\(instances) is not between 1 and \(Self.instancesMax); to end the service, remove it")
         if let most = instancesMost {
             check(
-                (instances...max(instances, Self.instancesMax)).contains(most), ".instances",
+                instances > 0 && (instances...max(instances, Self.instancesMax)).contains(most), ".instances",
                 "\(instances) to \(most) is no range up to \(Self.instancesMax)")
         }
         for (place, names) in [(".after", after), (".near", placement.near), (".apart", placement.apart)] {
@@ -112,8 +112,10 @@ extension ServiceSpec {
         check(placement.memory <= Self.memoryMax, ".memory", "it is more than \(Self.memoryMax) bytes")
         check(placement.spread != "", ".spread", "it names no label")
         let least = release.minAvailable ?? 0
+        // Scaling to zero needs no other edit.
         check(
-            (0...instances).contains(least), ".release.minAvailable", "\(least) is not between 0 and \(instances)")
+            least >= 0 && (least <= instances || instances == 0), ".release.minAvailable",
+            "\(least) is not between 0 and \(instances)")
         check(!isSingle || least == 0, ".release.minAvailable", "of one instance none is left while it is replaced")
         for (place, time) in [
             (".release.watch", release.watch), (".timeouts.start", timeouts.start), (".timeouts.stop", timeouts.stop),
@@ -130,6 +132,7 @@ extension ServiceSpec {
 
 extension ServiceProgram {
     package static let bytesMax = 64 * 1_024
+    private static let pathBytesMax = 4_000
 
     fileprivate var problems: [BlueprintProblem] {
         var problems: [BlueprintProblem] = []
@@ -160,6 +163,18 @@ extension ServiceProgram {
         case .command(let words) where words.first?.isEmpty ?? true:
             problems.append(BlueprintProblem(".health", "it names no program"))
         case .http, .command: break
+        }
+        if let directory, !(1...Self.pathBytesMax).contains(directory.utf8.count) || directory.utf8.contains(0) {
+            problems.append(
+                BlueprintProblem(".directory", "a path has 1 to \(Self.pathBytesMax) bytes, and no zero byte"))
+        }
+        for (isFine, name, range) in [
+            ((.zero...ServiceSpec.timeMax).contains(timing.delay), "delay", "0 and a day"),
+            (HealthTiming.intervals.contains(timing.interval), "interval", "100ms and a day"),
+            (HealthTiming.timeouts.contains(timing.timeout), "timeout", "1ms and a minute"),
+            (HealthTiming.failureCounts.contains(timing.failures), "failures", "1 and 1000"),
+        ] where !isFine {
+            problems.append(BlueprintProblem(".health.\(name)", "it is not between \(range)"))
         }
         return problems
     }

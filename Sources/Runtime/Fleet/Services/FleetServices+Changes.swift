@@ -9,10 +9,13 @@ extension ManagementState {
                 .featureLevelUnsupported,
                 "the fleet has nodes that do not know services: upgrade them, and try again")
         }
+        if let obstacle = change.obstacle(atLevel: featureLevel) {
+            throw ManagementRefused(.featureLevelUnsupported, obstacle)
+        }
         switch change {
         case .place(let placement) where nodes[placement.node] == nil: return false
         case .offer(let node, _) where nodes[node] == nil: return false
-        default: return try services.apply(change, time: time)
+        default: return try services.apply(change, time: time, level: featureLevel)
         }
     }
 }
@@ -28,15 +31,17 @@ extension FleetServices {
     /// Of one instance; the newest are kept.
     package static let failuresMax = 10
 
+    /// - Parameter level: the fleet's feature level, which selects the rules that all replicas know.
     /// - Returns: whether anything changed.
-    package mutating func apply(_ change: ServiceChange, time: Int64) throws(ManagementRefused) -> Bool {
+    package mutating func apply(_ change: ServiceChange, time: Int64, level: UInt32) throws(ManagementRefused) -> Bool {
         switch change {
-        case .apply(let blueprint): return try replace(with: blueprint, time: time)
-        case .restore(let name, let revision, let reason): return restore(name, revision, reason, time: time)
+        case .apply(let blueprint): return try replace(with: blueprint, time: time, level: level)
+        case .restore(let name, let revision, let reason):
+            return restore(name, revision, reason, time: time, level: level)
         case .steer(let service, let step, let revision, let reason):
             // It was planned for a release that is over.
             if revision != 0, releases[service]?.revision != revision { return false }
-            return try steer(service, step, reason, time: time)
+            return try steer(service, step, reason, time: time, level: level)
         case .lead(let term):
             guard term >= leaderTerm else {
                 throw ManagementRefused(
@@ -67,7 +72,9 @@ extension FleetServices {
 
     // MARK: Blueprints
 
-    private mutating func replace(with blueprint: Blueprint, time: Int64) throws(ManagementRefused) -> Bool {
+    private mutating func replace(with blueprint: Blueprint, time: Int64, level: UInt32) throws(ManagementRefused)
+        -> Bool
+    {
         if let problem = blueprint.problems.first {
             throw ManagementRefused(.invalidBlueprint, "\(blueprint.name): \(problem)")
         }
@@ -82,8 +89,7 @@ extension FleetServices {
                     .invalidBlueprint, "\(blueprint.name): \(spec.name) is in the blueprint \(other) already")
             }
         }
-        let all = blueprints.values.filter { $0.name != blueprint.name } + [blueprint]
-        let counts = (all.reduce(0) { $0 + $1.services.count }, all.reduce(0) { $0 + $1.instanceCount })
+        let counts = counts(with: blueprint)
         guard counts.0 <= Blueprint.servicesMax, counts.1 <= Blueprint.instancesMax else {
             throw ManagementRefused(
                 .invalidBlueprint,
@@ -92,28 +98,38 @@ extension FleetServices {
         }
         var blueprint = blueprint
         blueprint.former = blueprint.isAtomic ? known?.services : nil
-        carryOut(blueprint, time: time)
+        carryOut(blueprint, isRollback: false, time: time, level: level)
         return true
     }
 
+    /// The size of all blueprints together, if this one replaces that of its name.
+    func counts(with blueprint: Blueprint) -> (services: Int, instances: Int) {
+        let all = blueprints.values.filter { $0.name != blueprint.name } + [blueprint]
+        return (all.reduce(0) { $0 + $1.services.count }, all.reduce(0) { $0 + $1.instanceCount })
+    }
+
     /// - Returns: whether it still was the revision that something was wrong with.
-    private mutating func restore(_ name: String, _ revision: UInt64, _ reason: String, time: Int64) -> Bool {
+    private mutating func restore(_ name: String, _ revision: UInt64, _ reason: String, time: Int64, level: UInt32)
+        -> Bool
+    {
         guard var blueprint = blueprints[name], blueprint.revision == revision, let former = blueprint.former else {
             return false
         }
         // Not what another blueprint has come to have.
         let ours = former.filter { releases[$0.name].map { $0.blueprint == name } ?? true }
         (blueprint.services, blueprint.former) = (ours, nil)
-        carryOut(blueprint, time: time)
+        carryOut(blueprint, isRollback: true, time: time, level: level)
         for spec in ours { releases[spec.name]?.note = reason }
         return true
     }
 
-    private mutating func carryOut(_ blueprint: Blueprint, time: Int64) {
+    private mutating func carryOut(_ blueprint: Blueprint, isRollback: Bool, time: Int64, level: UInt32) {
         let known = blueprints[blueprint.name]?.services ?? []
         store(blueprint, time: time)
         for spec in known where blueprint[spec.name] == nil { end(spec.name, time: time) }
-        for spec in blueprint.services { want(spec, in: blueprint.name, time: time) }
+        for spec in blueprint.services {
+            want(spec, in: blueprint.name, isRollback: isRollback, time: time, level: level)
+        }
         if blueprint.services.isEmpty { blueprints[blueprint.name] = nil }
     }
 
@@ -126,7 +142,7 @@ extension FleetServices {
                 + "look at what others have changed, and apply yours again")
     }
 
-    private mutating func store(_ blueprint: Blueprint, time: Int64) {
+    mutating func store(_ blueprint: Blueprint, time: Int64) {
         lastRevision += 1
         var blueprint = blueprint
         (blueprint.revision, blueprint.changedAt) = (lastRevision, time)
@@ -141,69 +157,6 @@ extension FleetServices {
                 _ = drop(instance.number)
             }
         }
-    }
-
-    private mutating func want(_ spec: ServiceSpec, in blueprint: String, time: Int64) {
-        guard var release = releases[spec.name] else {
-            releases[spec.name] = ServiceRelease(
-                blueprint: blueprint, revision: lastRevision, spec: spec, since: time)
-            return
-        }
-        if spec.runsSame(as: release.wanted) {
-            release.specs[release.revision] = spec
-        } else {
-            // Back to what partly still runs: those instances are good as they are.
-            let known = release.specs.filter { $0.value.runsSame(as: spec) }.keys.max()
-            release.turn(to: known ?? lastRevision, spec, time: time)
-        }
-        releases[spec.name] = release
-        prune(spec.name)
-    }
-
-    // MARK: Releases
-
-    private mutating func steer(
-        _ service: String, _ step: ServiceChange.ReleaseStep, _ reason: String, time: Int64
-    ) throws(ManagementRefused) -> Bool {
-        guard var release = releases[service] else {
-            throw ManagementRefused(.unknownService, "there is no service \(service)")
-        }
-        switch step {
-        case .pause, .resume:
-            guard release.isPaused != (step == .pause) else { return false }
-            release.isPaused = step == .pause
-        case .finish:
-            guard !release.isDone else { return false }
-            release.isDone = true
-        case .undo:
-            guard let former = release.former, let spec = release.specs[former],
-                var blueprint = blueprints[release.blueprint]
-            else {
-                throw ManagementRefused(.nothingToUndo, "nothing is known that \(service) ran before")
-            }
-            // The blueprint says what is wanted, also now.
-            var wanted = release.described
-            (wanted.version, wanted.program) = (spec.version, spec.program)
-            blueprint.services = blueprint.services.map { $0.name == service ? wanted : $0 }
-            // It is not what was applied any more, and does not go back as a whole.
-            blueprint.former = nil
-            store(blueprint, time: time)
-            release.turn(to: former, wanted, time: time)
-        }
-        if step != .finish { release.note = reason }
-        releases[service] = release
-        prune(service)
-        return true
-    }
-
-    /// Forgets what neither is wanted, nor runs, nor can be gone back to.
-    private mutating func prune(_ service: String) {
-        guard var release = releases[service], release.specs.count > 1 else { return }
-        let running = Set(instances(of: service).map(\.revision))
-        release.specs = release.specs.filter { revision, _ in
-            revision == release.revision || revision == release.former || running.contains(revision)
-        }
-        releases[service] = release
     }
 
     // MARK: Instances
@@ -239,15 +192,6 @@ extension FleetServices {
             guard instance.isLiving else { return }
             (instance.phase, instance.since, instance.trouble) = (.stopping, time, reason)
         }
-    }
-}
-
-extension ServiceRelease {
-    fileprivate mutating func turn(to revision: UInt64, _ spec: ServiceSpec, time: Int64) {
-        former = isDone ? self.revision : former == revision ? nil : former
-        self.revision = revision
-        specs[revision] = spec
-        (isDone, isPaused, since, note) = (false, false, time, "")
     }
 }
 

@@ -17,7 +17,8 @@ extension FleetServices {
         }
         for (service, release) in releases {
             if owners[service] != release.blueprint { return "\(service) is in no blueprint" }
-            if let former = release.former, release.specs[former] == nil || former == release.revision {
+            for former in [release.former, release.shelved].compactMap(\.self)
+            where release.specs[former] == nil || former == release.revision {
                 return "\(service) cannot go back to revision \(former)"
             }
         }

@@ -68,6 +68,8 @@ extension ServiceRelease {
         writer.string(9, note)
         if let size { writer.varintAlways(10, UInt64(max(0, size))) }
         writer.signed(11, sizedAt)
+        writer.varint(12, UInt64(cause.rawValue))
+        writer.varint(13, shelved ?? 0)
     }
 
     fileprivate static func read(from reader: inout ProtobufReader) throws(WireError) -> (String, ServiceRelease) {
@@ -75,6 +77,7 @@ extension ServiceRelease {
         var specs: [UInt64: ServiceSpec] = [:]
         var (former, isDone, isPaused, since) = (UInt64?.none, false, false, Int64(0))
         var (size, sizedAt) = (Int?.none, Int64(0))
+        var (cause, shelved) = (Cause.change, UInt64?.none)
         while let field = try reader.next() {
             switch field {
             case 1: service = try reader.string()
@@ -91,6 +94,8 @@ extension ServiceRelease {
             case 9: note = try reader.string()
             case 10: size = Int(clamping: try reader.varint())
             case 11: sizedAt = try reader.signed()
+            case 12: cause = try reader.known("the cause of a rollout", Cause.init(rawValue:))
+            case 13: shelved = try reader.varint()
             default: throw reader.unknownField(in: "a release")
             }
         }
@@ -101,6 +106,7 @@ extension ServiceRelease {
         (release.specs, release.former, release.note) = (specs, former, note)
         (release.isDone, release.isPaused) = (isDone, isPaused)
         (release.size, release.sizedAt) = (size, sizedAt)
+        (release.cause, release.shelved) = (cause, shelved)
         return (service, release)
     }
 

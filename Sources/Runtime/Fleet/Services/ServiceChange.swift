@@ -1,4 +1,6 @@
+import FlotillaActors
 package import FlotillaRaft
+import FlotillaValues
 
 /// What is said to the management group of services: by operators, by the leader's manager, and by nodes of their own
 /// instances. What is said of an instance that is no more changes nothing.
@@ -32,6 +34,8 @@ package enum ServiceChange: Hashable, Sendable {
         case undo
         /// From the manager: everything is as it is wanted.
         case finish
+        /// Replaces all instances by a rollout of the same spec. From `FeatureLevel.operations` on.
+        case restart
     }
 }
 
@@ -59,6 +63,19 @@ package struct InstancePlacement: Hashable, Sendable {
 }
 
 extension ServiceChange {
+    /// Why the change cannot be made at a feature level; nil if it can. Proposers must ask first, because an older node
+    /// stops at a command that it cannot decode.
+    package func obstacle(atLevel level: UInt32) -> String? {
+        guard level < FeatureLevel.operations else { return nil }
+        let what: String? =
+            switch self {
+            case .apply(let blueprint): blueprint.services.lazy.compactMap(\.newerSetting).first
+            case .steer(_, .restart, _, _): "a restart"
+            default: nil
+            }
+        return what.map { "\($0) needs feature level \(FeatureLevel.operations): upgrade all nodes first" }
+    }
+
     /// What it does, for people; nil for what is only noted.
     /// - Parameter services: as they are before it.
     package func text(in services: FleetServices) -> String? {

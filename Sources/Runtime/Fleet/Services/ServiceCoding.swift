@@ -115,6 +115,14 @@ extension ServiceProgram {
         case .http(let path): writer.stringAlways(4, path)
         case .command(let words): writer.message(5) { writer in for word in words { writer.stringAlways(1, word) } }
         }
+        if let directory { writer.stringAlways(6, directory) }
+        guard timing != HealthTiming() else { return }
+        writer.message(7) { writer in
+            writer.signed(1, timing.delay.clampedNanoseconds)
+            writer.signed(2, timing.interval.clampedNanoseconds)
+            writer.signed(3, timing.timeout.clampedNanoseconds)
+            writer.varint(4, UInt64(max(0, timing.failures)))
+        }
     }
 
     fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
@@ -143,7 +151,27 @@ extension ServiceProgram {
                     command.append(try inner.string())
                 }
                 health = .command(command)
+            case 6: directory = try reader.string()
+            case 7:
+                var inner = try reader.message()
+                timing = try HealthTiming(from: &inner)
             default: throw reader.unknownField(in: "a program")
+            }
+        }
+    }
+}
+
+extension HealthTiming {
+    fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
+        self.init()
+        (interval, timeout, failures) = (.zero, .zero, 0)
+        while let field = try reader.next() {
+            switch field {
+            case 1: delay = .nanoseconds(try reader.signed())
+            case 2: interval = .nanoseconds(try reader.signed())
+            case 3: timeout = .nanoseconds(try reader.signed())
+            case 4: failures = Int(clamping: try reader.varint())
+            default: throw reader.unknownField(in: "the timing of a health check")
             }
         }
     }

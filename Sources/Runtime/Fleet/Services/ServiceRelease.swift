@@ -1,5 +1,10 @@
 /// What one service runs, and what it is changed to.
 package struct ServiceRelease: Hashable, Sendable {
+    /// What began a rollout. Below `FeatureLevel.operations` it is always `change`.
+    package enum Cause: UInt32, Sendable {
+        case change, rollback, restart
+    }
+
     package var blueprint: String
     /// Of the spec that is wanted: the blueprint's revision that first asked for this version or program.
     package var revision: UInt64
@@ -7,6 +12,10 @@ package struct ServiceRelease: Hashable, Sendable {
     package var specs: [UInt64: ServiceSpec]
     /// What ran before, and can be gone back to.
     package var former: UInt64?
+    /// During a restart, `former` is the same spec before the restart. This keeps the version before that.
+    package var shelved: UInt64?
+    /// Of the current or last rollout.
+    package var cause = Cause.change
     /// All instances are of the wanted revision, and were good for long enough.
     package var isDone = false
     package var isPaused = false
@@ -40,7 +49,7 @@ package struct ServiceRelease: Hashable, Sendable {
     }
 
     /// What is wanted never ran before this change.
-    package var isNew: Bool { specs.keys.max() == revision }
+    package var isNew: Bool { cause != .rollback && specs.keys.max() == revision }
 
     /// Instances of the wanted revision are watched, and what ran before comes back where they are worse. What was gone
     /// back to stays, since the other one was worse already.
@@ -49,7 +58,10 @@ package struct ServiceRelease: Hashable, Sendable {
     /// What is wanted, with what ran in this revision.
     package func spec(running revision: UInt64) -> ServiceSpec {
         var spec = wanted
-        if let known = specs[revision] { (spec.version, spec.program) = (known.version, known.program) }
+        guard let known = specs[revision] else { return spec }
+        (spec.version, spec.program) = (known.version, known.program)
+        (spec.placement.processors, spec.placement.memory) = (known.placement.processors, known.placement.memory)
+        spec.timeouts = known.timeouts
         return spec
     }
 }

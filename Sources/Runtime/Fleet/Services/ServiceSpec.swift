@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaValues
 
 /// What a fleet is to keep running under one name: as an operator wrote it, with the defaults filled in.
@@ -32,8 +33,19 @@ package struct ServiceSpec: Hashable, Sendable {
 
     package var isSingle: Bool { instances == 1 && instancesMost == nil }
 
-    /// Whether instances of the other may stay as they are when this is wanted.
-    package func runsSame(as other: ServiceSpec) -> Bool { version == other.version && program == other.program }
+    /// Whether instances of `other` can keep running when this spec is applied. A program gets its memory limit when it
+    /// starts, so a new limit needs a rollout.
+    package func runsSame(as other: ServiceSpec, atLevel level: UInt32) -> Bool {
+        version == other.version && program == other.program
+            && (program == nil || level < FeatureLevel.operations || placement.memory == other.placement.memory)
+    }
+
+    /// The first setting that nodes below `FeatureLevel.operations` would reject or fail to decode.
+    var newerSetting: String? {
+        if instances == 0 { return "instances: 0" }
+        if program?.directory != nil { return "a working directory" }
+        return program?.timing ?? HealthTiming() == HealthTiming() ? nil : "the timing of a health check"
+    }
 
     /// What a node must have registered to run it; nil for a program.
     package var type: WorkflowType? { program == nil ? WorkflowType(name, version: version) : nil }
@@ -69,6 +81,9 @@ package struct ServiceProgram: Hashable, Sendable {
     package var words: [String]
     package var variables: [String: String] = [:]
     package var health = HealthCheck.running
+    package var timing = HealthTiming()
+    /// The working directory of the program and its health check; nil for the node's own.
+    package var directory: String?
 
     package enum HealthCheck: Hashable, Sendable {
         /// It has not ended.
@@ -82,6 +97,24 @@ package struct ServiceProgram: Hashable, Sendable {
     }
 
     package init(words: [String]) { self.words = words }
+}
+
+/// When a program's health is checked. Stored specs omit the defaults, so those must never change.
+package struct HealthTiming: Hashable, Sendable {
+    package static let intervals: ClosedRange<Duration> = .milliseconds(100)...ServiceSpec.timeMax
+    /// A check occupies a thread, and delays a stop.
+    package static let timeouts: ClosedRange<Duration> = .milliseconds(1)...Duration.seconds(60)
+    package static let failureCounts = 1...1_000
+
+    /// From the program's start to its first check.
+    package var delay = Duration.zero
+    /// Between checks of a program that is ready.
+    package var interval = Duration.seconds(2)
+    package var timeout = Duration.seconds(2)
+    /// The consecutive failed checks that restart the program.
+    package var failures = 3
+
+    package init() {}
 }
 
 /// How instances of another version take the place of those that run.

@@ -122,7 +122,7 @@ struct ServiceStateTests {
 
     @Test("a blueprint is refused whole, and all that is wrong with it is told with its place")
     func problems() throws {
-        var bad = ServiceSpec(name: "b", version: 0, instances: 0)
+        var bad = ServiceSpec(name: "b", version: 0, instances: 10_001)
         bad.placement.near = ["b"]
         bad.timeouts.start = .zero
         var program = ServiceProgram(words: [])

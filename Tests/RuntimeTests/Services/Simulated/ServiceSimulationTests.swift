@@ -155,6 +155,46 @@ struct ServiceSimulationTests {
         }
     }
 
+    @Test("a version that keeps crashing during its rollout is rolled back, and its output outlives it")
+    func slowCrashes() async throws {
+        let crashing = FleetService("web", version: 2) { service in
+            await service.ready()
+            service.logger.info("about to crash", ["in": "11s"])
+            try await service.clock.sleep(for: .seconds(11))
+        }
+        try await withSimulation(seed: 6, services: [Witness().service("web"), crashing]) { simulation in
+            let services = try simulation.node(1).services
+            try await services.apply(["services": ["web": ["instances": 2]]])
+            try await simulation.wait(until: "it is stable") { try await services.status().first?.state == .stable }
+            try await services.apply(["services": ["web": ["version": 2, "instances": 3, "release": ["watch": "60s"]]]])
+            try await simulation.wait(until: "it is rolled back", within: .seconds(60)) {
+                try await services.status().first?.isRolledBack == true
+            }
+            try await simulation.until("web", isReady: 2)
+            for node in simulation.nodes {
+                let lines = try await simulation.node(node).services.logs(of: "web").lines.map(\.text)
+                #expect(lines.contains("about to crash in=11s") && lines.contains("flotilla: its function returned"))
+            }
+            simulation.crash(3)
+            #expect(try await services.logs(of: "web").missingNodes == [3])
+        }
+    }
+
+    @Test("a restart replaces every instance, although a node is lost on the way", arguments: 1...3)
+    func restart(lost: Int) async throws {
+        let witness = Witness()
+        try await withSimulation(seed: 7, services: [witness.service("web")]) { simulation in
+            let services = try simulation.node(lost % 3 + 1).services
+            try await services.apply(["services": ["web": ["instances": 3, "release": ["watch": "1s"]]]])
+            try await simulation.wait(until: "it is stable") { try await services.status().first?.state == .stable }
+            try await services.restart("web")
+            #expect(try await services.status().first?.state == .restarting)
+            simulation.crash(lost)
+            try await simulation.wait(until: "it is stable") { try await services.status().first?.state == .stable }
+            #expect(try await services.status().first?.instances.allSatisfy { $0.number > 3 } == true)
+        }
+    }
+
     @Test("two services with one name and version are a mistake that the node's start names")
     func twice() async throws {
         let one = FleetService("web", version: 1) { _ in }

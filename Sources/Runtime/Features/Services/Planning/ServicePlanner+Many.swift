@@ -122,7 +122,7 @@ extension ServicePlanner {
             guard let instance = next?.instance else { break }
             candidates[instance.node]?.removeLast()
             ended.insert(instance.number)
-            stop(instance, "\(spec.instances) are enough")
+            stop(instance, "the service is scaled to \(spec.instances)")
         }
         staying.removeAll { ended.contains($0.number) }
     }

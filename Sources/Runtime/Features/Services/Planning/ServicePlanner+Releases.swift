@@ -13,9 +13,9 @@ extension ServicePlanner {
             let former = blueprint.former ?? []
             // What it did not change is not its fault.
             for spec in blueprint.services
-            where !former.contains(where: { $0.name == spec.name && $0.runsSame(as: spec) }) {
+            where !former.contains(where: { $0.name == spec.name && $0.runsSame(as: spec, atLevel: level) }) {
                 guard let release = draft.releases[spec.name], !release.isDone, !release.isPaused,
-                    let reason = failure(of: release)
+                    release.cause == .change, let reason = failure(of: release)
                 else { continue }
                 emit(.restore(blueprint: name, revision: blueprint.revision, reason: "\(spec.name) \(reason)"))
                 break
@@ -24,18 +24,19 @@ extension ServicePlanner {
         return changes.count > count
     }
 
-    /// Goes back to what ran before.
-    /// - Returns: whether it does.
-    mutating func turnBack(_ release: ServiceRelease) -> Bool {
-        guard release.isWatched, let reason = failure(of: release) else { return false }
-        return emit(.steer(service: release.wanted.name, .undo, revision: release.revision, reason: reason))
+    /// Rolls a service back if its rollout has failed.
+    mutating func turnBack(_ service: String) {
+        guard let release = draft.releases[service], release.isWatched, let reason = failure(of: release) else {
+            return
+        }
+        emit(.steer(service: service, .undo, revision: release.revision, reason: reason))
     }
 
     /// What is wrong with a new version: an instance was given up by its node, or too much fails.
     private func failure(of release: ServiceRelease) -> String? {
         let spec = release.wanted
         let new = draft.instances(of: spec.name).filter { $0.revision == release.revision }
-        let what = "version \(spec.version) was taken back"
+        let what = "\(release.title) was taken back"
         if let failed = new.first(where: { $0.phase == .failed }) {
             return "\(what): instance \(failed.number) failed on \(failed.node): \(failed.trouble)"
         }
@@ -49,7 +50,7 @@ extension ServicePlanner {
 
     /// What another instance is to run: nothing new where a release is paused, or still tried on one.
     func revisionToPlace(_ release: ServiceRelease, among staying: [ServiceInstance]) -> UInt64 {
-        guard let former = release.former, !release.isDone else { return release.revision }
+        guard let former = release.former, !release.isDone, release.cause != .rollback else { return release.revision }
         if release.isPaused { return former }
         let isTried = release.wanted.release.strategy == .canary && !release.wanted.isSingle
         let tried = staying.filter { $0.revision == release.revision }
@@ -100,7 +101,7 @@ extension ServicePlanner {
             if new.isEmpty { old = Array(old.prefix(1)) }
         case .rolling: break
         }
-        let reason = "version \(spec.version) takes its place"
+        let reason = release.replacementReason
         // Those that serve nobody yet cost nothing.
         let idle = old.filter { $0.phase != .ready }
         // Where there is no room for all of them one fewer has to do than there are.
@@ -110,7 +111,7 @@ extension ServicePlanner {
         let least = hasRoom ? spec.leastReady : min(spec.leastReady, staying.count + ending - 1)
         let spared = old.filter { $0.phase == .ready }.prefix(max(0, available - least))
         for instance in idle + spared {
-            guard hasPlace(for: spec, without: instance, because: "version \(spec.version) is to run") else { return }
+            guard hasPlace(for: spec, without: instance, because: "\(release.title) is pending") else { return }
             stop(instance, reason)
             place(release, revision: release.revision)
         }
@@ -122,6 +123,19 @@ extension ServicePlanner {
 }
 
 extension ServiceRelease {
+    /// What the rollout brings, for messages.
+    var title: String {
+        if cause == .restart { return "the restart" }
+        let version = described.version
+        return former.flatMap { specs[$0]?.version } == version
+            ? "the change to version \(version)" : "version \(version)"
+    }
+
+    /// Why an instance of another revision is stopped.
+    var replacementReason: String {
+        cause == .restart ? "the service is restarted" : "version \(described.version) takes its place"
+    }
+
     /// For how long a new instance is watched; what ran before is known to be good.
     fileprivate var watch: Duration { isNew ? wanted.release.watch : .zero }
 }

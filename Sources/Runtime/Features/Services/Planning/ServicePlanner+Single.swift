@@ -34,9 +34,7 @@ extension ServicePlanner {
     }
 
     private func reasonToMove(_ instance: ServiceInstance, _ release: ServiceRelease) -> String? {
-        if instance.revision != release.revision, !release.isPaused {
-            return "version \(release.wanted.version) takes its place"
-        }
+        if instance.revision != release.revision, !release.isPaused { return release.replacementReason }
         return misplacement(instance, release)
     }
 

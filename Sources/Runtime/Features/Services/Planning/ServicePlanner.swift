@@ -16,6 +16,7 @@ package struct ServicePlanner {
     var board: PlacementBoard
     let nodes: [NodeID: ManagementStateMachine.Node]
     let observation: ServiceObservation
+    let level: UInt32
     /// Which living instance is to relieve another one.
     private var successors: [UInt64: UInt64] = [:]
 
@@ -25,10 +26,13 @@ package struct ServicePlanner {
     private static let passesMax = 16
 
     package init(_ state: ManagementState, _ observation: ServiceObservation) {
-        (draft, nodes, self.observation) = (state.services, state.nodes, observation)
+        (draft, nodes, level, self.observation) = (state.services, state.nodes, state.featureLevel, observation)
         board = PlacementBoard(state, observation)
         var instances = forgetLost(draft.instances)
         if restoreBlueprints() { instances = draft.instances }
+        // Before the board is filled, because a rollback also restores the placement.
+        let services = draft.releases.keys.sorted()
+        if !state.isHeld { for service in services { turnBack(service) } }
         board.keepApart(draft.releases.mapValues(\.described.placement.apart))
         for instance in instances where instance.isLiving {
             if let relieved = instance.relieved { successors[relieved] = instance.number }
@@ -40,7 +44,6 @@ package struct ServicePlanner {
             for instance in instances where instance.isLiving { stop(instance, "the fleet is on hold") }
             return
         }
-        let services = draft.releases.keys.sorted()
         for _ in 0..<Self.passesMax {
             let count = changes.count
             for service in services { settle(service) }
@@ -56,7 +59,7 @@ package struct ServicePlanner {
     /// - Returns: whether it changes anything.
     @discardableResult
     mutating func emit(_ change: ServiceChange) -> Bool {
-        guard (try? draft.apply(change, time: observation.now)) == true else { return false }
+        guard (try? draft.apply(change, time: observation.now, level: level)) == true else { return false }
         changes.append(change)
         return true
     }
@@ -147,7 +150,7 @@ package struct ServicePlanner {
     private mutating func settle(_ service: String) {
         troubles[service] = nil
         guard var release = draft.releases[service] else { return }
-        if turnBack(release) || resize(release), let turned = draft.releases[service] { release = turned }
+        if resize(release), let resized = draft.releases[service] { release = resized }
         var instances = draft.instances(of: service)
         if isCalm(instances, release) { return }
         // One that is to run again remembers where it failed.

@@ -1,0 +1,122 @@
+import FlotillaActors
+import FlotillaValues
+
+// How the state starts, steers and ends rollouts. Below `FeatureLevel.operations`, every rule must match that of older
+// nodes to the byte.
+
+extension FleetServices {
+    /// Makes `spec` the desired one, and starts a rollout if running instances cannot adopt it.
+    mutating func want(_ spec: ServiceSpec, in blueprint: String, isRollback: Bool, time: Int64, level: UInt32) {
+        guard var release = releases[spec.name] else {
+            releases[spec.name] = ServiceRelease(
+                blueprint: blueprint, revision: lastRevision, spec: spec, since: time)
+            return
+        }
+        // Instances that still run this spec can stay.
+        let known = release.specs.filter { $0.value.runsSame(as: spec, atLevel: level) }.keys
+        if spec.runsSame(as: release.wanted, atLevel: level) {
+            release.specs[release.revision] = spec
+        } else if level < FeatureLevel.operations {
+            release.turn(to: known.max() ?? lastRevision, spec, .change, time: time)
+        } else if isRollback {
+            release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
+        } else if !release.isDone, let former = release.former, known.contains(former) {
+            release.turn(to: former, spec, .rollback, time: time)
+        } else {
+            // After a finished rollout, even an earlier spec is watched, because its surroundings may have changed.
+            release.turn(to: lastRevision, spec, .change, time: time)
+        }
+        releases[spec.name] = release
+        prune(spec.name)
+    }
+
+    mutating func steer(
+        _ service: String, _ step: ServiceChange.ReleaseStep, _ reason: String, time: Int64, level: UInt32
+    ) throws(ManagementRefused) -> Bool {
+        guard var release = releases[service] else {
+            throw ManagementRefused(.unknownService, "there is no service \(service)")
+        }
+        switch step {
+        case .pause, .resume:
+            guard release.isPaused != (step == .pause) else { return false }
+            release.isPaused = step == .pause
+        case .finish:
+            guard !release.isDone else { return false }
+            release.isDone = true
+            if release.cause == .restart { (release.former, release.shelved) = (release.shelved, nil) }
+        case .undo: try undo(&release, time: time, level: level)
+        case .restart:
+            guard !release.isPaused else {
+                throw ManagementRefused(.invalidBlueprint, "\(service) is paused: resume it or roll it back first")
+            }
+            lastRevision += 1
+            // An unfinished rollout begins again, and keeps its fallback.
+            let (cause, shelved) = release.isTrusted ? (.restart, release.former) : (release.cause, release.shelved)
+            release.turn(to: lastRevision, release.described, cause, time: time)
+            release.shelved = shelved
+        }
+        if step != .finish { release.note = reason }
+        releases[service] = release
+        prune(service)
+        return true
+    }
+
+    private mutating func undo(_ release: inout ServiceRelease, time: Int64, level: UInt32) throws(ManagementRefused) {
+        let current = release.described
+        guard let former = release.former, let previous = release.specs[former],
+            var blueprint = blueprints[release.blueprint],
+            let index = blueprint.services.firstIndex(where: { $0.name == current.name })
+        else {
+            throw ManagementRefused(.nothingToUndo, "nothing is known that \(current.name) ran before")
+        }
+        let abortsRestart = release.cause == .restart && !release.isDone
+        if level < FeatureLevel.operations {
+            (blueprint.services[index].version, blueprint.services[index].program) = (
+                previous.version, previous.program
+            )
+        } else if !abortsRestart {
+            blueprint.services[index] = previous
+            if !blueprint.problems.isEmpty || counts(with: blueprint).instances > Blueprint.instancesMax {
+                blueprint.services[index].keepRelations(of: current)
+            }
+        }
+        // It is not what was applied any more, and does not go back as a whole.
+        blueprint.former = nil
+        store(blueprint, time: time)
+        let shelved = release.shelved
+        release.turn(
+            to: former, blueprint.services[index], level < FeatureLevel.operations ? .change : .rollback, time: time)
+        if abortsRestart { release.former = shelved }
+    }
+
+    /// Forgets the specs that are not desired, not running, and not the target of a rollback.
+    mutating func prune(_ service: String) {
+        guard var release = releases[service], release.specs.count > 1 else { return }
+        let kept = Set(
+            instances(of: service).map(\.revision)
+                + [release.revision, release.former, release.shelved].compactMap(\.self))
+        release.specs = release.specs.filter { kept.contains($0.key) }
+        releases[service] = release
+    }
+}
+
+extension ServiceRelease {
+    /// Whether the desired revision has run before, so that the next rollout can fall back to it.
+    fileprivate var isTrusted: Bool { isDone || cause == .rollback }
+
+    fileprivate mutating func turn(to revision: UInt64, _ spec: ServiceSpec, _ cause: Cause, time: Int64) {
+        former = isTrusted ? self.revision : former == revision ? nil : former
+        (self.revision, self.cause, shelved) = (revision, cause, nil)
+        specs[revision] = spec
+        (isDone, isPaused, since, note) = (false, false, time, "")
+    }
+}
+
+extension ServiceSpec {
+    /// Takes over the settings that can conflict with other services: by a dependency cycle, or by the fleet's size.
+    fileprivate mutating func keepRelations(of current: ServiceSpec) {
+        (after, placement.near, placement.apart) = (current.after, current.placement.near, current.placement.apart)
+        (instances, instancesMost) = (current.instances, current.instancesMost)
+        release.minAvailable = current.release.minAvailable
+    }
+}
