@@ -45,6 +45,7 @@ struct RouteTableTests {
         }
         if rule.path.hasPrefix("/v1/tokens") || rule.method == "PUT" && rule.path == "/v1/services" { return [.admin] }
         if rule.path.hasPrefix("/v1/backups") { return [.admin] }
+        if rule.path == "/v1/services/{name}/logs" { return [.operator, .admin] }
         if rule.method == "GET" || rule.path == "/v1/services/plan" { return [.reader, .writer, .operator, .admin] }
         let ofJobs = ["/v1/jobs", "/jobs"].contains { rule.path == $0 || rule.path.hasPrefix($0 + "/{id}") }
         if ofJobs {
