@@ -26,6 +26,12 @@ static const struct cdashboard_file files[] = {
     {"dom.js", (const char[]){
 #embed "web/dom.js" suffix(, 0)
     }},
+    {"graph.js", (const char[]){
+#embed "web/graph.js" suffix(, 0)
+    }},
+    {"graph-layout.js", (const char[]){
+#embed "web/graph-layout.js" suffix(, 0)
+    }},
     {"jobs.js", (const char[]){
 #embed "web/jobs.js" suffix(, 0)
     }},

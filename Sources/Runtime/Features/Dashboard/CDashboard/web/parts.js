@@ -12,10 +12,11 @@ const shapes = {
   cancelled: "M6 1a5 5 0 1 0 0 10A5 5 0 0 0 6 1M2.5 2.5l7 7",
   terminated: "M3 3h6v6H3zM4.5 4.5h3v3h-3z",
   continued: "M1 6h9M6.5 2.5 10 6 6.5 9.5",
+  neutral: "M6 2a4 4 0 1 0 0 8 4 4 0 0 0 0-8",
   warning: "M6 1 11.5 11H.5zM6 4.5v3M6 9v.5",
 };
 
-export const statuses = Object.keys(shapes).filter((name) => name !== "warning");
+export const statuses = Object.keys(shapes).filter((name) => name !== "warning" && name !== "neutral");
 
 export const icon = (name) =>
   h("svg.icon", { viewBox: "0 0 12 12", "aria-hidden": "true" }, h("path", { d: shapes[name] ?? shapes.parked }));

@@ -3,6 +3,7 @@
 import { get, path, query } from "./api.js";
 import { actions, forkFrom } from "./actions.js";
 import { h } from "./dom.js";
+import { drawGraph, loadGraph } from "./graph.js";
 import { attributes, badge, facts, failureText, json, localized, moment, runLink, runTime, section, typeName } from "./parts.js";
 import { timeline } from "./timeline.js";
 
@@ -17,10 +18,10 @@ export default {
       get(path("workflows", id), signal),
       get(path("workflows", id, "history") + query({ after, limit, values: 1 }), signal),
     ]);
-    return { run, history };
+    return { run, history, graph: await loadGraph(run, signal) };
   },
 
-  draw({ run, history }, params) {
+  draw({ run, history, graph }, params) {
     const here = `#/run/${encodeURIComponent(run.id)}`;
     return [
       h("div.title", null, h("h1", null, run.id), badge(run.status), h("div.buttons", null, actions(run))),
@@ -41,6 +42,7 @@ export default {
           h("li", null, `${deed.kind} by ${deed.principal} `, moment(deed.time))))],
       ]),
       run.failure && section("Error", h("p.problem", null, failureText(run.failure))),
+      graph && drawGraph(graph),
       section("History", timeline(run, history.events, params.after, (event) => forkFrom(run, event)),
         h("nav.further", { "aria-label": "More events" },
           params.after && h("a", { href: here }, "First page"),

@@ -10,19 +10,27 @@ const looks = { starting: "parked", ready: "completed", stopping: "paused", fail
 const verbs = {
   pause: [(service) => !service.paused, "Pauses the rollout. Running instances keep running.", "is paused"],
   resume: [(service) => service.paused, "Resumes the rollout.", "is resumed"],
-  undo: [() => true, "Rolls back to the previous version.", "is rolling back"],
+  undo: [() => true, "Rolls back to the previous spec.", "is rolling back"],
+  restart: [(service) => !service.paused, "Replaces all instances, following the rollout strategy.", "is restarting"],
 };
 
-const state = (service) =>
-  service.paused ? badge("paused") : service.problem ? badge("warning", "degraded")
-    : service.ready < service.wanted ? badge("running", "changes") : badge("completed", "healthy");
+const stateLooks = { stable: "completed", stopped: "cancelled", degraded: "warning", rollingBack: "warning", held: "paused" };
+
+/// Older nodes send no state.
+function state({ paused, problem, ready, wanted, state = problem ? "degraded" : ready < wanted ? "starting" : "stable" }) {
+  return paused ? badge("paused") : badge(stateLooks[state] ?? "running", state.replace(/[A-Z]/, (letter) => ` ${letter.toLowerCase()}`));
+}
 
 export default {
   every: () => 2000,
 
-  load: (_, signal) => get("/v1/services", signal),
+  async load({ parts: [name] }, signal) {
+    const status = await get("/v1/services", signal);
+    const hasLog = status.services.some((one) => one.name === name) && may("GET /v1/services/{name}/logs");
+    return { ...status, log: hasLog && await get(path("services", name, "logs") + "?limit=20", signal) };
+  },
 
-  draw: ({ services, blueprints }, { parts: [name] }) => (name ? one(services.find((one) => one.name === name), name) : all(services, blueprints)),
+  draw: ({ services, blueprints, log }, { parts: [name] }) => (name ? one(services.find((one) => one.name === name), name, log) : all(services, blueprints)),
 };
 
 function all(services, blueprints) {
@@ -42,7 +50,7 @@ function all(services, blueprints) {
   ];
 }
 
-function one(service, name) {
+function one(service, name, log) {
   if (!service) return [h("h1", null, name), h("p", null, "There is no such service.")];
   const offered = Object.entries(verbs).filter(([verb, [isFor]]) => isFor(service) && may(`POST /v1/services/{name}/${verb}`));
   return [
@@ -55,6 +63,11 @@ function one(service, name) {
         key: one.number,
         cells: [one.number, badge(looks[one.phase], one.phase), one.node, one.version, moment(one.since), one.starts, one.address, one.reason, one.trouble],
       })), "No instance is placed.")),
+    log && section("Latest output",
+      log.missingNodes.length > 0 && h("p.problem", null, `Lines may be missing, because these nodes did not respond: ${log.missingNodes.join(", ")}`),
+      log.lines.length > 0
+        ? h("pre", { tabindex: 0 }, log.lines.map((line) => `${new Date(line.time).toLocaleTimeString()} [${line.instance}] ${line.text}`).join("\n"))
+        : h("p.quiet", null, "No output.")),
   ];
 }
 
