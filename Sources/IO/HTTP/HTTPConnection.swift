@@ -16,6 +16,7 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
         case closed
     }
 
+    let loop: EventLoop
     private let stream: TCPStream
     /// Came when the server had all connections that it takes: answers one request if that may not be refused, and
     /// otherwise says why not.
@@ -30,9 +31,14 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     private var timer: DeadlineTimer?
     /// Since when it has waited for a request; nil while there is one.
     private(set) var idleSince: MonotonicTime?
+    /// Counts the answers, which makes it the number of the request that is being handled.
+    private var answerCount: UInt64 = 0
+    private var interruption: HTTPOrigin.Interruption?
+    private var watcher: (@Sendable (HTTPOrigin.Interruption) -> Void)?
 
     init(_ stream: TCPStream, limits: HTTPServerLimits, server: HTTPServerCore, isBeyondLimit: Bool = false) {
         self.stream = stream
+        loop = stream.loop
         self.isBeyondLimit = isBeyondLimit
         idleSince = stream.loop.now
         self.limits = limits
@@ -46,13 +52,31 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
         timedPhase = .head
     }
 
-    func close() { stream.close() }
+    func close() {
+        interrupt(.serverStops)
+        stream.close()
+    }
+
+    /// See `HTTPOrigin.onInterruption`. Only a connection that is being read shows that its client has left.
+    func watch(_ request: UInt64, _ handler: @escaping @Sendable (HTTPOrigin.Interruption) -> Void) {
+        guard request == answerCount else { return }
+        if let interruption { return handler(interruption) }
+        watcher = handler
+        if case .handling = state, rest.isEmpty { stream.resumeReading() }
+    }
+
+    private func interrupt(_ reason: HTTPOrigin.Interruption) {
+        interruption = interruption ?? reason
+        watcher.take()?(reason)
+    }
 
     /// The server takes no more requests: what it is at is answered first.
     func closeAfterAnswer() {
         switch state {
         case .reading where parser.phase == .betweenRequests: finish()
-        case .handling(_, let isHead): state = .handling(keepAlive: false, isHead: isHead)
+        case .handling(_, let isHead):
+            state = .handling(keepAlive: false, isHead: isHead)
+            interrupt(.serverStops)
         case .reading, .waitingToWrite, .finishing, .closed: break
         }
     }
@@ -61,6 +85,8 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     func respond(_ response: HTTPResponse) {
         // Also where the client has left: whoever handled it had the body until now.
         parser.releaseBody()
+        answerCount += 1
+        watcher = nil
         guard case .handling(let wantsMore, let isHead) = state else { return }
         let keepAlive = wantsMore && !server.isDraining
         write(HTTPResponseWriter.checked(response), keepAlive: keepAlive, isHead: isHead)
@@ -86,6 +112,7 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     private func goOn() {
         guard !stream.isWriteQueueFull else {
             state = .waitingToWrite
+            stream.pauseReading()
             timer?.set(after: limits.idleTimeout)
             return
         }
@@ -112,6 +139,7 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
                 stream.write(Array("HTTP/1.1 100 Continue\r\n\r\n".utf8).span.bytes)
             case .request(var request, let keepAlive):
                 request.peerCertificate = stream.peerCertificate
+                request.origin = HTTPOrigin(connection: self, request: answerCount)
                 state = .handling(keepAlive: keepAlive && !isBeyondLimit, isHead: request.method == "HEAD")
                 idleSince = nil
                 timer?.clear()
@@ -186,13 +214,19 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
         switch state {
         case .reading: read(bytes)
         case .handling, .waitingToWrite:
-            // Reading is paused.
             rest += bytes.withUnsafeBytes { Array($0) }
+            // A watched request had resumed reading.
+            stream.pauseReading()
         case .finishing, .closed: break
         }
     }
 
     func streamDidEnd() {
+        if case .handling(_, let isHead) = state, rest.isEmpty {
+            // The end is reported only once, and a client that has closed its half may still read the answer.
+            state = .handling(keepAlive: false, isHead: isHead)
+            return interrupt(.clientLeft)
+        }
         guard case .reading = state else { return }
         if parser.phase == .betweenRequests { finish() } else { fail(Self.cutOff) }
     }
@@ -204,6 +238,7 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     func streamDidClose(_ error: NetworkError?) {
         if case .handling = state {} else { parser.releaseBody() }
         state = .closed
+        interrupt(error?.code == .shutDown ? .serverStops : .clientLeft)
         timer?.clear()
         server.didClose(self)
     }

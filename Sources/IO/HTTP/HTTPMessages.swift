@@ -15,6 +15,8 @@ public struct HTTPRequest: Sendable {
     public var body: [UInt8]
     /// Of the client, verified; nil without TLS, and where the client has none.
     package var peerCertificate: PeerCertificate?
+    /// Nil if the request did not come from a server's socket.
+    package var origin: HTTPOrigin?
 
     public init(
         method: String, path: String, segments: [String] = [],
