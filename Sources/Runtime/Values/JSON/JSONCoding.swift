@@ -13,13 +13,15 @@ package enum JSONCoding {
     private static func plain<Value>(_ value: Value) -> [UInt8]? {
         if Value.self == Int.self, let number = value as? Int { return Array(String(number).utf8) }
         if Value.self == Bool.self, let flag = value as? Bool { return Array(String(flag).utf8) }
+        if Value.self == JSONText.self, let document = value as? JSONText { return document.bytes }
         guard Value.self == String.self, let text = value as? String, !text.utf8.contains(where: JSONValue.needsEscape)
         else { return nil }
         return Array("\"\(text)\"".utf8)
     }
 
     package static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        try JSONDecoder().decode(type, from: Data(bytes))
+        if Value.self == JSONText.self, let document = try JSONText(parsing: bytes) as? Value { return document }
+        return try JSONDecoder().decode(type, from: Data(bytes))
     }
 
     /// The bytes by which inputs are compared: the same for a Swift value and for the document that says the same.

@@ -67,6 +67,12 @@ package struct JSONText: Hashable, Sendable {
     }
 }
 
+/// `JSONCoding` passes a whole document through with all its digits. Inside another value it is coded as a `JSONValue`.
+extension JSONText: Codable {
+    package init(from decoder: any Decoder) throws { self.init(try JSONValue(from: decoder)) }
+    package func encode(to encoder: any Encoder) throws { try value.encode(to: encoder) }
+}
+
 extension JSONText: JSONOutput {
     package init(_ scalar: JSONValue, digits: String?) {
         let text = scalar.canonicalBytes

@@ -46,6 +46,7 @@ extension Data: Leaf {}
 extension URL: Leaf {}
 extension Decimal: Leaf {}
 extension JSONValue: Leaf {}
+extension JSONText: Leaf {}
 extension Array: Leaf where Element: Leaf {}
 
 private protocol Unordered {
