@@ -13,6 +13,10 @@ package struct QueuedTasks: Codable, Hashable, Sendable {
     package var since: Int64
     /// Nil if that is unknown.
     package var hasWorkers: Bool?
+    /// The name under which workers know the task. Nil from an owner of an earlier version.
+    package var task: String?
+    /// Whether any of the queue's workers has a task of that name; nil if that is unknown.
+    package var isKnown: Bool?
 
     package init(step: String, occurrence: UInt64, queue: String, since: Int64) {
         (self.step, self.occurrence, self.queue, self.since) = (step, occurrence, queue, since)
@@ -22,8 +26,13 @@ package struct QueuedTasks: Codable, Hashable, Sendable {
         let subject =
             step.isEmpty
             ? "the workflow function waits" : count == 1 ? "task '\(step)' waits" : "\(count) tasks '\(step)' wait"
-        return ("\(subject) for a worker of queue '\(queue)'" + (hasWorkers == false ? ", which has no workers" : ""))
-            .printable
+        let cause = hasWorkers == false ? ", which has no workers" : unknownTask.map { "; \($0)" } ?? ""
+        return "\(subject) for a worker of queue '\(queue)'\(cause)".printable
+    }
+
+    /// Says that the queue has workers, but none for this task. Nil otherwise.
+    package var unknownTask: String? {
+        hasWorkers == true && isKnown == false ? task.map { "no worker knows the task '\($0)'" } : nil
     }
 }
 
