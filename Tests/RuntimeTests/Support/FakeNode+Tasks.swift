@@ -57,7 +57,15 @@ extension FakeNode: TaskOperations, QueuedTaskSource {
     }
 
     func queuedTasks(of run: WorkflowInfo, limit: Int) async -> [QueuedTasks] { [] }
-    func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks] { [] }
+    func activity(ofGraph id: String) async throws -> GraphActivity { GraphActivity(status: .running) }
+    var runsAllGraphs: Bool { true }
+    func abandonPolls(of worker: TaskWorker) {}
+
+    func watch(
+        _ worker: String, of queue: String, wait: Duration, _ interruption: Promise<HTTPOrigin.Interruption?>
+    ) async throws {
+        calls.withLock { $0.changes.append("watch \(worker) \(queue) \(wait)") }
+    }
 
     func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {
         calls.withLock { $0.changes.append("limit \(queue) \(limits.concurrency ?? 0) \(limits.rate ?? 0)") }

@@ -40,7 +40,8 @@ import Testing
         for (body, status) in [
             (#"{"output":{"width":200}}"#, 204), (#"{"failure":{"type":"NoPhoto","message":"gone"}}"#, 204),
             (#"{"released":true}"#, 204), ("{}", 400), (#"{"output":1,"released":true}"#, 400),
-            (#"{"failure":7}"#, 400),
+            (#"{"failure":7}"#, 400), (#"{"released":false}"#, 400),
+            (#"{"failure":{"message":"gone","retryable":"no"}}"#, 400),
         ] {
             #expect(try await ask(node, "/v1/tasks/\(token)", body).status == status, "\(body)")
         }
@@ -97,6 +98,10 @@ import Testing
             request.body = Array(#"{"queue":"\#(queue)","tasks":["a"]}"#.utf8)
             let response = await HTTPAPI(node: FakeNode(), access: access).respond(to: request)
             #expect(response.status == status, "\(queue)")
+            request = HTTPRequest("POST", "/v1/workers/w/watch", bearer: token)
+            request.body = Array(#"{"queue":"\#(queue)"}"#.utf8)
+            let watched = await HTTPAPI(node: FakeNode(), access: access).respond(to: request)
+            #expect(watched.status == (status == 200 ? 204 : 403), "\(queue)")
         }
     }
 
@@ -106,6 +111,8 @@ import Testing
         let bad = try await ask(node, "/v1/graphs", #"{"graph":{"tasks":{"a":{"after":["b","c"]}}}}"#)
         #expect(
             bad.status == 400 && bad.text.contains("no task 'b'") && bad.text.contains("no task 'c'"), "\(bad.text)")
+        #expect(try await ask(node, "/v1/graphs", #"{"graph":{"tasks":{"a":{}}},"dryRun":true}"#).status == 204)
+        #expect(try await ask(node, "/v1/graphs", #"{"graph":{"tasks":{}},"dryRun":true}"#).status == 400)
         #expect(node.calls.withLock { $0.starts.isEmpty })
         let body = #"{"graph":{"tasks":{"a":{}}},"input":{"n":1},"id":"g","attributes":{"k":"v"}}"#
         let good = try await ask(node, "/v1/graphs", body)

@@ -224,6 +224,11 @@ package struct KeeperMatcher: Sendable {
         queues[queue]?.questions.elements.filter { $0.value.id == worker }.map(\.key) ?? []
     }
 
+    /// The queues in which workers wait.
+    var polledQueues: [String] { queues.filter { $0.value.questions.first != nil }.keys.sorted() }
+
+    func questions(in queue: String) -> [UInt64] { queues[queue]?.questions.elements.map(\.key) ?? [] }
+
     /// Who waits for tasks.
     package var idleWorkers: [TaskWorker] { queues.values.flatMap { $0.questions.elements.map(\.value) } }
 

@@ -91,7 +91,11 @@ package final class KeeperQueues: Sendable {
 
     /// Has a worker ask again, if it is there.
     private func turnAway(_ worker: String, from queue: String, _ state: inout State) {
-        for question in state.board.questions(of: worker, in: queue) {
+        turnAway(state.board.questions(of: worker, in: queue), from: queue, &state)
+    }
+
+    private func turnAway(_ questions: [UInt64], from queue: String, _ state: inout State) {
+        for question in questions {
             state.board.withdraw(question, from: queue)
             state.questions.removeValue(forKey: question)?.fulfill([])
         }
@@ -265,11 +269,21 @@ package final class KeeperQueues: Sendable {
         state.withLock { $0.workers[worker.id] = (worker, now) }
     }
 
-    /// Forgets who was silent for long.
+    /// Forgets a worker that is known to be gone.
+    func forget(_ worker: String, of queue: String) {
+        state.withLock { state in
+            turnAway(worker, from: queue, &state)
+            if state.workers[worker]?.worker.queue == queue { state.workers[worker] = nil }
+        }
+    }
+
+    /// Forgets who was silent for long, and sends workers on whose queue has moved to another node.
     package func sweep() {
         let now = loop.now
         let kept = limits().filter { $0.value.concurrency != nil && part($0.key) == .keeper }
+        let moved = state.withLock { $0.board.polledQueues }.filter { part($0) == .none }
         state.withLock { state in
+            for queue in moved { turnAway(state.board.questions(in: queue), from: queue, &state) }
             state.keptSince = kept.keys.reduce(into: [:]) { $0[$1] = state.keptSince[$1] ?? now }
             for (node, heardAt) in state.heardAt where heardAt.duration(to: now) > Self.takeoverTime {
                 state.heardAt[node] = nil

@@ -1,11 +1,11 @@
-package import FlotillaAPI
+import FlotillaAPI
 import FlotillaActors
 import FlotillaFeatures
-package import FlotillaFleet
+import FlotillaFleet
 package import FlotillaIO
-package import FlotillaRaft
+import FlotillaRaft
 package import FlotillaRouting
-package import FlotillaRuns
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -15,8 +15,11 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     package let owned: OwnerTasks
     /// The links of bodies that this node has lent, by the digests of their tokens.
     let links = Lock<[[UInt8]: LentBody.Link]>([:])
-    private let router: WorkflowRouter
-    private let logger: FlotillaLogger
+    let watches = WorkerWatches()
+    /// Workers whose polls nobody reads any more.
+    let abandonedPolls = AsyncStream.makeStream(of: TaskWorker.self, bufferingPolicy: .bufferingNewest(1_024))
+    let router: WorkflowRouter
+    let logger: FlotillaLogger
     /// Nodes that did not answer, and until when others are asked in their place.
     private let avoided = Lock<[NodeID: MonotonicTime]>([:])
     /// When nodes last answered for their queues.
@@ -51,8 +54,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         router.engines.tools.add(self as any BodyLender)
     }
 
-    private var node: NodeID { router.core.node }
-    private var loop: any Loop { router.core.loop }
+    var node: NodeID { router.core.node }
+    var loop: any Loop { router.core.loop }
 
     /// What this node answers when others ask.
     package var answers: [NodeAnswer] {
@@ -65,12 +68,22 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         return [
             answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
             answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
-            answer(ListQueuedTasks.self),
+            answer(ListQueuedTasks.self), answer(FindWorker.self), answer(LoseWorker.self),
         ]
     }
 
-    private func ask<Request: TaskRequest>(_ request: Request, of node: NodeID) async throws -> Request.Reply {
+    func ask<Request: TaskRequest>(_ request: Request, of node: NodeID) async throws -> Request.Reply {
         node == self.node ? try await request.perform(on: self) : try await router.perform(request, on: node)
+    }
+
+    /// - Returns: nil as the reply of a node that has not answered.
+    func askAll<Request: TaskRequest>(
+        _ request: Request, of nodes: [NodeID]
+    ) async -> [(node: NodeID, reply: Request.Reply?)] {
+        await withTaskGroup(of: (NodeID, Request.Reply?).self) { group in
+            for node in nodes { group.addTask { (node, try? await self.ask(request, of: node)) } }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
     }
 
     // MARK: Queues
@@ -79,14 +92,19 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     package func run() async {
         defer { kept.close() }
         await withDiscardingTaskGroup { group in
+            // A keeper that hangs delays only the reconciliation, and not the search for lost workers.
+            let second = Bell()
             group.addTask {
                 while !Task.isCancelled {
                     do { try await self.loop.sleep(for: .seconds(1)) } catch { return }
                     self.owned.sweep()
                     self.kept.sweep()
-                    await self.reconcile()
+                    self.watches.sweep(at: self.loop.now)
+                    second.ring()
                 }
             }
+            group.addTask { for await _ in second.rings { await self.reconcile() } }
+            group.addTask { await self.withdrawAbandonedPolls() }
             for await _ in owned.bell.rings {
                 let changes = owned.takeChanges()
                 for (keeper, offers) in Dictionary(grouping: changes.added, by: { keeper(of: $0.queue) }) {
@@ -138,7 +156,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     }
 
     /// The node that keeps a queue: for all who know the same nodes it is the same, and each has its share of the queues.
-    private func keeper(of queue: String) -> NodeID {
+    func keeper(of queue: String) -> NodeID {
         let now = loop.now
         let avoided = avoided.withLock { avoided in
             avoided = avoided.filter { $0.value > now }
@@ -290,54 +308,5 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             }
         }
         return isKnown
-    }
-
-    // MARK: For people
-
-    /// Sets the limits of a queue, for the whole fleet.
-    package func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {
-        // A member of an earlier version would stop at the command.
-        guard router.core.featureLevel.agreed >= FeatureLevel.queueLimits else {
-            throw WorkflowError(
-                .unavailable, "some nodes do not support queue limits: upgrade them, and try again")
-        }
-        if let problem = limits.problem(for: queue) { throw WorkflowError(.invalidInput, problem) }
-        try await router.core.manage([.limitQueue(queue, limits)])
-    }
-
-    /// The queues and workers of the fleet; nodes that do not answer are left out.
-    package func taskQueues() async -> TaskQueues {
-        TaskQueues(
-            await listQueues(on: router.directory.read { Array($0.nodes.keys) }),
-            limits: router.directory.read { $0.queueLimits })
-    }
-
-    package func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {
-        facts.queues = TaskQueues(await listQueues(on: nodes), limits: [:]).loads
-    }
-
-    package func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks] {
-        let run = try await router.perform(DescribeRun(id: id, isBrief: true), on: id)
-        return await queuedTasks(of: run.info, limit: TaskGraph.tasksMax)
-    }
-
-    private func listQueues(on nodes: [NodeID]) async -> [ListQueues.Reply] {
-        await withTaskGroup(of: ListQueues.Reply?.self) { group in
-            for node in nodes { group.addTask { try? await self.ask(ListQueues(), of: node) } }
-            return await group.reduce(into: [ListQueues.Reply]()) { replies, next in next.map { replies.append($0) } }
-        }
-    }
-
-    /// The tasks of a run that wait for a worker. Empty if its owner does not answer, or is of an earlier version.
-    package func queuedTasks(of run: WorkflowInfo, limit: Int) async -> [QueuedTasks] {
-        guard run.status == .running, let owner = run.owner,
-            var tasks = try? await ask(ListQueuedTasks(id: run.workflowID, limit: limit), of: owner), !tasks.isEmpty
-        else { return [] }
-        let keepers = Set(Set(tasks.map(\.queue)).map(keeper)).sorted()
-        let replies = await listQueues(on: keepers)
-        guard replies.count == keepers.count else { return tasks }
-        let served = Set(replies.flatMap(\.workers).map(\.worker.queue))
-        for index in tasks.indices { tasks[index].hasWorkers = served.contains(tasks[index].queue) }
-        return tasks
     }
 }

@@ -18,7 +18,7 @@ package final class OwnerTasks: Sendable {
     private struct State {
         var lastNumber: UInt64
         /// Nobody has taken them yet.
-        var waiting: [UInt64: (offer: TaskOffer, taker: Promise<Taker>)] = [:]
+        var waiting: [UInt64: (offer: TaskOffer, taker: Promise<Taker?>)] = [:]
         /// The same tasks by workflow ID and number, for describing a run.
         var queued: [String: [UInt64: QueuedTasks]] = [:]
         /// Workers have them.
@@ -36,15 +36,13 @@ package final class OwnerTasks: Sendable {
         package var removed: [TaskOffer] = []
     }
 
-    /// A worker that says nothing of a task for so long is lost.
+    /// A worker that says nothing of a task for so long is lost, unless the task has its own timeout.
     package static let silenceMax: Duration = .seconds(10)
     /// So often workers say that they go on.
     static let beatInterval: Duration = .seconds(3)
-    /// A task that so many workers were lost with may be the reason.
-    private static let lossesMax = 5
     private static let endedMax = 10_000
 
-    private let loop: any Loop
+    let loop: any Loop
     private let node: NodeID
     private let random: @Sendable () -> UInt64
     /// Whether a queue's keeper counts the tasks that workers have.
@@ -63,96 +61,6 @@ package final class OwnerTasks: Sendable {
     }
 
     // MARK: For runs
-
-    /// Has a worker do a task, and another one where that is lost.
-    /// - Parameter ledger: of all attempts at the step.
-    /// - Returns: JSON.
-    func perform(
-        _ offer: TaskOffer, input: [UInt8], for workflowID: String, in step: StepContext, _ ledger: OwnerLedger
-    ) async throws -> [UInt8] {
-        // What the attempt before came to is on record, or there would not be another one.
-        ledger.settle(isRecorded: true)
-        let last = try step.lastProgress(as: TaskRecord.self)
-        let known = last.flatMap { $0.attempt == step.attempt ? $0 : nil }
-        var record = known?.isOver == true ? nil : known
-        var (offer, losses, progress) = (offer, known?.losses ?? 0, last?.progress)
-        offer.bytes = input.count
-        while true {
-            let assignment: TaskAssignment
-            if let record {
-                // Given out by an owner before this one: the worker is at it, unless it is lost as well.
-                assignment = assign(record)
-                offer.number = takeUp(offer)
-                ledger.add(assignment, record.digest, self)
-            } else {
-                (record, assignment, offer.number) = try await give(
-                    offer, input, workflowID, step, ledger, losses, progress)
-            }
-            guard var known = record else { preconditionFailure("a task is given to somebody") }
-            let number = offer.number
-            defer { leave(number) }
-            record = nil
-            follow: while true {
-                switch try await assignment.next() {
-                case .progress(let value):
-                    known.progress = value
-                    progress = value
-                    try await step.heartbeat(known)
-                case .outcome(let outcome):
-                    if let failure = outcome.failure { throw try await end(known, failure, step, ledger) }
-                    return outcome.output ?? Array("null".utf8)
-                case .released: break follow
-                case .lost:
-                    losses += 1
-                    offer.lostWorker = known.worker
-                    guard losses < Self.lossesMax else {
-                        let failure = TaskFailure(
-                            type: "WorkerLost",
-                            message:
-                                "\(losses) workers were lost while running the task, most recently \(known.workerName)",
-                            isRetryable: false)
-                        throw try await end(known, failure, step, ledger)
-                    }
-                    break follow
-                }
-            }
-            // What that worker says from now on does not count, also where nobody else has the task yet.
-            (known.losses, known.isOver) = (losses, true)
-            try await step.record(known)
-            ledger.settle(isRecorded: false)
-        }
-    }
-
-    /// Records that nobody is at the task: the next attempt, which may be long in coming, begins with another worker.
-    private func end(
-        _ record: TaskRecord, _ failure: TaskFailure, _ step: StepContext, _ ledger: OwnerLedger
-    ) async throws -> TaskFailure {
-        var record = record
-        (record.isOver, record.losses) = (true, 0)
-        try await step.record(record)
-        ledger.settle(isRecorded: true)
-        return failure
-    }
-
-    private func give(
-        _ offer: TaskOffer, _ input: [UInt8], _ workflowID: String, _ step: StepContext, _ ledger: OwnerLedger,
-        _ losses: Int, _ progress: [UInt8]?
-    ) async throws -> (TaskRecord, TaskAssignment, number: UInt64) {
-        let token = makeToken(for: workflowID)
-        let work = TaskWork(
-            token: token.text, task: offer.task, input: input, idempotencyKey: step.idempotencyKey,
-            attempt: step.attempt, needs: offer.needs, progress: progress)
-        let given = try await give(work, offer, for: (workflowID, step.heart.step)) { worker in
-            let record = TaskRecord(
-                worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,
-                losses: losses, progress: progress)
-            try await step.record(record)
-            let assignment = assign(record)
-            ledger.add(assignment, record.digest, self)
-            return (record, assignment)
-        }
-        return (given.recorded.0, given.recorded.1, given.number)
-    }
 
     func makeToken(for workflowID: String) -> TaskToken {
         let secret = withUnsafeBytes(of: (random(), random())) { Array($0) }
@@ -179,7 +87,7 @@ package final class OwnerTasks: Sendable {
     }
 
     private func taker(for offer: TaskOffer, _ waiter: Waiter?) async throws -> (number: UInt64, Taker) {
-        let promise = Promise<Taker>()
+        let promise = Promise<Taker?>()
         let now = loop.wallNow.nanoseconds
         let offer = state.withLock { state in
             state.lastNumber += 1
@@ -188,15 +96,24 @@ package final class OwnerTasks: Sendable {
             state.waiting[offer.number] = (offer, promise)
             state.changes.added.append(offer)
             if let (id, step) = waiter {
-                state.queued[id, default: [:]][offer.number] = QueuedTasks(
+                var queued = QueuedTasks(
                     step: step?.name.text ?? "", occurrence: step?.occurrence ?? 0, queue: offer.queue, since: now)
+                queued.task = offer.task
+                state.queued[id, default: [:]][offer.number] = queued
             }
             return offer
         }
         defer { if let waiter { unlist(offer.number, of: waiter.id) } }
         bell.ring()
+        let limit = offer.timeouts?.queue
+        let cancelTimer = limit.map { loop.promise(promise, fulfilledAt: loop.now.advanced(by: $0), with: nil).cancel }
+        defer { cancelTimer?() }
         do {
-            return (offer.number, try await promise.wait())
+            if let taker = try await promise.wait() { return (offer.number, taker) }
+            throw TaskFailure(
+                type: "QueueTimeout",
+                message: "no worker of queue '\(offer.queue)' took the task '\(offer.task)' within "
+                    + DurationText.text(limit ?? .zero), isRetryable: false)
         } catch {
             // Where somebody took it at the same moment, that one is told that there is nothing to do.
             state.withLock { state in
@@ -204,7 +121,7 @@ package final class OwnerTasks: Sendable {
             }
             bell.ring()
             leave(offer.number)
-            promise.value?.work.fulfill(nil)
+            promise.value??.work.fulfill(nil)
             throw error
         }
     }
@@ -220,11 +137,7 @@ package final class OwnerTasks: Sendable {
     package func queuedTasks(of id: String) -> [QueuedTasks] {
         var (steps, positions) = ([QueuedTasks](), [[String]: Int]())
         for (_, var task) in state.withLock({ $0.queued[id] ?? [:] }).sorted(by: { $0.key < $1.key }) {
-            if task.step.hasSuffix("]"), let bracket = task.step.lastIndex(of: "["), bracket > task.step.startIndex,
-                Int(task.step[bracket...].dropFirst().dropLast()) != nil
-            {
-                task.step.removeSubrange(bracket...)
-            }
+            task.step = Self.withoutIndex(task.step)
             if let position = positions[[task.step, task.queue]] {
                 steps[position].count += 1
             } else {
@@ -235,8 +148,16 @@ package final class OwnerTasks: Sendable {
         return steps
     }
 
+    /// Turns the step "name[0]" into "name".
+    static func withoutIndex(_ step: String) -> String {
+        guard step.hasSuffix("]"), let bracket = step.lastIndex(of: "["), bracket > step.startIndex,
+            Int(step[bracket...].dropFirst().dropLast()) != nil
+        else { return step }
+        return String(step[..<bracket])
+    }
+
     /// A worker has had the task since before this node had its run.
-    private func takeUp(_ offer: TaskOffer) -> UInt64 {
+    func takeUp(_ offer: TaskOffer) -> UInt64 {
         var offer = offer
         offer.isGiven = true
         let isLimited = isLimited(offer.queue)
@@ -260,13 +181,13 @@ package final class OwnerTasks: Sendable {
         bell.ring()
     }
 
-    private func assign(_ record: TaskRecord) -> TaskAssignment {
-        let assignment = TaskAssignment(now: loop.now)
+    func assign(_ offer: TaskOffer, _ record: TaskRecord) -> TaskAssignment {
+        let assignment = TaskAssignment(of: offer, to: record.worker, now: loop.now)
         state.withLock { $0.assignments[record.digest] = assignment }
         return assignment
     }
 
-    fileprivate func end(_ assignment: TaskAssignment, _ digest: [UInt8], isRecorded: Bool) {
+    func end(_ assignment: TaskAssignment, _ digest: [UInt8], isRecorded: Bool) {
         state.withLock { state in
             // A run that came back to this node has taken it up anew.
             if state.assignments[digest] === assignment { state.assignments[digest] = nil }
@@ -296,7 +217,7 @@ package final class OwnerTasks: Sendable {
     package func fetch(_ number: UInt64, for worker: TaskWorker) async throws -> TaskWork? {
         let taken = state.withLock { state in
             // Nil as well where it is asked for twice.
-            guard let waiting = state.waiting.removeValue(forKey: number) else { return Promise<Taker>?.none }
+            guard let waiting = state.waiting.removeValue(forKey: number) else { return Promise<Taker?>?.none }
             state.given[number] = waiting.offer
             state.given[number]?.isGiven = true
             return waiting.taker
@@ -332,26 +253,13 @@ package final class OwnerTasks: Sendable {
     package func sweep() {
         let now = loop.now
         for assignment in state.withLock({ Array($0.assignments.values) })
-        where assignment.silence(at: now) > Self.silenceMax { assignment.tell(.lost, now: now) }
-    }
-}
-
-/// The assignments of one step: workers hear that a result is taken once it is on record.
-final class OwnerLedger: Sendable {
-    private let open = Lock<[(assignment: TaskAssignment, digest: [UInt8], owned: OwnerTasks)]>([])
-
-    func add(_ assignment: TaskAssignment, _ digest: [UInt8], _ owned: OwnerTasks) {
-        open.withLock { $0.append((assignment, digest, owned)) }
+        where assignment.silence(at: now) > assignment.silenceMax { assignment.tell(.lost, now: now) }
     }
 
-    func settle(isRecorded: Bool) {
-        let settled = open.withLock { open in
-            defer { open = [] }
-            return open
-        }
-        for (assignment, digest, owned) in settled {
-            owned.end(assignment, digest, isRecorded: isRecorded)
-            assignment.isRecorded.succeed(isRecorded)
-        }
+    /// Takes the tasks away from a worker that is known to be gone.
+    func lose(_ worker: String, of queue: String) {
+        let now = loop.now
+        for assignment in state.withLock({ Array($0.assignments.values) })
+        where assignment.worker == worker && assignment.queue == queue { assignment.tell(.lost, now: now) }
     }
 }

@@ -1,7 +1,8 @@
-package import FlotillaAPI
+import FlotillaAPI
 package import FlotillaFeatures
 package import FlotillaFleet
-import FlotillaIO
+package import FlotillaIO
+import FlotillaRaft
 import FlotillaValues
 
 extension Feature {
@@ -22,8 +23,13 @@ package protocol TaskOperations: Sendable {
     /// - Returns: the owner's bytes, where the request asks for them.
     func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8]
     func taskQueues() async -> TaskQueues
-    /// The tasks of a graph that wait for a worker.
-    func queuedTasks(ofGraph id: String) async throws -> [QueuedTasks]
+    func activity(ofGraph id: String) async throws -> GraphActivity
+    /// Whether all nodes know the timeouts and partial results of graphs.
+    var runsAllGraphs: Bool { get }
+    func abandonPolls(of worker: TaskWorker)
+    func watch(
+        _ worker: String, of queue: String, wait: Duration, _ interruption: Promise<HTTPOrigin.Interruption?>
+    ) async throws
     /// - Parameter limits: without any, the queue has none from now on.
     func limitQueue(_ queue: String, _ limits: QueueLimits) async throws
 }
@@ -54,6 +60,7 @@ enum TaskRoutes {
                     "free": .whole,
                     "labels": .map(.text), "resources": .map(.whole), "status": .choice(["active", "suspect"]),
                 ]), "queues": .list(["name": .text, "waiting": .whole, "concurrency?": .whole, "rate?": .number]),
+                "unreachableNodes?": .list(.whole),
             ], handler: list),
         Route(
             "PUT /v1/queues/{name}", .operator, "limitQueue", "Sets a queue's concurrency limit and rate limit.",
@@ -79,6 +86,10 @@ enum TaskRoutes {
             body: profile + ["assignments?": .list(["token": .text, "progress?": .any])],
             returns: ["cancel": .list(.text)], handler: beat),
         Route(
+            "POST /v1/workers/{id}/watch", .worker, "watchWorker",
+            "Waits. If the connection closes and the worker does not call again at once, its tasks are reassigned.",
+            query: ["wait?": .duration], body: ["queue": .text], handler: watch),
+        Route(
             "POST /v1/tasks/{token}", .itsOwnToken, "finishTask", "Reports a task's result, or releases the task.",
             body: [
                 "output?": .any, "failure?": ["message": .text, "type?": .text, "retryable?": .flag],
@@ -93,19 +104,22 @@ enum TaskRoutes {
 
     private static func list(_ call: Call) async throws -> HTTPResponse {
         let known = try await call.tasks.taskQueues()
-        return .json(
-            .object([
-                "workers": .array(known.workers.map(TaskJSON.value)),
-                "queues": .array(
-                    Set(known.lengths.keys).union(known.limits.keys).sorted().map { queue in
-                        var members: [String: JSONValue] = [
-                            "name": .string(queue), "waiting": .integer(Int64(known.lengths[queue] ?? 0)),
-                        ]
-                        members["concurrency"] = (known.limits[queue]?.concurrency).map { .integer(Int64($0)) }
-                        members["rate"] = (known.limits[queue]?.rate).map(JSONValue.number)
-                        return .object(members)
-                    }),
-            ]))
+        var answer: [String: JSONValue] = [
+            "workers": .array(known.workers.map(TaskJSON.value)),
+            "queues": .array(
+                Set(known.lengths.keys).union(known.limits.keys).sorted().map { queue in
+                    var members: [String: JSONValue] = [
+                        "name": .string(queue), "waiting": .integer(Int64(known.lengths[queue] ?? 0)),
+                    ]
+                    members["concurrency"] = (known.limits[queue]?.concurrency).map { .integer(Int64($0)) }
+                    members["rate"] = (known.limits[queue]?.rate).map(JSONValue.number)
+                    return .object(members)
+                }),
+        ]
+        if !known.unreachableNodes.isEmpty {
+            answer["unreachableNodes"] = .array(known.unreachableNodes.map { .integer(Int64(clamping: $0.rawValue)) })
+        }
+        return .json(.object(answer))
     }
 
     private static func limit(_ call: Call) async throws -> HTTPResponse {
@@ -141,8 +155,27 @@ enum TaskRoutes {
         // An answer is whole in memory.
         worker.slots = min(worker.slots, tasksMax)
         let wait = try call.wait(default: waitDefault)
-        let tasks = try await call.tasks.tasks(for: worker, wait: worker.slots > 0 ? wait : .zero)
+        let (node, hasLeft) = (try await call.tasks, Lock(false))
+        call.request.origin?.onInterruption { [worker] reason in
+            hasLeft.withLock { $0 = reason == .clientLeft }
+            node.abandonPolls(of: worker)
+        }
+        var tasks = try await node.tasks(for: worker, wait: worker.slots > 0 ? wait : .zero)
+        if hasLeft.withLock({ $0 }) {
+            for token in tasks.compactMap({ TaskToken($0.token) }) { try? await node.finishTask(token, nil) }
+            tasks = []
+        }
         return .json(JSONText.object(["tasks": .array(tasks.map(TaskJSON.value))]).bytes)
+    }
+
+    private static func watch(_ call: Call) async throws -> HTTPResponse {
+        guard let queue = try call.body.string("queue") else { throw Problem.badRequest("queue is missing") }
+        try Caller.current.checkMayTake(from: queue)
+        let wait = try call.wait(default: WorkerWatches.waitDefault)
+        let interruption = Promise<HTTPOrigin.Interruption?>()
+        call.request.origin?.onInterruption { interruption.fulfill($0) }
+        try await call.tasks.watch(call[0], of: queue, wait: wait, interruption)
+        return .done
     }
 
     private static func beat(_ call: Call) async throws -> HTTPResponse {
@@ -150,7 +183,11 @@ enum TaskRoutes {
         let body = call.body
         let worker = try worker(id, body)
         var (beats, gone) = ([(token: TaskToken, progress: [UInt8]?)](), [String]())
-        for assignment in body.documents["assignments"]?.elements ?? [] {
+        let assignments = body.documents["assignments"] ?? .array([])
+        guard assignments.bytes.first == UInt8(ascii: "[") else {
+            throw Problem.badRequest("assignments is not a list")
+        }
+        for assignment in assignments.elements {
             let members = assignment.members
             guard let text = members["token"].flatMap({ try? $0.value.text }) else {
                 throw Problem.badRequest("every element of assignments needs a token")
@@ -179,6 +216,8 @@ enum TaskRoutes {
             outcome = .done(body.document("output").bytes)
         } else if let failure = body.documents["failure"] {
             outcome = .failed(try TaskJSON.failure(failure))
+        } else if body["released"] != .bool(true) {
+            throw Problem.badRequest("released must be true; to finish the task, send output or failure")
         }
         try await call.tasks.finishTask(token, outcome)
         return .done
@@ -204,9 +243,7 @@ enum TaskRoutes {
         guard let queue = try body.string("queue"), let tasks, !tasks.isEmpty else {
             throw Problem.badRequest("queue or tasks is missing: send {\"queue\": \"media\", \"tasks\": [\"resize\"]}")
         }
-        guard Caller.current.mayTake(from: queue) else {
-            throw Problem.forbidden("\(Caller.current.name) may not take tasks of the queue '\(queue)'")
-        }
+        try Caller.current.checkMayTake(from: queue)
         var worker = TaskWorker(id: id, queue: queue, tasks: tasks, slots: try body.amount("slots") ?? 0)
         worker.name = try body.string("name") ?? id
         worker.running = try body.amount("running") ?? 0
@@ -218,7 +255,11 @@ enum TaskRoutes {
 
 extension Caller {
     /// Whoever may do everything may do that as well.
-    fileprivate func mayTake(from queue: String) -> Bool { role != .worker || queues.contains(queue) }
+    fileprivate func checkMayTake(from queue: String) throws(Problem) {
+        guard role != .worker || queues.contains(queue) else {
+            throw .forbidden("\(name) may not take tasks of the queue '\(queue)'")
+        }
+    }
 }
 
 /// Tasks and workers as JSON.
@@ -260,7 +301,10 @@ enum TaskJSON {
             throw Problem.badRequest(
                 "failure must be an object with a message, such as {\"message\": \"no such photo\"}")
         }
-        let isRetryable = try members["retryable"]?.value != .bool(false)
+        guard [nil, .null, .bool(true), .bool(false)].contains(members["retryable"]) else {
+            throw Problem.badRequest("retryable in failure must be true or false")
+        }
+        let isRetryable = members["retryable"] != .bool(false)
         return TaskFailure(type: try text("type") ?? "", message: message, isRetryable: isRetryable)
     }
 }

@@ -15,6 +15,8 @@ package struct TaskRecord: Codable, Hashable, Sendable {
     @Base64 package var progress: [UInt8]?
     /// The attempt has failed, and nobody is at it.
     package var isOver: Bool?
+    /// When the worker got the task, in nanoseconds since 1970. Only tasks with a run timeout record it.
+    package var assignedAt: Int64?
 }
 
 /// What is heard of a task that a worker has, in its order.
@@ -26,6 +28,8 @@ package final class TaskAssignment: Sendable {
         case released
         /// The worker is silent.
         case lost
+        /// The deadline of `next(until:on:)` has passed.
+        case timedOut
     }
 
     private struct State {
@@ -40,7 +44,15 @@ package final class TaskAssignment: Sendable {
     /// Whether what came of the task is on record; nobody may forget it before.
     package let isRecorded = Waitable<Bool>()
 
-    package init(now: MonotonicTime) { state = Lock(State(heardAt: now)) }
+    let worker: String
+    let queue: String
+    /// A worker that is silent for longer is lost.
+    let silenceMax: Duration
+
+    init(of offer: TaskOffer, to worker: String, now: MonotonicTime) {
+        (self.worker, queue, silenceMax) = (worker, offer.queue, offer.timeouts?.heartbeat ?? OwnerTasks.silenceMax)
+        state = Lock(State(heardAt: now))
+    }
 
     /// Hears from the worker.
     package func tell(_ news: News?, now: MonotonicTime) {
@@ -63,7 +75,7 @@ package final class TaskAssignment: Sendable {
     package func silence(at now: MonotonicTime) -> Duration { state.withLock { $0.heardAt }.duration(to: now) }
 
     /// Waits for what is heard next. One task at a time.
-    package func next() async throws -> News {
+    func next(until deadline: MonotonicTime?, on loop: any Loop) async throws -> News {
         while true {
             let (news, bell) = state.withLock { state -> (News?, Promise<Void>) in
                 let bell = Promise<Void>()
@@ -72,7 +84,14 @@ package final class TaskAssignment: Sendable {
                 return (nil, bell)
             }
             if let news { return news }
+            guard let deadline else {
+                try await bell.wait()
+                continue
+            }
+            let cancelTimer = loop.promise(bell, fulfilledAt: deadline, with: ()).cancel
+            defer { cancelTimer() }
             try await bell.wait()
+            if loop.now >= deadline { tell(.timedOut, now: loop.now) }
         }
     }
 }

@@ -31,6 +31,9 @@ package struct TaskOffer: Codable, Hashable, Sendable {
     package var lostWorker: String?
     /// A worker has it: it waits no more, and counts where the queue has a limit.
     package var isGiven: Bool?
+    package var timeouts: TaskTimeouts?
+    /// `RetryPolicy.heartbeatTimeout`: the longest time between a worker's reports of progress.
+    package var progressTimeout: Duration?
 
     package static let priorities = 0...3
     package static let nameBytesMax = 128
@@ -55,6 +58,7 @@ package struct TaskOffer: Codable, Hashable, Sendable {
         guard needs.resources.values.allSatisfy({ $0 >= 0 }) else {
             throw WorkflowError(.invalidInput, "a task's resource amounts must not be negative")
         }
+        if let problem = timeouts?.problem { throw WorkflowError(.invalidInput, problem) }
     }
 
     /// - Throws: as `check()`, and `WorkflowError` with `inputTooLarge`.

@@ -1,4 +1,5 @@
 package import FlotillaFleet
+package import FlotillaRaft
 
 /// The known state of the fleet's queues.
 package struct TaskQueues: Sendable {
@@ -6,6 +7,8 @@ package struct TaskQueues: Sendable {
     /// How many tasks wait, by the queues' names.
     package var lengths: [String: Int]
     package var limits: [String: QueueLimits]
+    /// The queues that these nodes keep are missing.
+    package var unreachableNodes: [NodeID] = []
 
     package init(workers: [KeeperQueues.Known], lengths: [String: Int], limits: [String: QueueLimits]) {
         (self.workers, self.lengths, self.limits) = (workers, lengths, limits)

@@ -162,3 +162,27 @@ struct HearWorker: TaskRequest {
         return Nothing()
     }
 }
+
+/// Asks a node whether a worker holds a watch there.
+struct FindWorker: TaskRequest {
+    typealias Reply = Bool
+    static let name = "findWorker"
+    var key: WorkerWatches.Key
+    var patience: Duration { .seconds(2) }
+
+    func perform(on exchange: NodeTasks) async throws -> Bool { exchange.watches.has(key, at: exchange.loop.now) }
+}
+
+/// Tells a node that a worker is gone.
+struct LoseWorker: TaskRequest {
+    typealias Reply = Nothing
+    static let name = "loseWorker"
+    var key: WorkerWatches.Key
+    var patience: Duration { .seconds(2) }
+
+    func perform(on exchange: NodeTasks) async throws -> Nothing {
+        exchange.kept.forget(key.worker, of: key.queue)
+        exchange.owned.lose(key.worker, of: key.queue)
+        return Nothing()
+    }
+}

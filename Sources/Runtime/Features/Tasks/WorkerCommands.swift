@@ -13,7 +13,12 @@ enum WorkerCommands {
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/workers")
-        guard !options.has("json") else { return Terminal.writeJSON(value) }
+        if options.has("json") { Terminal.writeJSON(value) } else { writeTables(value) }
+        let missing = (value["unreachableNodes"]?.elements ?? []).map(\.cell).joined(separator: ", ")
+        guard missing.isEmpty else { throw CommandError("the list may be incomplete: node \(missing) did not answer") }
+    }
+
+    private static func writeTables(_ value: JSONValue) {
         var workers = TextTable(["NAME", "QUEUE", "TASKS", "RUNNING", "FREE", "STATUS"], rightAligned: [3, 4])
         for worker in value["workers"]?.elements ?? [] {
             workers.add([

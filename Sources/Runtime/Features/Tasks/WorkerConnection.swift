@@ -10,7 +10,12 @@ struct WorkerConnection: Sendable {
     private let token: CallerToken
     private let current = Lock(0)
 
+    /// A request that has lasted so long has reached a node.
+    private static let heldTime: Duration = .milliseconds(200)
+    private static let connectTimeout: Duration = .seconds(3)
     private static let answerBytesMax = 64 << 20
+    /// Load balancers answer with 408, 502 or 504 when they drop a request.
+    private static let transientStatuses = [408, 429, 502, 503, 504]
 
     /// - Parameter hosts: such as "127.0.0.1:8001".
     init(_ hosts: [String], _ options: ParsedOptions) throws {
@@ -32,10 +37,8 @@ struct WorkerConnection: Sendable {
         var (backoff, generator) = (Backoff(), SystemRandomNumberGenerator())
         while true {
             let (place, address) = current.withLock { ($0, addresses[$0 % addresses.count]) }
-            var request = OutgoingRequest(address + path)
-            request.headers = [("Content-Type", "application/json")] + (try token.headers())
-            (request.body, request.timeout) = (body.bytes, limit + wait)
-            (request.connectTimeout, request.answerBytesMax) = (.seconds(3), Self.answerBytesMax)
+            let request = try request(address + path, body, timeout: limit + wait)
+            let sentAt = ContinuousClock.now
             do {
                 let answer = try await sender.send(request)
                 if (200..<300).contains(answer.status) {
@@ -44,13 +47,17 @@ struct WorkerConnection: Sendable {
                 if answer.status == 409, path.hasPrefix("/v1/bodies") { throw WorkflowError.bodyIsOver }
                 // A node of an earlier version knows nothing of workers.
                 let isUnknown = answer.status == 404 && path.hasPrefix("/v1/workers")
-                guard isUnknown || answer.status == 503 || answer.status == 429 else {
-                    throw APIClient.problem((answer.status, answer.body))
+                guard isUnknown || Self.transientStatuses.contains(answer.status) else {
+                    var error = APIClient.problem((answer.status, answer.body))
+                    error.status = answer.status
+                    throw error
                 }
             } catch let error as OutgoingError {
                 guard error.code != .invalidRequest else { throw CommandError(error.message) }
             }
             try Task.checkCancellation()
+            // A poll that was held and then dropped is no sign of an outage, and the next one need not wait.
+            if wait > .zero, sentAt.duration(to: .now) > Self.heldTime { backoff = Backoff() }
             let isFirst = current.withLock { current in
                 if current == place { current += 1 }
                 return current == addresses.count
@@ -59,6 +66,30 @@ struct WorkerConnection: Sendable {
                 Terminal.writeLine("no node responds at \(addresses.joined(separator: ", ")); retrying", to: .error)
             }
             try await Task.sleep(for: backoff.next(using: &generator))
+        }
+    }
+
+    private func request(_ url: String, _ body: JSONText, timeout: Duration) throws -> OutgoingRequest {
+        var request = OutgoingRequest(url)
+        request.headers = [("Content-Type", "application/json")] + (try token.headers())
+        (request.body, request.timeout) = (body.bytes, timeout)
+        (request.connectTimeout, request.answerBytesMax) = (Self.connectTimeout, Self.answerBytesMax)
+        return request
+    }
+
+    /// Keeps a watch open until the task is cancelled, so that the fleet notices at once if this process dies.
+    func watch(_ worker: TaskWorker) async {
+        let body = JSONText.object(["queue": .string(worker.queue)])
+        var (place, failures) = (current.withLock { $0 }, 0)
+        while !Task.isCancelled {
+            let url = "\(addresses[place % addresses.count])/v1/workers/\(worker.id)/watch"
+            let sentAt = ContinuousClock.now
+            let answer = try? await sender.send(request(url, body, timeout: WorkerWatches.waitDefault * 3))
+            // A watch that was dropped must be back within `WorkerWatches.returnTime`, so the first retries are quick.
+            let wasHeld = sentAt.duration(to: .now) > Self.heldTime
+            failures = wasHeld ? 0 : failures + 1
+            if answer?.status != 204, !wasHeld || sentAt.duration(to: .now) >= Self.connectTimeout { place += 1 }
+            if failures > 0 { try? await Task.sleep(for: failures <= 10 ? .milliseconds(40) : .seconds(1)) }
         }
     }
 

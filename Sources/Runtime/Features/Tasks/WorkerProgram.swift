@@ -15,6 +15,8 @@ struct WorkerProgram: Sendable {
     var sandbox: Sandbox?
     /// How long tasks may go on once the worker is to end.
     var patience: Duration = .seconds(30)
+    /// Whether the fleet reassigns the tasks as soon as this worker's connection closes.
+    var isWatched = true
     let connection: WorkerConnection
     /// Set where the tasks are bodies.
     var bodies: BodyWorker?
@@ -40,6 +42,7 @@ struct WorkerProgram: Sendable {
         let (failure, freed) = (Lock<(any Error)?>(nil), Bell())
         await withDiscardingTaskGroup { group in
             group.addTask { await beat(work) }
+            if isWatched, bodies == nil { group.addTask { await connection.watch(worker) } }
             group.addTask {
                 do {
                     try await TerminationSignals.cancelling { try await takeTasks(work, freed) { inbox.yield($0) } }
@@ -180,8 +183,7 @@ struct WorkerProgram: Sendable {
         await withDiscardingTaskGroup { group in
             group.addTask {
                 do {
-                    let body = JSONText.object(answer ?? ["released": .bool(true)])
-                    _ = try await connection.post("/v1/tasks/\(task.token)", body)
+                    try await report(.object(answer ?? ["released": .bool(true)]), of: task)
                 } catch {
                     // Where it was ended early, nobody may wait for it.
                     if answer != nil { Terminal.writeLine("\(task.name): \(error)", to: .error) }
@@ -195,6 +197,39 @@ struct WorkerProgram: Sendable {
             }
             try? await told.wait()
             group.cancelAll()
+        }
+    }
+
+    /// Reports an outcome, or else why it cannot be recorded. Silence would have the task run again.
+    private func report(_ outcome: JSONText, of task: GivenTask) async throws {
+        let (path, limit) = ("/v1/tasks/\(task.token)", HTTPServerLimits().bodyBytesMax)
+        var reason = "the result is too large: it takes \(outcome.bytes.count) bytes as JSON"
+        do {
+            if outcome.bytes.count <= limit {
+                _ = try await connection.post(path, outcome)
+                return
+            }
+        } catch let error as CommandError where [400, 413, 422].contains(error.status) {
+            reason = "the node refused the result: \(error)"
+        }
+        _ = try await connection.post(path, .object(Self.refusal(reason)))
+    }
+
+    private static func refusal(_ reason: String) -> [String: JSONText] {
+        ["failure": .object(["type": .string("ResultRefused"), "message": .string(reason), "retryable": .bool(false)])]
+    }
+
+    /// The outcome of a program that has succeeded. What is not JSON is text.
+    static func outcome(printing output: [UInt8]) -> [String: JSONText] {
+        do throws(JSONError) {
+            return ["output": try JSONText(parsing: output)]
+        } catch {
+            // A document with a duplicate key or a huge integer must not silently become a string.
+            let isDocument = output.first { $0 > 0x20 }.map("{[".utf8.contains) == true
+            if isDocument, error.code != .syntax { return refusal("the result cannot be recorded: \(error.message)") }
+            return [
+                "output": .string(String(String(decoding: output, as: UTF8.self).trimmingSuffix(while: \.isNewline)))
+            ]
         }
     }
 
@@ -212,12 +247,7 @@ struct WorkerProgram: Sendable {
                 environment: variables.merging(sandbox?.environment ?? [:]) { own, _ in own }, limits: limits,
                 grace: killAfter)
             guard end.limit == nil, end.status == 0 else { return ["failure": failure(end)] }
-            // What is no JSON is text.
-            let text = String(decoding: end.output, as: UTF8.self)
-            return [
-                "output": (try? JSONText(parsing: end.output))
-                    ?? .string(String(text.trimmingSuffix(while: \.isNewline)))
-            ]
+            return Self.outcome(printing: end.output)
         } catch is CancellationError {
             return nil
         } catch {

@@ -42,6 +42,7 @@ package enum WorkerRunCommand {
                 .under("Limits for commands"),
             .value("grace-period", "DURATION", "how long running tasks may take to finish after SIGTERM (default: 30s)")
                 .alias("patience"),
+            .flag("no-watch", "keep the tasks until their heartbeat timeout when this worker's connection closes"),
             .flag("workflows", "instead of tasks: run this executable's workflows, for nodes with --workflows-on"),
         ])
 
@@ -67,12 +68,14 @@ package enum WorkerRunCommand {
             guard let pair = AttributeText(text), !pair.value.isEmpty else {
                 throw options.fail("'\(text)' is not TASK=COMMAND, such as resize=./resize.sh")
             }
-            commands[pair.name] = pair.value
+            guard commands.updateValue(pair.value, forKey: pair.name) == nil else {
+                throw options.fail("the task '\(pair.name)' has two commands")
+            }
         }
         guard commands.isEmpty != (bodies == nil) else {
             throw options.fail("specify either tasks, such as --task resize=./resize.sh, or --workflows")
         }
-        for name in ["sandbox", "network", "timeout", "cpu-limit", "memory-limit", "kill-after"]
+        for name in ["sandbox", "network", "timeout", "cpu-limit", "memory-limit", "kill-after", "no-watch"]
         where bodies != nil && (options.has(name) || options.string(name) != nil) {
             throw options.fail("--\(name) applies only to commands; workflows run in the worker's own process")
         }
@@ -102,6 +105,7 @@ package enum WorkerRunCommand {
             commands: commands, worker: worker,
             concurrency: try options.number("concurrency", in: 1...1_000) ?? (bodies == nil ? 1 : 100),
             connection: connection, bodies: bodies)
+        program.isWatched = !options.has("no-watch")
         program.limits.time = try duration(options, "timeout")
         program.limits.processor = try duration(options, "cpu-limit")
         program.limits.memory = try options.number("memory-limit", in: 1...Int.max)

@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 import FlotillaValues
 public import FlotillaWorkflows
@@ -26,6 +27,7 @@ extension WorkflowContext {
     ///     names.
     ///   - queue: the queue whose workers execute the task.
     ///   - retry: the retry policy. A worker can also mark a failure as non-retryable.
+    ///   - timeouts: limits on the wait for a worker, on the worker's run time and on its silence.
     ///   - needs: the labels and resources that the worker must have.
     ///   - priority: the priority among the tenant's tasks, from 0 to 3. The highest priority goes first.
     ///   - tenant: the task's tenant. If workers are at capacity, tenants are served round-robin.
@@ -33,16 +35,19 @@ extension WorkflowContext {
     /// - Throws: the errors of `step(_:retry:_:)`; `WorkflowError` with `invalidInput`.
     public func task<Input: Encodable & Sendable, Output: Codable & Sendable>(
         _ name: String, input: Input, queue: String = "default", retry: RetryPolicy = .standard,
-        needs: TaskNeeds = TaskNeeds(), priority: Int = 0, tenant: String = "",
+        timeouts: TaskTimeouts = TaskTimeouts(), needs: TaskNeeds = TaskNeeds(), priority: Int = 0, tenant: String = "",
         step: String? = nil, as type: Output.Type = Output.self
     ) async throws -> Output {
         try execution.checkOutsideStep("task '\(name)'")
         var offer = TaskOffer(name, queue: queue)
         (offer.needs, offer.priority, offer.tenant) = (needs, priority, tenant)
+        (offer.timeouts, offer.progressTimeout) = (timeouts.isEmpty ? nil : timeouts, retry.heartbeatTimeout)
         let input = try encodeValue(input, "the input of task '\(name)'")
         try offer.check(input: input, limit: execution.environment.limits.inputBytesMax)
         var policy = retry
         (policy.isCancelledWithRun, policy.hasGracePeriod) = (true, false)
+        // The step's own timeout would also expire while the task waits for a worker.
+        policy.heartbeatTimeout = nil
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }
         let ledger = OwnerLedger()
         do {
@@ -73,6 +78,8 @@ extension WorkflowContext {
         guard let owner = execution.environment.owner as? BodyOwner else {
             throw WorkflowError(.unavailable, "this node does not dispatch tasks to workers")
         }
+        guard offer.timeouts == nil || execution.environment.context.featureLevel.agreed >= FeatureLevel.operations
+        else { throw WorkflowError(.unavailable, "some nodes do not support task timeouts: upgrade them") }
         return try await owner.perform(offer, input: input, in: step)
     }
 }

@@ -4,12 +4,22 @@ import Testing
 @testable import FlotillaTasks
 @testable import FlotillaValues
 
+extension GraphValue: ExpressibleByIntegerLiteral, ExpressibleByStringLiteral, ExpressibleByBooleanLiteral,
+    ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral
+{
+    init(integerLiteral value: Int64) { self = .scalar(.integer(value)) }
+    init(stringLiteral value: String) { self = .scalar(.string(value)) }
+    init(booleanLiteral value: Bool) { self = .scalar(.bool(value)) }
+    init(arrayLiteral elements: GraphValue...) { self = .array(elements) }
+    init(dictionaryLiteral members: (String, GraphValue)...) { self.init(members: members) }
+}
+
 @Suite("Graphs of tasks") struct TaskGraphTests {
     private func graph(_ text: String) throws -> TaskGraph { try TaskGraph(JSONValue(parsing: Array(text.utf8))) }
 
     private func faults(_ text: String, input: JSONValue = .null) -> [Substring] {
         do {
-            try graph(text).check(input: input)
+            try graph(text).validate(input: input)
             return []
         } catch {
             return "\(error)".split(separator: "\n").dropFirst().map { $0 }
@@ -23,7 +33,8 @@ import Testing
             {"tasks": {
                 "fetch": {"input": {"url": {"$from": "input.url"}}},
                 "resize": {"task": "resize2", "queue": "media", "each": {"$from": "fetch.photos"}, "attempts": 2,
-                           "input": {"$from": "item.name", "default": "x"}, "resources": {"gpu": 1}, "priority": 2},
+                           "input": {"$from": "item.name", "default": "x"}, "resources": {"gpu": 1}, "priority": 2,
+                           "partial": true, "timeouts": {"queue": "1h", "run": "1.5s", "heartbeat": "1m"}},
                 "tell": {"after": "resize", "if": {"$from": "input.tell"}, "optional": true, "labels": {"zone": "b"}}
             }, "output": [{"$from": "resize"}]}
             """#)
@@ -32,7 +43,9 @@ import Testing
                 "fetch": GraphTask(input: ["url": .from("input.url")]),
                 "resize": GraphTask(
                     "resize2", input: .from("item.name", default: "x"), queue: "media", each: .from("fetch.photos"),
-                    attempts: 2, needs: TaskNeeds(resources: ["gpu": 1]), priority: 2),
+                    attempts: 2, needs: TaskNeeds(resources: ["gpu": 1]), priority: 2,
+                    timeouts: TaskTimeouts(queue: .seconds(3_600), run: .milliseconds(1_500), heartbeat: .seconds(60)),
+                    isPartial: true),
                 "tell": GraphTask(
                     after: ["resize"], condition: .from("input.tell"), needs: TaskNeeds(labels: ["zone": "b"]),
                     isOptional: true),
@@ -40,7 +53,7 @@ import Testing
         #expect(written == built)
         #expect(try TaskGraph(built.json) == built)
         #expect(built.dependencies == ["fetch": [], "resize": ["fetch"], "tell": ["resize"]])
-        try built.check(input: ["url": "u", "tell": true])
+        try built.validate(input: ["url": "u", "tell": true])
     }
 
     @Test("all mistakes are told at once, with their places")
@@ -48,7 +61,7 @@ import Testing
         #expect(
             faults(#"{"tasks": {"a": {"inputs": 1, "queue": 5}, "b": 7}, "outputs": 1}"#) == [
                 "the graph: unknown member 'outputs'; valid members: output, tasks, tenant",
-                "tasks.a: unknown member 'inputs'; valid members: after, attempts, each, if, input, labels, optional, priority, queue, resources, task",
+                "tasks.a: unknown member 'inputs'; valid members: after, attempts, each, if, input, labels, optional, partial, priority, queue, resources, task, timeouts",
                 "tasks.a.queue: expected a name", "tasks.b: expected an object",
             ])
         #expect(
@@ -72,6 +85,33 @@ import Testing
                 == ["tasks: b -> d -> c -> b form a dependency cycle"])
     }
 
+    @Test(
+        "a value that could only fail later, or be misread, is refused before anything runs",
+        arguments: [
+            (#""input": {"$from": "a", "defualt": 1}"#, "tasks.b.input: a reference has a path"),
+            (#""input": [{"$from": 7}]"#, "tasks.b.input[0]: a reference has a path"),
+            (#""input": {"$from": "a", "default": {"$from": "a"}}"#, "tasks.b.input.default: a default cannot"),
+            (#""if": "true""#, "tasks.b.if: expected true or false"),
+            (#""if": {"$from": "input.list"}"#, "tasks.b.if: expected true or false"),
+            (#""if": {"$from": "a", "default": 0}"#, "tasks.b.if: expected true or false"),
+            (#""if": {"$from": "item"}, "each": [true]"#, "tasks.b.if: the condition applies to the whole task"),
+            (#""each": "a""#, "tasks.b.each: expected a list"),
+            (#""each": {"$from": "input.list"}, "input": {"$from": "item.x"}"#, "tasks.b.input: element 1 of 'each'"),
+            (#""partial": true"#, "tasks.b.partial: only a task with 'each'"),
+            (#""timeouts": {"run": 5}"#, "tasks.b.timeouts.run: expected a duration"),
+            (#""timeouts": {"wait": "5s"}"#, "tasks.b.timeouts: unknown member 'wait'"),
+            (#""timeouts": {"heartbeat": "1s"}"#, "tasks.b: the heartbeat timeout must be from 5s to 365d"),
+        ])
+    func valueMistakes(members: String, fault: String) {
+        let found = faults(#"{"tasks": {"a": {}, "b": {\#(members)}}}"#, input: ["list": [["x": 1], ["y": 2]]])
+        #expect(found.count == 1 && found[0].hasPrefix(fault), "\(found)")
+    }
+
+    @Test("without an input, only the graph itself is validated")
+    func withoutInput() throws {
+        try graph(#"{"tasks": {"a": {"if": {"$from": "input.on"}, "each": {"$from": "input.list"}}}}"#).validate()
+    }
+
     @Test("a task begins when those before it are done, with their results in its input")
     func decisions() throws {
         let graph = try graph(
@@ -91,7 +131,7 @@ import Testing
         #expect(progress.decide("each") == .runEach([[5, "B"], [6, "B"]]))
         #expect(progress.end("odd", .failed("there is no a.nothing")).isEmpty)
         #expect(progress.end("each", .done([1, 2])) == ["last"])
-        #expect(progress.decide("last") == .end(.leftOut("odd failed")))
+        #expect(progress.decide("last") == .end(.blocked(by: "odd")))
         #expect(progress.failures.map(\.name) == ["odd"])
     }
 
@@ -122,7 +162,7 @@ import Testing
         var tasks = ["t0": GraphTask()]
         for (one, next) in zip(names, names.dropFirst()) { tasks[next] = GraphTask(input: .from(one)) }
         let graph = TaskGraph(tasks)
-        try graph.check(input: .null)
+        try graph.validate(input: .null)
         var progress = GraphProgress(graph, input: .null)
         var (ready, count) = (progress.first, 0)
         while let name = ready.popLast() {

@@ -1,4 +1,4 @@
-package import FlotillaValues
+public import FlotillaValues
 
 extension TaskGraph {
     /// On which tasks each one depends: those whose results it takes, and those that it comes after.
@@ -11,9 +11,21 @@ extension TaskGraph {
     /// On which no other depends.
     var last: [String] { Set(tasks.keys).subtracting(dependencies.values.joined()).sorted() }
 
-    /// Looks for all that cannot work, before anything runs.
+    /// Checks the graph without running it.
+    /// - Parameter input: the graph's input. Nil skips the checks that need it.
     /// - Throws: `WorkflowError` with `invalidInput` and a line for each mistake, with its place.
-    package func check(input: JSONValue) throws(WorkflowError) {
+    public func validate(input: JSONValue? = nil) throws(WorkflowError) {
+        let input = input.map { GraphValue($0) }
+        try Self.refuse(faults(input: input) + valueFaults(input: input))
+    }
+
+    static func refuse(_ faults: [String]) throws(WorkflowError) {
+        guard !faults.isEmpty else { return }
+        throw WorkflowError(.invalidInput, "the graph cannot run:\n" + faults.joined(separator: "\n"))
+    }
+
+    /// The mistakes that every version has refused.
+    func faults(input: GraphValue?) -> [String] {
         var faults: [String] = []
         if tasks.isEmpty { faults.append("tasks: at least one task is required") }
         if tenant.utf8.count > TaskOffer.nameBytesMax {
@@ -41,8 +53,7 @@ extension TaskGraph {
             fault(reference, input, isItemKnown: false).map { faults.append("\(place): \($0)") }
         }
         if let cycle { faults.append("tasks: \(cycle.joined(separator: " -> ")) form a dependency cycle") }
-        guard !faults.isEmpty else { return }
-        throw WorkflowError(.invalidInput, "the graph cannot run:\n" + faults.joined(separator: "\n"))
+        return faults
     }
 
     private static func isName(_ text: String) -> Bool {
@@ -55,10 +66,10 @@ extension TaskGraph {
             }
     }
 
-    private func fault(_ reference: GraphReference, _ input: JSONValue, isItemKnown: Bool) -> String? {
+    private func fault(_ reference: GraphReference, _ input: GraphValue?, isItemKnown: Bool) -> String? {
         switch reference.source {
         case Self.inputName:
-            guard reference.fallback == nil, reference.found(in: input) == nil else { return nil }
+            guard let input, reference.fallback == nil, input.part(at: reference.path) == nil else { return nil }
             return "the graph's input has no '\(reference.path.joined(separator: "."))'"
         case Self.itemName: return isItemKnown ? nil : "'item' is only available in a task with 'each'"
         default: return tasks[reference.source] == nil ? "there is no task '\(reference.source)'" : nil
@@ -99,7 +110,7 @@ extension GraphTask {
     fileprivate func faults(named name: String, at place: String) -> [String] {
         var faults: [String] = []
         var offer = TaskOffer(task ?? name, queue: queue)
-        (offer.needs, offer.priority) = (needs, priority)
+        (offer.needs, offer.priority, offer.timeouts) = (needs, priority, timeouts)
         do throws(WorkflowError) {
             try offer.check()
         } catch {
@@ -108,6 +119,7 @@ extension GraphTask {
         if !(1...1_000).contains(attempts) {
             faults.append("\(place).attempts: must be from 1 to 1000, got \(attempts)")
         }
+        if isPartial, each == nil { faults.append("\(place).partial: only a task with 'each' has partial results") }
         return faults
     }
 }

@@ -4,7 +4,7 @@ import FlotillaValues
 
 /// `flotilla graph`: tasks for workers that depend on each other.
 enum GraphCommands {
-    static let all = [run, show]
+    static let all = [run, validate, show]
 
     private static let run = Subcommand(
         description: CommandDescription(
@@ -20,11 +20,7 @@ enum GraphCommands {
             ])
     ) { options in
         var documents = ["input": try SharedOptions.input(options)]
-        do {
-            documents["graph"] = try JSONText(parsing: try InputFile.readText(options.arguments[0]))
-        } catch let error as JSONError {
-            throw CommandError("\(options.arguments[0]) is not JSON: \(error.message)")
-        }
+        documents["graph"] = try read(options.arguments[0])
         var body: [String: JSONValue] = [:]
         for name in ["id", "namespace"] { body[name] = options.string(name).map(JSONValue.string) }
         let attributes = try SharedOptions.attributes(options)
@@ -44,6 +40,32 @@ enum GraphCommands {
             let text = "\(id): \(tasks.count { $0["status"]?.text == "done" }) of \(tasks.count) tasks are done"
             if text != told, Terminal.isInteractive(.error) { Terminal.writeLine(text, to: .error) }
             told = text
+        }
+    }
+
+    private static let validate = Subcommand(
+        description: CommandDescription(
+            "flotilla graph validate", summary: "Checks a task graph without running it. Needs no node.",
+            arguments: ["FILE"],
+            options: [.value("input", "JSON|@FILE|-", "also check the graph against this input")])
+    ) { options in
+        let file = options.arguments[0]
+        do {
+            let graph = try TaskGraph(read(file).value)
+            try graph.validate(input: options.string("input") == nil ? nil : SharedOptions.input(options).value)
+        } catch let error as JSONError {
+            throw CommandError(error.message)
+        } catch let error as WorkflowError {
+            throw CommandError(error.message)
+        }
+        Terminal.writeLine("\(file) is valid.")
+    }
+
+    private static func read(_ file: String) throws -> JSONText {
+        do {
+            return try JSONText(parsing: try InputFile.readText(file))
+        } catch let error as JSONError {
+            throw CommandError("\(file) is not JSON: \(error.message)")
         }
     }
 
@@ -88,9 +110,10 @@ struct GraphDrawing {
             let waits = value["queue"].map {
                 (all > 1 ? "\(queued) waiting" : "waits") + " for a worker of queue '\($0.cell.printable)'"
             }
-            // The API calls a task running as soon as its dependencies are done.
+            // Nodes of earlier versions call a task running as soon as its dependencies are done.
             let status = queued > 0 && queued >= all - done ? "queued" : value["status"]?.cell ?? ""
-            let note = [count, waits, value["reason"]?.cell].compactMap(\.self).joined(separator: ", ")
+            let failed = value["failed"].map { "\($0.cell) failed" }
+            let note = [count, failed, waits, value["reason"]?.cell].compactMap(\.self).joined(separator: ", ")
             let after = (value["after"]?.elements ?? []).map(\.cell)
             tasks[value["name"]?.cell ?? ""] = Task(status: status, after: after, note: note)
         }
@@ -126,6 +149,7 @@ struct GraphDrawing {
     var dot: String {
         let colors = [
             "done": "palegreen", "queued": "khaki", "running": "lightblue", "failed": "salmon", "left out": "lightgray",
+            "retrying": "orange", "paused": "khaki", "cancelled": "lightgray",
         ]
         var lines = ["digraph {", "    node [shape=box, style=filled, fillcolor=white]"]
         for (name, task) in tasks.sorted(by: { $0.key < $1.key }) {

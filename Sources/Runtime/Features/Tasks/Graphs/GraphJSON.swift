@@ -8,7 +8,8 @@ extension TaskGraph {
         "tasks": .map([
             "task?": .text, "input?": .any, "queue?": .text, "after?": .any, "if?": .any, "each?": .any,
             "attempts?": .whole, "labels?": .map(.text), "resources?": .map(.whole), "priority?": .whole,
-            "optional?": .flag,
+            "optional?": .flag, "partial?": .flag,
+            "timeouts?": ["queue?": .duration, "run?": .duration, "heartbeat?": .duration],
         ]), "output?": .any, "tenant?": .text,
     ]
 
@@ -59,6 +60,11 @@ extension GraphTask {
         add("resources", .object(resources.mapValues { .integer(Int64($0)) }), unless: resources.isEmpty)
         add("priority", .integer(Int64(priority)), unless: priority == 0)
         add("optional", .bool(isOptional), unless: !isOptional)
+        add("partial", .bool(isPartial), unless: !isPartial)
+        let limits = ["queue": timeouts.queue, "run": timeouts.run, "heartbeat": timeouts.heartbeat]
+        add(
+            "timeouts", .object(limits.compactMapValues { $0.map { .string(DurationText.text($0)) } }),
+            unless: timeouts.isEmpty)
         return .object(members)
     }
 }
@@ -87,7 +93,7 @@ private struct GraphReader {
             of: value, at: place,
             allowing: [
                 "task", "input", "queue", "after", "if", "each", "attempts", "labels", "resources", "priority",
-                "optional",
+                "optional", "partial", "timeouts",
             ])
         var task = GraphTask()
         task.task = read(members["task"], "\(place).task", "a name", string)
@@ -104,11 +110,20 @@ private struct GraphReader {
             read(members["labels"], "\(place).labels", "an object of strings") { table($0, string) } ?? [:]
         task.needs.resources =
             read(members["resources"], "\(place).resources", "an object of integers") { table($0, whole) } ?? [:]
-        task.isOptional =
-            read(members["optional"], "\(place).optional", "true or false") { value in
-                if case .bool(let flag) = value { flag } else { nil }
-            } ?? false
+        task.isOptional = read(members["optional"], "\(place).optional", "true or false", flag) ?? false
+        task.isPartial = read(members["partial"], "\(place).partial", "true or false", flag) ?? false
+        if let value = members["timeouts"] { task.timeouts = timeouts(value, at: "\(place).timeouts") }
         return task
+    }
+
+    private mutating func timeouts(_ value: JSONValue, at place: String) -> TaskTimeouts {
+        let members = members(of: value, at: place, allowing: ["queue", "run", "heartbeat"])
+        func timeout(_ name: String) -> Duration? {
+            read(members[name], "\(place).\(name)", "a duration such as \"30s\"") { value in
+                string(value).flatMap { DurationText.parse($0, limit: DurationText.ageLimit) }
+            }
+        }
+        return TaskTimeouts(queue: timeout("queue"), run: timeout("run"), heartbeat: timeout("heartbeat"))
     }
 
     mutating func read<Value>(
@@ -123,6 +138,10 @@ private struct GraphReader {
 
 private func string(_ value: JSONValue) -> String? {
     if case .string(let text) = value { text } else { nil }
+}
+
+private func flag(_ value: JSONValue) -> Bool? {
+    if case .bool(let flag) = value { flag } else { nil }
 }
 
 private func whole(_ value: JSONValue) -> Int? {

@@ -4,30 +4,37 @@ import FlotillaValues
 /// same decisions.
 struct GraphProgress: Sendable {
     enum Outcome: Hashable, Sendable {
-        case done(JSONValue)
+        case done(GraphValue)
         /// With the reason.
         case leftOut(String)
         case failed(String)
+        /// The named task has failed, and this one depends on it, directly or not.
+        case blocked(by: String)
     }
 
     /// What is to be done for a task whose turn it is.
     enum Decision: Hashable, Sendable {
-        case run(input: JSONValue)
+        case run(input: GraphValue)
         /// Once for each of the inputs.
-        case runEach([JSONValue])
+        case runEach([GraphValue])
         case end(Outcome)
     }
 
     let graph: TaskGraph
-    let input: JSONValue
+    let input: GraphValue
+    /// False for runs that an earlier version has started. There a failure skips only the tasks right behind it, and
+    /// `optional` does not cover an input that cannot be resolved.
+    private let hasCurrentRules: Bool
+    private let sources: [String: Set<String>]
     private(set) var outcomes: [String: Outcome] = [:]
     /// What each task still waits for.
     private var open: [String: Set<String>]
     private var users: [String: [String]] = [:]
 
-    init(_ graph: TaskGraph, input: JSONValue) {
-        (self.graph, self.input) = (graph, input)
-        open = graph.dependencies
+    init(_ graph: TaskGraph, input: GraphValue, hasCurrentRules: Bool = true) {
+        (self.graph, self.input, self.hasCurrentRules) = (graph, input, hasCurrentRules)
+        sources = graph.dependencies
+        open = sources
         for (name, sources) in open { for source in sources { users[source, default: []].append(name) } }
     }
 
@@ -60,34 +67,38 @@ struct GraphProgress: Sendable {
 
     func decide(_ name: String) -> Decision {
         guard let task = graph.tasks[name] else { return .end(.failed("there is no task '\(name)'")) }
-        // Sources that failed leave out what stands on them, in whichever way.
-        for source in task.after {
-            if case .failed? = outcomes[source] { return .end(.leftOut("\(source) failed")) }
+        for source in hasCurrentRules ? sources[name]?.sorted() ?? [] : task.after {
+            switch outcomes[source] {
+            case .failed?: return .end(hasCurrentRules ? .blocked(by: source) : .leftOut("\(source) failed"))
+            case .blocked(let cause)?: return .end(.blocked(by: cause))
+            case .done?, .leftOut?, nil: break
+            }
         }
         do throws(Missing) {
             if let condition = task.condition {
                 let value = try value(condition)
-                guard case .bool(let holds) = value else { throw .wrong("'if' did not evaluate to true or false") }
-                guard holds else { return .end(.leftOut("its condition is false")) }
+                if value == .scalar(.bool(false)) { return .end(.leftOut("its condition is false")) }
+                guard value == .scalar(.bool(true)) else { throw .wrong("'if' did not evaluate to true or false") }
             }
             guard let each = task.each else { return .run(input: try value(task.input)) }
             guard case .array(let items) = try value(each) else { throw .wrong("'each' did not evaluate to a list") }
             guard items.count <= TaskGraph.tasksMax else {
                 throw .wrong("'each' has \(items.count) elements; the limit is \(TaskGraph.tasksMax)")
             }
-            var inputs: [JSONValue] = []
+            var inputs: [GraphValue] = []
             for item in items { inputs.append(try value(task.input, item: item)) }
             return .runEach(inputs)
         } catch {
             switch error {
             case .leftOut(let reason): return .end(.leftOut(reason))
-            case .wrong(let reason): return .end(.failed(reason))
+            case .wrong(let reason):
+                return .end(task.isOptional && hasCurrentRules ? .leftOut("it failed: \(reason)") : .failed(reason))
             }
         }
     }
 
     /// What comes of the graph.
-    func output() throws(WorkflowError) -> JSONValue {
+    func output() throws(WorkflowError) -> GraphValue {
         let output =
             graph.output
             ?? .object(Dictionary(uniqueKeysWithValues: graph.last.map { ($0, JSONValue.from($0, default: .null)) }))
@@ -100,9 +111,9 @@ struct GraphProgress: Sendable {
         }
     }
 
-    private func value(_ template: JSONValue, item: JSONValue? = nil) throws(Missing) -> JSONValue {
-        try template.replacingReferences { reference throws(Missing) in
-            let source: JSONValue
+    private func value(_ template: JSONValue, item: GraphValue? = nil) throws(Missing) -> GraphValue {
+        try GraphValue.filling(template) { reference throws(Missing) in
+            let source: GraphValue
             switch reference.source {
             case TaskGraph.inputName: source = input
             case TaskGraph.itemName: source = item ?? .null
@@ -111,11 +122,11 @@ struct GraphProgress: Sendable {
                 case .done(let result)?: source = result
                 case .leftOut?:
                     guard let fallback = reference.fallback else { throw .leftOut("\(reference.source) was left out") }
-                    return fallback
-                case .failed?, nil: throw .leftOut("\(reference.source) failed")
+                    return GraphValue(fallback)
+                case .failed?, .blocked?, nil: throw .leftOut("\(reference.source) failed")
                 }
             }
-            guard let value = reference.found(in: source) ?? reference.fallback else {
+            guard let value = source.part(at: reference.path) ?? reference.fallback.map({ GraphValue($0) }) else {
                 throw .wrong("there is no \(reference.text)")
             }
             return value

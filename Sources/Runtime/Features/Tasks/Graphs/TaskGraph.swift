@@ -50,16 +50,22 @@ public struct GraphTask: Hashable, Sendable {
     public var priority: Int
     /// Whether a permanent failure of the task counts as a skip, so that the graph continues.
     public var isOptional: Bool
+    /// The timeouts of the task, or of each element of `each`.
+    public var timeouts: TaskTimeouts
+    /// Whether an element of `each` that fails permanently yields `null`, so that the other results are kept.
+    public var isPartial: Bool
 
     /// Creates a task.
     public init(
         _ task: String? = nil, input: JSONValue = .null, queue: String = "default", after: [String] = [],
         condition: JSONValue? = nil, each: JSONValue? = nil, attempts: Int = 5,
-        needs: TaskNeeds = TaskNeeds(), priority: Int = 0, isOptional: Bool = false
+        needs: TaskNeeds = TaskNeeds(), priority: Int = 0, isOptional: Bool = false,
+        timeouts: TaskTimeouts = TaskTimeouts(), isPartial: Bool = false
     ) {
         (self.task, self.input, self.queue, self.after) = (task, input, queue, after)
         (self.condition, self.each, self.attempts) = (condition, each, attempts)
         (self.needs, self.priority, self.isOptional) = (needs, priority, isOptional)
+        (self.timeouts, self.isPartial) = (timeouts, isPartial)
     }
 }
 
@@ -96,23 +102,6 @@ struct GraphReference: Hashable, Sendable {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         (source, path, fallback) = (parts[0], Array(parts.dropFirst()), members[Self.defaultMember])
     }
-
-    /// - Returns: nil where the value has no such member.
-    func found(in value: JSONValue) -> JSONValue? {
-        var value = value
-        for name in path {
-            switch value {
-            case .object(let members):
-                guard let member = members[name] else { return nil }
-                value = member
-            case .array(let elements):
-                guard let position = Int(name), elements.indices.contains(position) else { return nil }
-                value = elements[position]
-            default: return nil
-            }
-        }
-        return value
-    }
 }
 
 extension JSONValue {
@@ -125,23 +114,6 @@ extension JSONValue {
         case .object(let members):
             return members.sorted { $0.key < $1.key }.flatMap { $1.references(at: "\(place).\($0)") }
         default: return []
-        }
-    }
-
-    /// The value with something in the place of each reference.
-    func replacingReferences<Failure: Error>(
-        _ found: (GraphReference) throws(Failure) -> JSONValue
-    ) throws(Failure) -> JSONValue {
-        if let reference = GraphReference(self) { return try found(reference) }
-        switch self {
-        case .array(let elements):
-            var result: [JSONValue] = []
-            for element in elements { result.append(try element.replacingReferences(found)) }
-            return .array(result)
-        case .object(var members):
-            for (key, value) in members { members[key] = try value.replacingReferences(found) }
-            return .object(members)
-        default: return self
         }
     }
 }
