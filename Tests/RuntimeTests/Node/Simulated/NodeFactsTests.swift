@@ -198,7 +198,7 @@ struct NodeFactsTests {
 
                     """)
             let render = try await simulation.json("/v1/graphs/g", on: 3)["tasks"]?.elements.first
-            #expect(render == ["name": "render", "status": "running", "after": [], "queued": 1, "queue": "gpu"])
+            #expect(render == ["name": "render", "status": "queued", "after": [], "queued": 1, "queue": "gpu"])
 
             for (task, queue) in [("render", "gpu"), ("resize", "cpu")] {
                 let worker = TaskWorker(id: task, queue: queue, tasks: [task], slots: 1)
