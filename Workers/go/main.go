@@ -50,13 +50,25 @@ type worker struct {
 	running map[string]context.CancelFunc
 }
 
+// A request that will never be accepted.
+type refusal struct {
+	status int
+	reason string
+}
+
+func (r refusal) Error() string { return r.reason }
+
 // Asks a node until it answers: all calls may arrive twice.
 func (w *worker) call(ctx context.Context, path string, body any, answer any) error {
 	content, err := json.Marshal(body)
 	if err != nil {
-		return err
+		return refusal{400, err.Error()}
 	}
-	for {
+	if len(content) > 8<<20 {
+		return refusal{413, fmt.Sprintf("%d bytes are too large", len(content))}
+	}
+	for pause := 20 * time.Millisecond; ; {
+		sentAt := time.Now()
 		request, err := http.NewRequestWithContext(ctx, "POST", w.address+path, bytes.NewReader(content))
 		if err != nil {
 			return err
@@ -74,14 +86,20 @@ func (w *worker) call(ctx context.Context, path string, body any, answer any) er
 					return nil
 				}
 				return json.Unmarshal(text, answer)
-			case response.StatusCode != 429 && response.StatusCode < 500:
-				return errors.New(strings.TrimSpace(string(text)))
+			case response.StatusCode != 408 && response.StatusCode != 429 && response.StatusCode < 500:
+				return refusal{response.StatusCode, strings.TrimSpace(string(text))}
 			}
+		}
+		// A load balancer may drop a request that waits. A watch must then be back within half a second.
+		if time.Since(sentAt) > 200*time.Millisecond {
+			pause = 20 * time.Millisecond
+		} else if pause < time.Second {
+			pause *= 2
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(time.Second):
+		case <-time.After(pause):
 		}
 	}
 }
@@ -107,7 +125,14 @@ func (w *worker) perform(ctx context.Context, given task) {
 		outcome["output"] = output
 	}
 	if ctx.Err() == nil {
-		if err := w.call(context.Background(), "/v1/tasks/"+given.Token, outcome, nil); err != nil {
+		err := w.call(context.Background(), "/v1/tasks/"+given.Token, outcome, nil)
+		// Silence would have the task run again.
+		var refused refusal
+		if errors.As(err, &refused) && (refused.status == 400 || refused.status == 413) {
+			failure := map[string]any{"type": "ResultRefused", "message": refused.reason, "retryable": false}
+			err = w.call(context.Background(), "/v1/tasks/"+given.Token, map[string]any{"failure": failure}, nil)
+		}
+		if err != nil {
 			log.Printf("%s: %v", given.Name, err)
 		}
 	}
@@ -146,6 +171,16 @@ func (w *worker) beat() {
 	}
 }
 
+// Keeps a request open, so that the tasks go to other workers at once if this process dies.
+func (w *worker) watch() {
+	for {
+		// A node of an earlier version refuses it.
+		if w.call(context.Background(), "/v1/workers/"+w.id+"/watch", map[string]string{"queue": "default"}, nil) != nil {
+			time.Sleep(time.Second)
+		}
+	}
+}
+
 func main() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: go run ./Workers/go http://127.0.0.1:8001")
@@ -156,6 +191,7 @@ func main() {
 	stop, end := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer end()
 	go w.beat()
+	go w.watch()
 	var tasks sync.WaitGroup
 	for stop.Err() == nil {
 		profile := w.profile()
@@ -171,6 +207,8 @@ func main() {
 			break
 		}
 		for _, given := range answer.Tasks {
+			// Before Go 1.22, all iterations share one variable.
+			given := given
 			ctx, cancel := context.WithCancel(context.Background())
 			w.mutex.Lock()
 			w.running[given.Token] = cancel

@@ -24,7 +24,6 @@ import logging
 import os
 import random
 import re
-import signal
 import socket
 import ssl
 import threading
@@ -34,15 +33,22 @@ import urllib.parse
 from queue import SimpleQueue
 from typing import Any, Callable, Mapping, Sequence, TypeVar
 
+from . import _calling, _forks, _outcomes, _watch
+
 __all__ = ["Task", "TaskCancelled", "TaskError", "Worker", "WorkerError"]
 
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 
 _log = logging.getLogger("flotilla")
+# Not the module's own generator, which tasks may seed.
+_random = random.SystemRandom()
 
 
 class WorkerError(Exception):
     """The fleet refuses this worker: its token, its queue, or what it says of itself."""
+
+    #: The HTTP status of the refusal.
+    status: int = 0
 
 
 class TaskError(Exception):
@@ -73,6 +79,7 @@ class Task:
         self._token: str = document["token"]
         self._resources: Mapping[str, int] = document.get("resources", {})
         self._progress: Any = None
+        self._sent_progress: Any = None
         self._cancelled = threading.Event()
 
     @property
@@ -85,10 +92,10 @@ class Task:
 
         Cheap: the worker says by itself, every few seconds, that its tasks go on.
         Raises `TaskCancelled` where nobody waits for the task any more.
+        Raises `TypeError` or `ValueError` if the progress is not JSON, or takes more than 45,000 bytes.
         """
         if progress is not None:
-            json.dumps(progress, allow_nan=False)
-            self._progress = progress
+            self._progress = _outcomes.snapshot(progress)
         if self._cancelled.is_set():
             raise TaskCancelled()
 
@@ -106,6 +113,7 @@ class _Connection:
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls and is_secure:
             self.sock = tls.wrap_socket(self.sock, server_hostname=url.hostname)
+        _forks.keep_from_children(self.sock)
         self._reader: Any = self.sock.makefile("rb")
         self._prefix = url.path.rstrip("/")
         self._headers = f"Host: {url.netloc}\r\nContent-Type: application/json\r\n"
@@ -117,7 +125,12 @@ class _Connection:
         if self.sock.gettimeout() != timeout:
             self.sock.settimeout(timeout)
         request = f"POST {self._prefix}{path} HTTP/1.1\r\n{self._headers}Content-Length: {len(content)}\r\n\r\n"
-        self.sock.sendall(request.encode() + content)
+        # A server that refuses a large body closes before it has read all of it, and its answer is still to be read.
+        try:
+            self.sock.sendall(request.encode() + content)
+        except (BrokenPipeError, ConnectionResetError):
+            if not self._reader.peek():
+                raise
         head = self._PLAIN_HEAD.match(self._reader.peek())
         lines = head[0].lower() if head else b""
         length = self._LENGTH.search(lines)
@@ -146,6 +159,7 @@ class Worker:
     cafile: the certificate authority of the fleet, for addresses with https.
     certificate: a client certificate and its key, as files.
     labels, resources: what tasks may ask for, and what they take of this worker.
+    watch: whether the tasks go to other workers as soon as this one's connection closes and it does not return.
     """
 
     #: How many seconds a worker that ends tries to tell of it.
@@ -162,6 +176,7 @@ class Worker:
         certificate: tuple[str, str] | None = None,
         labels: Mapping[str, str] | None = None,
         resources: Mapping[str, int] | None = None,
+        watch: bool = True,
     ) -> None:
         self.addresses = [addresses] if isinstance(addresses, str) else list(addresses)
         if not self.addresses:
@@ -170,7 +185,9 @@ class Worker:
             if urllib.parse.urlsplit(address).scheme not in ("http", "https"):
                 raise ValueError(f"{address!r} is no address; write http://127.0.0.1:8001")
         self.queue = queue
-        self.id = f"worker-{random.getrandbits(64):x}"
+        self.id = f"worker-{_random.getrandbits(64):x}"
+        self._process = os.getpid()
+        self._is_watched = watch
         self.name = name or f"{os.uname().nodename}-{os.getpid()}"
         self.labels = dict(labels or {})
         self.resources = dict(resources or {})
@@ -193,13 +210,18 @@ class Worker:
         self._thread_count = 0
 
     def task(self, name: str | None = None) -> Callable[[Handler], Handler]:
-        """Has a function do the tasks of a name: `f(input)` or `f(input, task)`, also an `async` one."""
+        """Has a function do the tasks of a name: `f(input)` or `f(input, task)`, also an `async` one.
+
+        A parameter with a default keeps it, unless it is named `task` or annotated as a `Task`.
+        """
+        if callable(name):
+            raise TypeError("write @worker.task() with its parentheses")
 
         def register(function: Handler) -> Handler:
-            count = len(inspect.signature(function).parameters)
+            call = _calling.bind(function, Task)
 
             def handle(task: Task) -> Any:
-                result = function(*(task.input, task)[:count])
+                result = call(task.input, task)
                 return asyncio.run(result) if inspect.iscoroutine(result) else result
 
             self._handlers[name or function.__name__] = handle
@@ -214,15 +236,24 @@ class Worker:
         """
         if not self._handlers:
             raise ValueError('there is no task; register one with @worker.task("resize")')
-        if threading.current_thread() is threading.main_thread():
-            for number in (signal.SIGTERM, signal.SIGINT):
-                signal.signal(number, lambda *_: self.stop())
+        if concurrency < 1:
+            raise ValueError(f"concurrency must be at least 1, got {concurrency}")
+        if self._process != os.getpid():
+            # Each fork of one worker is a worker of its own.
+            self.id = f"{self.id}-{os.getpid()}"
         self._concurrency = concurrency
+        with _forks.stopping_on_signals(self.stop):
+            self._run(patience)
+
+    def _run(self, patience: float) -> None:
         registration = self._call("/v1/workers", {"id": self.id, **self._profile()}, until=self._stopping.is_set)
         if registration is None:
             return
         beat = threading.Thread(target=self._beat, args=(registration["heartbeatSeconds"],), daemon=True)
         beat.start()
+        watch = _watch.Watch(self.addresses, self._connect, self.id, self.queue)
+        if self._is_watched:
+            watch.start(self._current)
         _log.info("%s does %s of queue %s", self.name, ", ".join(sorted(self._handlers)), self.queue)
         try:
             self._take_tasks(registration["pollSeconds"])
@@ -242,7 +273,8 @@ class Worker:
             farewell = time.monotonic() + self._FAREWELL
             for task in left:
                 task._cancelled.set()
-                self._tell(task, {"released": True}, until=lambda: time.monotonic() > farewell)
+                self._tell(task, b'{"released":true}', until=lambda: time.monotonic() > farewell)
+            watch.stop()
             for connection in [each for idle in self._idle.values() for each in idle]:
                 connection.close()
             self._idle.clear()
@@ -301,59 +333,74 @@ class Worker:
             contextvars.Context().run(self._perform, task)
 
     def _perform(self, task: Task) -> None:
-        outcome: dict[str, Any] | None
         try:
-            result = self._handlers[task.name](task)
             try:
-                outcome = {"output": json.loads(json.dumps(result, allow_nan=False))}
-            except (TypeError, ValueError) as error:
-                raise TaskError(f"the result is no JSON: {error}", retryable=False) from error
-        except TaskCancelled:
-            outcome = None
-        except BaseException as error:  # sys.exit() ends a task, and not the worker
-            kind = getattr(error, "type", "") or type(error).__name__
-            _log.warning("%s failed: %s: %s", task.name, kind, error, exc_info=not isinstance(error, TaskError))
-            retryable = not isinstance(error, TaskError) or error.retryable
-            outcome = {"failure": {"type": kind, "message": str(error), "retryable": retryable}}
-        if outcome is not None and not task.is_cancelled:
-            self._tell(task, outcome)
-        with self._changed:
-            self._running.pop(task._token, None)
-            self._changed.notify_all()
+                report = _outcomes.success(self._handlers[task.name](task))
+            except BaseException as error:  # noqa: BLE001 (sys.exit() ends a task, and not the worker)
+                report = _outcomes.failure(error, retryable=not isinstance(error, TaskError) or error.retryable)
+                if not task.is_cancelled:
+                    _log.warning("%s failed: %r", task.name, error, exc_info=not isinstance(error, TaskError))
+            if not task.is_cancelled:
+                self._tell(task, report, until=self._ended.is_set)
+        finally:
+            with self._changed:
+                self._running.pop(task._token, None)
+                self._changed.notify_all()
 
-    def _tell(self, task: Task, outcome: Mapping[str, Any], until: Callable[[], bool] | None = None) -> None:
+    def _tell(self, task: Task, report: bytes, until: Callable[[], bool]) -> None:
+        if task._progress is not task._sent_progress and not report.startswith(b'{"output"'):
+            # The next attempt continues from here.
+            self._send_heartbeat([task], until)
+        path = f"/v1/tasks/{task._token}"
         try:
-            self._call(f"/v1/tasks/{task._token}", outcome, until=until or self._ended.is_set)
+            try:
+                self._call(path, report, until=until)
+            except WorkerError as error:
+                if error.status not in (400, 413, 422):
+                    raise
+                # Silence would have the task run again.
+                self._call(path, _outcomes.refusal(f"the node refused the result: {error}"), until=until)
         except WorkerError as error:
             _log.warning("%s: %s", task.name, error)
 
     def _beat(self, interval: float) -> None:
         while not self._ended.wait(interval):
             with self._changed:
-                running = dict(self._running)
-            if not running:
-                continue
-            assignments = []
-            for token, task in running.items():
-                progress, task._progress = task._progress, None
-                assignments.append({"token": token} if progress is None else {"token": token, "progress": progress})
-            try:
-                body = {**self._profile(), "assignments": assignments}
-                # A node that is lost answers nothing, and the tasks are not to be lost with it.
-                answer = self._call(f"/v1/workers/{self.id}/heartbeat", body, timeout=3, until=self._ended.is_set)
-            except WorkerError as error:
-                _log.warning("a heartbeat failed: %s", error)
-                continue
-            for token in (answer or {}).get("cancel", []):
-                if token in running:
-                    running[token]._cancelled.set()
+                running = list(self._running.values())
+            moved = [task for task in running if task._progress is not task._sent_progress]
+            if running and not self._send_heartbeat(running, self._ended.is_set) and moved:
+                # The node may have refused one task's progress, which must not silence the others.
+                self._send_heartbeat(running, self._ended.is_set, with_progress=False)
+                for task in moved:
+                    task._sent_progress = None
+                    self._send_heartbeat([task], self._ended.is_set)
+
+    def _send_heartbeat(self, tasks: Sequence[Task], until: Callable[[], bool], with_progress: bool = True) -> bool:
+        """Returns whether the node has accepted it. Progress that it refuses is not sent again."""
+        news = {task: task._progress for task in tasks if with_progress and task._progress is not task._sent_progress}
+        assignments = [{"token": task._token, **({"progress": news[task]} if task in news else {})} for task in tasks]
+        try:
+            body = {**self._profile(), "assignments": assignments}
+            # A node that is lost answers nothing, and the tasks are not to be lost with it.
+            answer = self._call(f"/v1/workers/{self.id}/heartbeat", body, timeout=3, until=until)
+        except WorkerError as error:
+            _log.warning("a heartbeat failed: %s", error)
+            return False
+        finally:
+            for task, progress in news.items():
+                task._sent_progress = progress
+        cancelled = set((answer or {}).get("cancel", []))
+        for task in tasks:
+            if task._token in cancelled:
+                task._cancelled.set()
+        return True
 
     # Nodes
 
     def _call(
         self,
         path: str,
-        body: Mapping[str, Any],
+        body: Mapping[str, Any] | bytes,
         *,
         until: Callable[[], bool],
         timeout: float = 35,
@@ -362,33 +409,41 @@ class Worker:
         """Asks until a node answers, or there is no more time for it: all calls may arrive twice."""
         pause = 0.1
         while True:
-            current = self._current
+            current, sent_at = self._current, time.monotonic()
             try:
                 status, answer = self._send(self.addresses[current % len(self.addresses)], path, body, timeout, is_poll)
                 if status < 300:
                     return json.loads(answer) if answer else None
                 # A node of an earlier version knows nothing of workers.
                 is_unknown = status == 404 and path.startswith("/v1/workers")
-                if not is_unknown and status not in (429, 502, 503, 504):
-                    raise WorkerError(self._problem(status, answer))
+                if not is_unknown and status not in (408, 429, 502, 503, 504):
+                    refusal = WorkerError(self._problem(status, answer))
+                    refusal.status = status
+                    raise refusal
             except (OSError, http.client.HTTPException) as error:
                 _log.debug("%s: %s", self.addresses[current % len(self.addresses)], error)
             if until():
                 return None
             if self._current == current:
                 self._current += 1
-            time.sleep(pause * random.uniform(0.5, 1))
+            if is_poll and time.monotonic() - sent_at > 0.2:
+                # A poll that was held and then dropped is no sign of an outage.
+                pause = 0.1
+            time.sleep(pause * _random.uniform(0.5, 1))
             pause = min(2, pause * 2)
 
+    def _connect(self, address: str) -> _Connection:
+        return _Connection(address, self._tls, self._token)
+
     def _send(
-        self, address: str, path: str, body: Mapping[str, Any], timeout: float, is_poll: bool
+        self, address: str, path: str, body: Mapping[str, Any] | bytes, timeout: float, is_poll: bool
     ) -> tuple[int, bytes]:
-        content = json.dumps(body).encode()
+        content = body if isinstance(body, bytes) else json.dumps(body).encode()
         while True:
             with self._changed:
                 idle = self._idle.get(address)
                 used = idle.pop() if idle else None
-            connection = used or _Connection(address, self._tls, self._token)
+            connection = used or self._connect(address)
             try:
                 if is_poll:
                     self._poll = connection

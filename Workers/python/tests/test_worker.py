@@ -60,6 +60,8 @@ class Node:
             if not given:
                 self.done.wait(0.05)
             return 200, {"tasks": given}
+        if path.endswith("/watch"):
+            return 404, {}
         if path.endswith("/heartbeat"):
             self.beaten.set()
             return 200, {"cancel": self.cancelled}
@@ -132,7 +134,7 @@ class WorkerTests(unittest.TestCase):
             self.assertEqual(node.told["c"], {"failure": {"type": "Refused", "message": "never", "retryable": False}})
             self.assertFalse(node.told["d"]["failure"]["retryable"])
             self.assertEqual(node.told["e"], {"output": 4})
-            _, profile, authorization = node.requests[1]
+            _, profile, authorization = next(each for each in node.requests if "/poll" in each[0])
             self.assertEqual((profile["queue"], profile["slots"], profile["resources"]), ("numbers", 2, {"gpu": 1}))
             self.assertEqual(profile["tasks"], ["double", "later", "odd", "refuse"])
             self.assertEqual(authorization, "Bearer secret")
