@@ -34,7 +34,7 @@ TRACE ?=
 
 RUN = .build/$(CONFIGURATION)
 
-.PHONY: help setup demo check test docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
+.PHONY: help setup demo check check-python test docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
 
 help: ## what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -52,6 +52,11 @@ demo: setup ## orders on three nodes, two of them killed; ORDERS=path for other 
 check: setup ## the quick tests: no optimization, simulated fleets or processes; ONLY=Jobs for one target
 	env -u FLOTILLA_OPTIMIZED_TESTS $(if $(ONLY),FLOTILLA_ONLY_TESTS=$(ONLY),FLOTILLA_QUICK_TESTS=1) FLOTILLA_FEWER_SEEDS=1 \
 	    swift test --scratch-path .build/check -debug-info-format none
+
+check-python: setup ## ruff, mypy and the tests of the Python worker, also against real nodes
+	@scripts/setup python3-venv golang-go
+	swift build --product flotilla
+	scripts/check-python
 
 test: setup ## build and run all tests
 	swift build --build-tests

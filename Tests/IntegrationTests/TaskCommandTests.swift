@@ -98,7 +98,7 @@ struct TaskCommandTests {
     private static let pythonPath: String? =
         ["/usr/bin/python3", "/usr/local/bin/python3"].first { access($0, X_OK) == 0 }
 
-    @Test("the worker in Python passes its own tests, and does tasks of a fleet", .enabled(if: pythonPath != nil))
+    @Test("the worker in Python does tasks of a fleet", .enabled(if: pythonPath != nil))
     func python() async throws {
         let (python, folder) = (try #require(Self.pythonPath), "Workers/python")
         let program = """
@@ -110,12 +110,6 @@ struct TaskCommandTests {
             """
         let graph = #"{"tasks": {"double": {"each": {"$from": "input"}, "input": {"$from": "item"}}}}"#
         try await CommandDesk.with("tasks", files: ["worker.py": program, "graph.json": graph]) { desk in
-            let own = try ChildProcess(
-                path: python, arguments: ["-m", "unittest", "\(folder)/tests/test_worker.py"],
-                environment: ["PYTHONPATH": folder, "PYTHONDONTWRITEBYTECODE": "1"], log: "\(desk.directory)/unittest")
-            let end = await own.wait(limit: CommandDesk.patience)
-            let said = try readText("\(desk.directory)/unittest")
-            #expect(end == .exited(0), "\(said)")
             var addresses: [String] = []
             for node in desk.cluster.nodes { addresses.append("http://\(await desk.cluster.api(node).address)") }
             let worker = try ChildProcess(
@@ -153,9 +147,15 @@ struct TaskCommandTests {
     @Test("mistakes are named before anything begins")
     func mistakes() async throws {
         let graph = #"{"tasks": {"a": {"after": ["b"]}, "b": {"after": ["a"]}}}"#
-        try await CommandDesk.with("tasks", files: ["circle.json": graph]) { desk in
+        let good = #"{"tasks": {"a": {"each": {"$from": "input"}}}}"#
+        try await CommandDesk.with("tasks", files: ["circle.json": graph, "good.json": good]) { desk in
             let circle = try await desk.refused("graph", "run", "\(desk.directory)/circle.json")
             #expect(circle.contains("a -> b -> a form a dependency cycle"), "\(circle)")
+            #expect(
+                try await desk.refused("graph", "validate", "\(desk.directory)/circle.json").contains("a -> b -> a"))
+            #expect(try await desk.flotilla("graph", "validate", "\(desk.directory)/good.json").contains("is valid"))
+            let input = try await desk.refused("graph", "validate", "\(desk.directory)/good.json", "--input", "1")
+            #expect(input.contains("tasks.a.each: expected a list"), "\(input)")
             let file = try await desk.refused("graph", "run", "\(desk.directory)/none.json")
             #expect(file.contains("none.json cannot be read"), "\(file)")
             let none = try await desk.refused("worker", "run", code: 64)
