@@ -27,7 +27,10 @@ def released(fleet: Fleet, path: str) -> Path:
     """Copies a file of the last release from the repository's history."""
     copy = fleet.folder / "released" / path
     copy.parent.mkdir(parents=True, exist_ok=True)
-    copy.write_bytes(subprocess.check_output(["git", "show", f"{RELEASE}:{path}"], cwd=ROOT))
+    shown = subprocess.run(["git", "show", f"{RELEASE}:{path}"], cwd=ROOT, capture_output=True, check=False)
+    if shown.returncode != 0:
+        raise unittest.SkipTest(f"this checkout lacks commit {RELEASE}, as a shallow clone does")
+    copy.write_bytes(shown.stdout)
     return copy
 
 
