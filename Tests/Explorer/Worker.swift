@@ -10,7 +10,8 @@ enum Worker {
         // The supervisor's death ends its workers: their input ends.
         while let line = readLine() {
             guard let instance = ScenarioCase(line) else { continue }
-            Terminal.writeLine(await outcome(of: instance).line)
+            // Raw, because the mark is a control character.
+            Terminal.writeRaw(await outcome(of: instance).line + "\n")
         }
     }
 
