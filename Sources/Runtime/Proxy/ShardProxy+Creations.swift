@@ -9,8 +9,10 @@ extension ShardProxy {
         -> HTTPResponse
     {
         var inner = ShardRequest(request, by: name)
-        inner.isRepeatable = creation.isRepeatable
         let document = RawJSON(body: request.body)
+        // A second attempt would deliver a start's signal again, or replace the run that the first one has finished.
+        inner.isRepeatable =
+            creation.isRepeatable && document["signal"] == nil && document["options"]?["reuseId"] == nil
         if creation.takesBatches, let jobs = document["jobs"] {
             // A node refuses an invalid batch as a whole, so no part of it may be sent.
             let body = try request.object(Schema.byName(route.body ?? [:]))
@@ -40,7 +42,7 @@ extension ShardProxy {
                 if answer.status == 200, route.answers[201] != nil { answer.status = 201 }
                 return HTTPResponse(answer)
             case .failure(let failure) where failure.mayHaveArrived && place.name != nil:
-                throw creation.isRepeatable ? .mayBeThere(failure.message, place.name ?? "") : .outcomeUnknown(failure)
+                throw inner.isRepeatable ? .mayBeThere(failure.message, place.name ?? "") : .outcomeUnknown(failure)
             case .failure(let failure): placement.avoid(place.shard, after: failure)
             }
         }
