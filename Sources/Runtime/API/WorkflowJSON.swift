@@ -174,6 +174,14 @@ package enum WorkflowJSON {
         if let reason = info.reason { object["reason"] = .string(reason) }
         if !info.attributes.isEmpty { object["attributes"] = .object(info.attributes.mapValues(JSONText.string)) }
         if let moment = info.cancelRequestedAt { object["cancelRequestedAt"] = time(moment) }
+        if let moment = info.timeoutAt { object["timeoutAt"] = time(moment) }
+        if let queue = info.queue {
+            var members = ["name": queue.name, "key": queue.key, "reason": queue.reason].compactMapValues {
+                $0.map(JSONText.string)
+            }
+            if queue.priority != 0 { members["priority"] = .integer(Int64(queue.priority)) }
+            object["queue"] = .object(members)
+        }
         return object
     }
 

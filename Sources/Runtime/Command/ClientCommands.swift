@@ -46,8 +46,9 @@ enum ClientCommands {
                     "traceparent", "VALUE",
                     "W3C trace context of the parent span (default: $TRACEPARENT)"),
                 .flag("wait", "wait for the result and print it"),
-                SharedOptions.namespace, APIClient.option, SharedOptions.json,
-            ])
+                .value("signal", "NAME", "also send this signal, to the new run or to the ID's open run"),
+                .value("signal-value", "JSON|@FILE|-", "the value of --signal (default: null)"),
+            ] + StartOptionFlags.all + [SharedOptions.namespace, APIClient.option, SharedOptions.json])
     ) { options in
         var body: [String: JSONValue] = ["type": .string(options.arguments[0])]
         if let version = try options.number("version", in: 1...UInt32.max) {
@@ -60,17 +61,25 @@ enum ClientCommands {
                 Dictionary(attributes.map { ($0.name, JSONValue.string($0.value)) }) { $1 })
         }
         if let namespace = options.string("namespace") { body["namespace"] = .string(namespace) }
-        let client = APIClient(options)
-        let answer = try client.send(
-            "POST", "/v1/workflows", body: .object(body, ["input": try SharedOptions.input(options)]),
-            headers: try traceHeaders(options))
+        body["options"] = try StartOptionFlags.value(options)
+        var documents = ["input": try SharedOptions.input(options)]
+        if let name = options.string("signal") {
+            documents["signal"] = .object(
+                ["name": .string(name)], ["value": try SharedOptions.input(options, "signal-value")])
+        } else if options.string("signal-value") != nil {
+            throw options.fail("--signal-value requires --signal")
+        }
+        let answer = try APIClient(options).send(
+            "POST", "/v1/workflows", body: .object(body, documents), headers: try traceHeaders(options))
         let info = try APIClient.parse(answer.body)
         guard !options.has("wait") else {
             return try await WorkflowResult.print(of: info["id"]?.text ?? "", options)
         }
         if options.has("json") { return Terminal.writeJSON(info) }
-        let verb = answer.status == 201 ? "Started" : "Already started:"
-        Terminal.writeLine("\(verb) \(info["id"]?.cell ?? "") (run \(info["run"]?.cell ?? ""))")
+        let reason = info["queue"]?["reason"].map { ": \($0.cell)" }
+        let again = documents["signal"] == nil ? "Already started:" : "Signaled"
+        let verb = answer.status != 201 ? again : reason == nil ? "Started" : "Queued"
+        Terminal.writeLine("\(verb) \(info["id"]?.cell ?? "") (run \(info["run"]?.cell ?? ""))\(reason ?? "")")
     }
 
     private static let describe = Subcommand(

@@ -108,6 +108,14 @@ package final class LeaderDuties: Sendable {
         return .later(min(soon, wallNow &+ (due &- time.nanoseconds)))
     }
 
+    /// No run can clean up during a hold, so none may time out.
+    private func queueDuty(in machine: WorkflowStateMachine, _ core: NodeCore, isHeld: Bool) -> LeaderDuty {
+        let wallNow = core.loop.wallNow
+        guard isHeld else { return machine.queueDuty(now: core.loop.now, wallNow: wallNow) }
+        // A hold ends without any change in the group.
+        return machine.state.queuesDueAt.map { .later(max($0, wallNow.nanoseconds &+ 1_000_000_000)) } ?? .nothing
+    }
+
     private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>, _ retentionTime: WallTime?) {
         // Members of the first version know nothing of archives.
         let mayArchive = core.featureLevel.agreed >= FeatureLevel.places
@@ -125,8 +133,10 @@ package final class LeaderDuties: Sendable {
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
             let assigning =
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
-            for case .ask(let operation) in [duty, archiving, assigning] { operations.append(operation) }
-            return (operations, [duty, archiving, assigning])
+            let queues = queueDuty(in: machine, core, isHeld: retentionTime == nil || members.isEmpty)
+            let duties = [duty, archiving, assigning, queues]
+            for case .ask(let operation) in duties { operations.append(operation) }
+            return (operations, duties)
         }
         var (due, isAwaited) = (Int64?.none, found?.hasProposed ?? false)
         for duty in found?.result ?? [] {

@@ -6,7 +6,7 @@ import FlotillaTasks
 import FlotillaWorkflows
 
 extension Feature {
-    package static let all = [schedules, objects, jobs, tasks, graphs, services, dashboard]
+    package static let all = [schedules, queues, objects, jobs, tasks, graphs, services, dashboard]
     package static let settings = all.compactMap(\.settings)
 }
 

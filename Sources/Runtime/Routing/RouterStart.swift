@@ -30,6 +30,11 @@ extension WorkflowRouter {
     private typealias Started = StartWithInfo.Reply
 
     private func begin(_ start: WorkflowStart, id: String?, wantsInfo: Bool) async throws -> Started {
+        guard start.hasOptions else { return try await route(start, id: id, wantsInfo: wantsInfo) }
+        return try await withOptions(of: start, id: id) { try await route($0, id: id, wantsInfo: wantsInfo) }
+    }
+
+    private func route(_ start: WorkflowStart, id: String?, wantsInfo: Bool) async throws -> Started {
         // A cluster is not to be chosen, or made, for what none would take.
         _ = try RunAttributes(checking: start.attributes)
         try directory.checkMembership()
@@ -41,6 +46,7 @@ extension WorkflowRouter {
             let request = StartRunRequest(start, id: id ?? runID.description, runID: runID)
             if let started = try await startAtHome(request, wantsInfo: wantsInfo) { return started }
             id = request.id
+            if let queue = start.options?.queue { _ = try await group(ofQueue: queue) }
         }
         guard let newest = start.version ?? directory.newestVersion(of: start.type) else {
             throw WorkflowError(
@@ -63,7 +69,10 @@ extension WorkflowRouter {
             search: Search(deadline: core.loop.now.advanced(by: Self.patience)))
         guard let id else { return try await startGenerated(&placed) }
         try WorkflowLimits.checkID(id)
-        if directory.startsAtHome(start.type, version: newest, id: id) {
+        let queueHome = start.options?.queue.map { directory.home(of: InternalID.queue($0)) }
+        if queueHome.map({ $0 == directory.home(of: id) })
+            ?? directory.startsAtHome(start.type, version: newest, id: id)
+        {
             // Naming the version spares the home a read, by which it would look for an earlier run of the ID.
             var request = StartRunRequest(start, id: id, runID: runID)
             (request.start.version, request.placement) = (newest, .atHome)
@@ -184,7 +193,8 @@ extension WorkflowRouter {
     // MARK: Ids of the user's
 
     /// Takes the ID and begins the run in one command. Waits while the ID's slot is handed over.
-    /// - Returns: nil if the start must go through a reservation, because the ID may belong to a run in another cluster.
+    /// - Returns: nil if the start must go through a reservation, because the ID may belong to a run in another cluster,
+    ///   or because the start's queue is not here.
     private func startAtHome(_ request: StartRunRequest, wantsInfo: Bool) async throws -> Started? {
         guard directory.namedGroup(of: request.id) == nil else { return nil }
         var search = Search(deadline: core.loop.now.advanced(by: Self.patience + request.patience))
@@ -195,7 +205,7 @@ extension WorkflowRouter {
             switch try await attempt(request, in: home, wantsInfo: wantsInfo) {
             case .value(let started): return started
             case .failed(let error): throw error
-            case .elsewhere, .refused(.moved, _): return nil
+            case .elsewhere, .refused(.moved, _), .refused(.full, _): return nil
             case .refused(_, let reason), .unknown(let reason), .notHere(let reason), .unknownOutcome(let reason):
                 try await pause(&search, because: reason)
             }
@@ -269,8 +279,22 @@ extension WorkflowRouter {
         var limit: Int
     }
 
+    /// The cluster that has a queue, whatever the policy says.
+    private func place(_ placed: inout PlacedStart, in queue: String) async throws -> Place {
+        while true {
+            var group = directory.home(of: InternalID.queue(queue))
+            if placed.isStale {
+                try await pause(&placed.search, because: "the cluster of queue '\(queue)' does not take the start")
+                group = try await self.group(ofQueue: queue)
+            }
+            if let id = directory.read({ $0.clustersByGroup[group] }) { return Place(id: id, group: group, limit: 0) }
+            placed.isStale = true
+        }
+    }
+
     /// A cluster with room; one that is made for it where there is none.
     private func place(_ placed: inout PlacedStart) async throws -> Place {
+        if let queue = placed.start.options?.queue { return try await place(&placed, in: queue) }
         while true {
             try checkRunning()
             var request = Placement.Request(type: ByteText(placed.start.type), origin: core.node)

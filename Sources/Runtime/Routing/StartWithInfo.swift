@@ -30,7 +30,11 @@ extension WorkflowEngine {
     func info(of started: StartedRun) async -> WorkflowInfo? {
         guard !started.existed else { return nil }
         let key = RunKey(defaultNamespace, started.workflowID)
-        let info = try? await environment.withMachine { $0.state.runs.read(key) { WorkflowInfo($0, key: key) } }
+        let info = try? await environment.withMachine { machine -> WorkflowInfo? in
+            let info = machine.state.runs.read(key) { WorkflowInfo($0, key: key) }
+            // Only the whole state knows why a run is queued.
+            return info?.isQueued == true ? machine.state.visibleRun(key).map { WorkflowInfo($0, key: key) } : info
+        }
         return info?.runID == started.runID ? info : nil
     }
 }

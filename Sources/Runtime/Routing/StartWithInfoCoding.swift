@@ -20,6 +20,8 @@ extension StartWithInfo {
         if let trace = start.start.trace { writer.message(8) { trace.write(to: &$0) } }
         if let newest = start.newest { writer.varintAlways(9, UInt64(newest)) }
         writer.varint(10, start.admitBelow)
+        if let options = start.start.options { writer.message(14) { options.write(to: &$0) } }
+        if let signal = start.start.signal { writer.message(15) { signal.write(to: &$0) } }
         switch start.placement {
         case .alone: break
         case .atHome: writer.bool(11, true)
@@ -51,6 +53,12 @@ extension StartWithInfo {
             case 11: if try reader.bool() { request.placement = .atHome }
             case 12: request.placement = .reserved(epoch: try reader.varint())
             case 13: if try reader.bool() { request.placement = .generated }
+            case 14:
+                var inner = try reader.message()
+                request.start.options = try StartOptions(from: &inner)
+            case 15:
+                var inner = try reader.message()
+                request.start.signal = try StartSignal(from: &inner)
             default: try reader.skip()
             }
         }
@@ -106,6 +114,13 @@ extension WorkflowInfo {
         if let cancelRequestedAt { writer.varintAlways(9, UInt64(bitPattern: cancelRequestedAt)) }
         writer.attributes(10, attributes)
         if let parent { writer.stringAlways(11, parent) }
+        if let queue {
+            writer.varintAlways(12, UInt64(bitPattern: Int64(queue.priority)))
+            if let name = queue.name { writer.stringAlways(13, name) }
+            if let key = queue.key { writer.stringAlways(14, key) }
+            if let reason = queue.reason { writer.stringAlways(15, reason) }
+        }
+        if let timeoutAt { writer.varintAlways(16, UInt64(bitPattern: timeoutAt)) }
     }
 
     fileprivate init(of run: StartedRun, from reader: inout ProtobufReader) throws(WireError) {
@@ -129,6 +144,12 @@ extension WorkflowInfo {
             case 9: cancelRequestedAt = Int64(bitPattern: try reader.varint())
             case 10: try reader.attribute(into: &attributes)
             case 11: parent = try reader.string()
+            case 12:
+                queue = Queue(name: nil, key: nil, priority: Int(Int64(bitPattern: try reader.varint())), reason: nil)
+            case 13: queue?.name = try reader.string()
+            case 14: queue?.key = try reader.string()
+            case 15: queue?.reason = try reader.string()
+            case 16: timeoutAt = Int64(bitPattern: try reader.varint())
             default: try reader.skip()
             }
         }

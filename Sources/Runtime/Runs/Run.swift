@@ -4,7 +4,7 @@ package import FlotillaValues
 
 /// The status of a run.
 public enum WorkflowStatus: UInt8, Codable, Sendable, CaseIterable, CustomStringConvertible {
-    /// A live node owns the run. Can transition to: all others.
+    /// A live node owns the run, or the run is queued (`WorkflowInfo.isQueued`). Can transition to: all others.
     case running = 1
     /// No live node has registered the run's workflow type and version. Can transition to: running, paused, terminated.
     case parked = 2
@@ -213,6 +213,10 @@ package struct Run: Sendable {
     @Sparse private var interruption: Interruption?
     /// Set while the run is failed, unless its owner was too old to compute one.
     @Sparse package var retryPlan: RetryPlan?
+    /// Nil for a run without start options.
+    @Sparse package var gate: RunGate?
+    /// Only the internal run of a queue has one.
+    @Sparse var queueRecord: QueueRecord?
     /// The time that something was recorded with last; 0 while the run has the group's times. See `place(_:)`.
     package var lastPlace: Int64 = 0
 

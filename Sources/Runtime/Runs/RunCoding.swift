@@ -78,6 +78,8 @@ extension Run {
         if let retryPlan { writer.message(99) { retryPlan.write(to: &$0) } }
         writer.varint(100, UInt64(tenure))
         writer.signed(101, wakeAt)
+        if let gate { writer.message(110) { gate.write(to: &$0) } }
+        if let queueRecord { writer.message(111) { queueRecord.write(to: &$0) } }
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -200,6 +202,8 @@ private struct RunHeader {
     var retryPlan: RetryPlan?
     var tenure: UInt32 = 0
     var wakeAt: Int64 = 0
+    var gate: RunGate?
+    var queueRecord: QueueRecord?
 
     mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -263,6 +267,12 @@ private struct RunHeader {
             retryPlan = try RetryPlan(from: &inner)
         case 100: tenure = try reader.uint32()
         case 101: wakeAt = try reader.signed()
+        case 110:
+            var inner = try reader.message()
+            gate = try RunGate(from: &inner)
+        case 111:
+            var inner = try reader.message()
+            queueRecord = try QueueRecord(from: &inner)
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -271,7 +281,7 @@ private struct RunHeader {
         guard let runID, let type, let status else {
             throw WireError(.invalidValue, "run '\(workflowID)' lacks its id, type or status")
         }
-        guard status != .running || owner != nil else {
+        guard status != .running || owner != nil || gate?.isHeld == true else {
             throw WireError(.invalidValue, "running run '\(workflowID)' has no owner")
         }
         guard status.isFinished == (finishedAt != nil) else {
@@ -301,6 +311,7 @@ private struct RunHeader {
         (run.semantics, run.interruptedAt) = (semantics, interruptedAt)
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)
+        (run.gate, run.queueRecord) = (gate, queueRecord)
         return run
     }
 }

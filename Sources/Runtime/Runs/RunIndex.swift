@@ -13,6 +13,13 @@ package struct RunIndex: Sendable {
         init(type: String) { self.init(kind: 1, type, "") }
         init(attribute: String, _ value: String) { self.init(kind: 2, attribute, value) }
 
+        fileprivate static let queued = Term(attribute: QueueAttribute.queued.text, QueueAttribute.yes.text)
+
+        fileprivate init?(queueOf run: Run) {
+            guard let gate = run.gate, gate.hasQueue else { return nil }
+            self.init(attribute: QueueAttribute.queue.text, gate.queue.text)
+        }
+
         private init(kind: UInt64, _ name: String, _ text: String) {
             var hash = StableHash()
             hash.add(name)
@@ -52,6 +59,7 @@ package struct RunIndex: Sendable {
         entries.insert((), for: Entry(Term(run.status), run.sequence))
         entries.insert((), for: Entry(Term(type: run.type.name), run.sequence))
         changeAttributes(of: run.sequence, from: RunAttributes(), to: run.attributes)
+        if let term = Term(queueOf: run) { put(Entry(term, run.sequence)) }
         names.insert((), for: Name(id: key.workflowID, sequence: run.sequence))
     }
 
@@ -59,6 +67,7 @@ package struct RunIndex: Sendable {
         entries.remove(Entry(Term(run.status), run.sequence))
         entries.remove(Entry(Term(type: run.type.name), run.sequence))
         changeAttributes(of: run.sequence, from: run.attributes, to: RunAttributes())
+        if let term = Term(queueOf: run) { entries.remove(Entry(term, run.sequence)) }
         names.remove(Name(id: key.workflowID, sequence: run.sequence))
     }
 
@@ -70,11 +79,18 @@ package struct RunIndex: Sendable {
 
     mutating func changeAttributes(of sequence: UInt64, from old: RunAttributes, to new: RunAttributes) {
         old.visit { entries.remove(Entry(Term(attribute: $0.text, $1.text), sequence)) }
-        new.visit { name, value in
-            let entry = Entry(Term(attribute: name.text, value.text), sequence)
-            // Two attributes of one run may have the same hash.
-            if entries[entry] == nil { entries.insert((), for: entry) }
-        }
+        new.visit { put(Entry(Term(attribute: $0.text, $1.text), sequence)) }
+    }
+
+    /// Adds or removes the term of a run that is queued.
+    mutating func changeQueued(_ run: Run, to isListed: Bool) {
+        guard run.isQueued else { return }
+        if isListed { put(Entry(.queued, run.sequence)) } else { entries.remove(Entry(.queued, run.sequence)) }
+    }
+
+    /// Two attributes of one run may have the same hash.
+    private mutating func put(_ entry: Entry) {
+        if entries[entry] == nil { entries.insert((), for: entry) }
     }
 
     // MARK: Lookups

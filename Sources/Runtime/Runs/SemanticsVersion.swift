@@ -19,6 +19,6 @@ package enum SemanticsVersion: UInt8, Sendable {
 extension Run {
     /// Notes that the run was taken from its owner, which may have started steps that it did not record.
     mutating func noteInterruption(at time: Int64) {
-        if semantics == .v2, !isDormant { interruptedAt = max(time, lastPlace) }
+        if semantics == .v2, !isDormant, !isQueued { interruptedAt = max(time, lastPlace) }
     }
 }

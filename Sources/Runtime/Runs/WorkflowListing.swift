@@ -34,6 +34,10 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
     public var attributes: [String: String] = [:]
     /// The workflow ID of the parent, if the run is a child workflow.
     public var parent: String?
+    /// The run's queue, and why the run waits. Nil if the run has no queue and is not delayed.
+    public var queue: Queue?
+    /// The time when an open run times out. Nil while it is queued.
+    public var timeoutAt: Int64?
 
     package init(
         workflowID: String, runID: RunID, type: String, version: UInt32, status: WorkflowStatus, startedAt: Int64
@@ -62,6 +66,7 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
         attributes = run.attributes.texts
         execution = run.execution
         parent = run.relations?.parent?.workflowID
+        (queue, timeoutAt) = (run.queueInfo, run.timeoutAt)
     }
 }
 

@@ -25,13 +25,19 @@ extension WorkflowState {
 
     // MARK: One run
 
-    /// Gives a run to a live node that has its type, or parks it if there is none.
+    /// Gives a run to a live node that has its type, or parks it if there is none. A queued run goes on waiting.
     package mutating func assign(_ sequence: UInt64) {
         guard let key = startOrder[sequence], let (type, chosen) = runs.read(key, { placement(of: $0, key) })
         else { preconditionFailure("run \(sequence) is gone") }
         transition(key) { run in
             run.type = type
-            if let chosen { run.assign(to: chosen) } else { (run.status, run.owner) = (.parked, nil) }
+            if run.isQueued {
+                (run.status, run.owner) = (.running, nil)
+            } else if let chosen {
+                run.assign(to: chosen)
+            } else {
+                (run.status, run.owner) = (.parked, nil)
+            }
         }
     }
 
@@ -159,6 +165,10 @@ extension WorkflowState {
     /// A run with the status and the owner that users see.
     package func visibleRun(_ key: RunKey) -> Run? {
         guard var run = runs[key] else { return nil }
+        if let gate = run.gate, run.isQueued {
+            let obstacle = obstacle(of: run, gate)
+            run.gate?.obstacle = obstacle
+        }
         guard run.isDormant else { return run }
         run.owner = placement(of: run, key).tenure?.node
         if run.owner == nil { run.status = .parked }

@@ -14,7 +14,9 @@ extension WorkflowState {
         let result = try update(key) { run throws(Refused) -> OperationResult? in
             guard run.runID == address.runID else { return nil }
             if whilePaused, run.pausedOwner != nil, run.epoch == context.ownerEpoch { return try body(&run) }
-            guard run.epoch == context.ownerEpoch, run.status != .parked, run.status != .paused, !run.isDormant else {
+            guard run.epoch == context.ownerEpoch, run.status != .parked, run.status != .paused, !run.isDormant,
+                !run.isQueued
+            else {
                 throw Refused(
                     .staleOwner,
                     "run \(run.runID) is in epoch \(run.epoch), the command came from \(context.ownerEpoch)"

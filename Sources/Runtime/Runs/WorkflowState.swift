@@ -30,6 +30,8 @@ package struct WorkflowState: Sendable {
     package private(set) var archivableBytes = 0
     /// The owned, parked and dormant runs.
     package private(set) var assignments = AssignmentIndex()
+    /// The runs with start options, and the queues.
+    package internal(set) var queues = QueueIndex()
     /// Paused runs whose code has ended processes.
     package private(set) var setAside: Set<UInt64> = []
     /// Runs whose outboxes are not empty.
@@ -71,9 +73,9 @@ package struct FinishPosition: Hashable, Comparable, Sendable {
 }
 
 extension FinishPosition {
-    /// Nil unless the run has ended, and its outbox is empty.
+    /// Nil unless the run has ended, its outbox is empty, and no queue needs it.
     package init?(_ run: Run) {
-        guard let finishedAt = run.finishedAt, !run.hasUndeliveredMessages else { return nil }
+        guard let finishedAt = run.finishedAt, !run.hasUndeliveredMessages, !run.isBoundToQueue else { return nil }
         self.init(finishedAt: finishedAt, sequence: run.sequence)
     }
 }
@@ -146,7 +148,11 @@ extension WorkflowState {
         run.attributes = start.attributes
         run.trace = start.trace
         if let parent = start.parent { run.withRelations { $0.parent = parent } }
-        if let owner = leastLoadedNode(for: run.type) { run.assign(to: owner) }
+        if let options = start.options, let gate = RunGate(options, context) {
+            (run.gate, run.status) = (gate, .running)
+        } else if let owner = leastLoadedNode(for: run.type) {
+            run.assign(to: owner)
+        }
         restore(run, for: key)
         changes.runs.append(key)
     }
@@ -175,6 +181,10 @@ extension WorkflowState {
     private mutating func count(_ run: Run, _ key: RunKey) {
         counts[run.status, default: 0] += 1
         typeCounts[run.type, default: [:]][run.status, default: 0] += 1
+        if run.gate != nil || run.queueRecord != nil {
+            queues.insert(run, key)
+            index.changeQueued(run, to: true)
+        }
         switch run.status {
         case .running, .parked: assignments.insert(run, key)
         case .paused: if run.traps != nil { setAside.insert(run.sequence) }
@@ -193,6 +203,10 @@ extension WorkflowState {
         counts[run.status, default: 0] -= 1
         typeCounts[run.type, default: [:]][run.status, default: 0] -= 1
         assignments.remove(run, key)
+        if run.gate != nil || run.queueRecord != nil {
+            queues.remove(run, key)
+            index.changeQueued(run, to: false)
+        }
         setAside.remove(run.sequence)
         guard let position = FinishPosition(run) else { return }
         finished.remove(run.status, at: position)
@@ -215,6 +229,10 @@ extension WorkflowState {
             if run.status != .running || run.epoch != epoch { run.worker = nil }
             if run.status != .paused { run.pausedOwner = nil }
             if run.status != .running { run.wakeAt = 0 }
+            if run.gate != nil, run.status.isFinished {
+                run.gate?.phase = .waiting
+                run.gate?.dueAt = 0
+            }
         }
         guard let before, let changed = runs.shared(key) else { preconditionFailure("run \(key) is gone") }
         index.changeStatus(of: changed.value.sequence, from: before, to: changed.value.status)

@@ -69,6 +69,8 @@ public final class WorkflowStateMachine: StateMachine {
     package private(set) var mostLookupsPerCommand = 0
     /// When this replica proposed an `AssignRuns` that has not been applied since.
     package var assignmentProposedAt: MonotonicTime?
+    /// The same for `AdvanceQueues`.
+    package var queuesProposedAt: MonotonicTime?
     /// Kept only while this replica leads.
     package var lateRuns = LateRuns()
 
@@ -97,8 +99,12 @@ public final class WorkflowStateMachine: StateMachine {
         if case .transfer(.importRun(let part))? = first { context.arrived = try state.arrival(of: part) }
         let (changesBefore, departuresBefore) = (state.changes.runs.count, state.changes.departures.count)
         if case .assignRuns? = first { assignmentProposedAt = nil }
+        if case .advanceQueues? = first { queuesProposedAt = nil }
         let lookupsBefore = state.runs.lookups
+        // Restoring a snapshot touches every queue, which other replicas have not done.
+        if !state.queues.touched.isEmpty { state.queues.touched = [] }
         defer {
+            if !state.queues.touched.isEmpty { state.advanceTouchedQueues(context) }
             mostLookupsPerCommand = max(mostLookupsPerCommand, state.runs.lookups &- lookupsBefore)
             for key in state.changes.runs[changesBefore...] { activity.note(key, at: index) }
             for move in state.changes.departures[departuresBefore...] {

@@ -2,9 +2,14 @@
 package enum InternalID {
     package static let schedulePrefix = "$schedule/"
     package static let jobPrefix = "$job/"
+    package static let queuePrefix = "$queue/"
+
+    /// The ID of the run that carries a workflow queue's state.
+    package static func queue(_ name: String) -> String { queuePrefix + name }
 
     package static func isInternal(_ id: String) -> Bool {
         id.utf8.starts(with: schedulePrefix.utf8) || id.utf8.starts(with: jobPrefix.utf8)
+            || id.utf8.starts(with: queuePrefix.utf8)
     }
 
     /// The name that a user gave to the schedule or job; the ID itself for any other run.

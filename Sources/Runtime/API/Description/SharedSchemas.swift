@@ -12,7 +12,8 @@ extension Schema {
             "id": .text, "run": .text, "type": .text, "version": .whole, "execution": .whole, "status": status,
             "startedAt": .moment, "finishedAt?": .moment, "owner?": .whole, "worker?": .text, "parent?": .text,
             "parkedReason?": .text,
-            "reason?": .text, "attributes?": .map(.text), "cancelRequestedAt?": .moment,
+            "reason?": .text, "attributes?": .map(.text), "cancelRequestedAt?": .moment, "timeoutAt?": .moment,
+            "queue?": ["name?": .text, "key?": .text, "priority?": .number, "reason?": .text],
         ])
 
     static let runDescription = Schema.named(

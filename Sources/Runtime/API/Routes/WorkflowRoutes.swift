@@ -42,15 +42,18 @@ enum WorkflowRoutes {
             "Starts a run. Returns 200 if a run with this ID and input already exists.", shard: .creation(.init()),
             body: [
                 "type": .text, "version?": .count(Int(UInt32.max)), "id?": .newRunID, "input?": .any,
-                "attributes?": .map(.text), "namespace?": .text,
+                "attributes?": .map(.text), "namespace?": .text, "options?": StartOptionsJSON.schema,
+                "signal?": StartOptionsJSON.signalSchema,
             ], answers: [200: .json(.run), 201: .json(.run)]
         ) { call in
             guard let type = try call.body.string("type"), !type.isEmpty else {
                 throw Problem.badRequest("type is missing: the name of a registered workflow")
             }
-            let start = WorkflowStart(
+            var start = WorkflowStart(
                 type, version: try call.body.version("version"), input: call.body.document("input").bytes,
                 attributes: try call.body.texts("attributes") ?? [:], trace: call.request.trace)
+            start.options = try StartOptionsJSON.options(in: call.body)
+            start.signal = try StartOptionsJSON.signal(in: call.body)
             try start.checkIsForUsers()
             return .started(
                 try await call.node.startWorkflow(start, id: call.body.string("id"), namespace: call.namespace))

@@ -43,6 +43,8 @@ public struct Schedule: Codable, Hashable, Sendable {
     public var catchUpSeconds = 3_600
     /// The latest time of a firing, in nanoseconds since 1970, or nil for no end.
     public var until: Int64?
+    /// The queue, delay and timeout of each run. A queued run counts as open for `overlap`.
+    public var options: StartOptions?
 
     /// Creates a cron schedule in a time zone. The schedule is validated when you submit it to a node.
     public init(_ workflow: String, cron: String, timeZone: String = "UTC", input: JSONValue = .null) {
@@ -70,6 +72,7 @@ extension Schedule {
         guard !workflow.isEmpty, !workflow.hasPrefix("$") else {
             throw WorkflowError(.invalidInput, "a schedule cannot start the workflow '\(workflow)'")
         }
+        try options?.check()
         try checkTimes(at: time)
     }
 

@@ -31,6 +31,7 @@ enum ScheduleRoutes {
         "workflow": .text, "version?": .whole, "input?": .any, "attributes?": .map(.text), "cron?": .text,
         "timeZone?": .text, "everySeconds?": .whole, "jitterSeconds?": .whole,
         "overlap?": .choice(ScheduleOverlap.allCases.map(\.rawValue)), "catchUpSeconds?": .whole,
+        "options?": StartOptionsJSON.schema,
     ]
 
     private static let description = Schema.named(
@@ -116,6 +117,7 @@ package enum ScheduleJSON {
         schedule.jitterSeconds = try whole("jitterSeconds", body) ?? schedule.jitterSeconds
         schedule.catchUpSeconds = try whole("catchUpSeconds", body) ?? schedule.catchUpSeconds
         schedule.overlap = try overlap(body) ?? schedule.overlap
+        schedule.options = try StartOptionsJSON.options(in: body)
         return schedule
     }
 
@@ -150,6 +152,7 @@ package enum ScheduleJSON {
                     .object(["time": JSONValue.time(firing.time), "workflow": .string(firing.workflowID)])
                 }),
         ]
+        object["options"] = schedule.options.map(StartOptionsJSON.value)
         if let version = schedule.version { object["version"] = .integer(Int64(version)) }
         if !schedule.attributes.isEmpty {
             object["attributes"] = .object(schedule.attributes.mapValues(JSONValue.string))

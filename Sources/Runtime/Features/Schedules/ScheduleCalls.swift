@@ -106,8 +106,13 @@ extension WorkflowRouter {
         }
     }
 
-    /// - Throws: `unknownWorkflow` for a schedule whose firings would all start nothing.
+    /// - Throws: `unknownWorkflow` or `invalidInput` for a schedule whose firings would all start nothing.
     private func checkWorkflow(of schedule: Schedule) async throws {
+        if let options = schedule.options {
+            try options.check()
+            try core.featureLevel.requireStartOptions()
+            if let queue = options.queue { _ = try await group(ofQueue: queue) }
+        }
         if engines.hasWorkflow(named: schedule.workflow) { return }
         let known = try await versions()
         guard known.unavailable.isEmpty, !known.versions.contains(where: { $0.type == schedule.workflow }) else {

@@ -12,18 +12,20 @@ package enum ScheduleCommands {
             ("trigger", "Fires a schedule now."),
         ].map(change)
 
-    private static let timing: [CommandDescription.Option] = [
-        .value("cron", "EXPRESSION", "cron expression (minute hour day month weekday), such as '30 6 * * 1-5'"),
-        .value("time-zone", "NAME", "time zone of --cron, such as Europe/Berlin (default: UTC)").alias("timezone"),
-        .value("every", "DURATION", "instead of --cron: the interval between firings, such as 90s or 12h"),
-        .value("version", "N", "workflow version (default: the newest at each firing)"),
-        .value("input", "JSON|@FILE|-", "the input of each workflow (default: null)"),
-        SharedOptions.attributes("search attributes of each workflow"),
-        .value(
-            "overlap", "POLICY", "what to do if the previous workflow is still running: skip, queue, cancel or allow"),
-        .value("jitter", "DURATION", "delay each firing by a random time up to this"),
-        .value("catch-up", "DURATION", "skip firings that are later than this (default: 1h)"),
-    ]
+    private static let timing: [CommandDescription.Option] =
+        [
+            .value("cron", "EXPRESSION", "cron expression (minute hour day month weekday), such as '30 6 * * 1-5'"),
+            .value("time-zone", "NAME", "time zone of --cron, such as Europe/Berlin (default: UTC)").alias("timezone"),
+            .value("every", "DURATION", "instead of --cron: the interval between firings, such as 90s or 12h"),
+            .value("version", "N", "workflow version (default: the newest at each firing)"),
+            .value("input", "JSON|@FILE|-", "the input of each workflow (default: null)"),
+            SharedOptions.attributes("search attributes of each workflow"),
+            .value(
+                "overlap", "POLICY",
+                "what to do if the previous workflow is still running: skip, queue, cancel or allow"),
+            .value("jitter", "DURATION", "delay each firing by a random time up to this"),
+            .value("catch-up", "DURATION", "skip firings that are later than this (default: 1h)"),
+        ] + StartOptionFlags.all
 
     private static let create = command(
         "create", "Creates a schedule that starts a workflow by cron or at an interval.", ["NAME", "TYPE"],
@@ -134,6 +136,7 @@ package enum ScheduleCommands {
         var body: [String: JSONValue] = [
             "workflow": .string(options.arguments[1]), "input": try SharedOptions.value(options),
         ]
+        body["options"] = try StartOptionFlags.value(options)
         body["cron"] = options.string("cron").map(JSONValue.string)
         body["timeZone"] = options.string("time-zone").map(JSONValue.string)
         body["overlap"] = options.string("overlap").map(JSONValue.string)
@@ -165,7 +168,8 @@ package enum ScheduleCommands {
         facts.add(["workflow", schedule["workflow"]?.cell ?? ""])
         facts.add(["when", timing(of: schedule)])
         for (label, name) in [
-            ("overlap", "overlap"), ("paused", "paused"), ("note", "note"), ("running", "running"),
+            ("overlap", "overlap"), ("options", "options"), ("paused", "paused"), ("note", "note"),
+            ("running", "running"),
             ("queued", "queued"), ("fired", "fired"), ("skipped", "skipped"), ("problem", "problem"),
         ] where schedule[name] != nil {
             facts.add([label, schedule[name]?.cell ?? ""])

@@ -86,8 +86,9 @@ private struct ExportTargets {
     }
 
     /// The target for a run, or nil if it stays for now. A cluster that is not drained keeps its finished runs.
+    /// `RunMigrator.exportQueues` moves the runs of queues.
     mutating func take(for run: Run, _ key: RunKey, onlyHome: Bool) -> GroupID? {
-        guard !source.isActive || !run.status.isFinished else { return nil }
+        guard !source.isActive || !run.status.isFinished, !run.isBoundToQueue else { return nil }
         var candidates = targets
         if !run.status.isFinished, source.isActive || source.phase == .draining(into: nil),
             let capable = groups(running: run.type)

@@ -142,6 +142,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
         await part { try await release(look.releases, of: group, view) }
         // Slots go first: a run that follows its slot needs no address afterwards.
         if !hasMovedSlots { await part { try await exportRuns(of: group, cluster, view) } }
+        if look.hasQueues { await part { try await exportQueues(of: group, view) } }
         await part { try await seal(group, cluster, look) }
         return progress
     }
@@ -158,6 +159,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
         package let releases: [Release]
         package let isSealed: Bool
         package let isEmpty: Bool
+        let hasQueues: Bool
         /// The number of runs, addresses and remembered IDs.
         package let idCount: Int
 
@@ -169,6 +171,7 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
             }
             isSealed = state.transfers.sealEpoch != nil
             isEmpty = state.holdings == nil
+            hasQueues = !state.queues.lines.isEmpty
             idCount = state.runs.count + state.transfers.addresses.count + state.rememberedIDs.count
         }
     }

@@ -26,9 +26,10 @@ extension NodeGroupAccess: OutboxAccess {
                 SendSignal(id: id, signal: name, value: value, sender: sender, number: 1), on: id)
         case .startChild(let type, let input, let attributes):
             guard let parent = delivery.childsParent else { return DeliveryOutcome() }
-            let start = WorkflowStart(
+            var start = WorkflowStart(
                 type.name, version: type.version, input: input, attributes: attributes.texts, parent: parent,
                 trace: delivery.trace)
+            start.options = delivery.message.options
             let started = try await router.start(start, id: id)
             return DeliveryOutcome(runID: started.runID)
         case .closeChild(let policy):

@@ -23,6 +23,8 @@ package struct OutboxMessage: Hashable, Sendable {
     /// The step of a child's start that an execution left behind, as that one would have recorded it. The child has
     /// it from its parent for good, whoever delivers the start.
     package var former: FormerStep?
+    /// Of a child's start, from `FeatureLevel.operations` on.
+    @Sparse package var options: StartOptions?
 
     package struct FormerStep: Hashable, Sendable {
         package var step: StepKey
@@ -68,6 +70,7 @@ extension OutboxMessage {
         case .retryChild: writer.bool(17, true)
         case .reportEnd: break
         }
+        if let options { writer.message(18) { options.write(to: &$0) } }
         if let former {
             writer.string(14, former.step.name.text)
             writer.varint(15, former.step.occurrence)
@@ -91,6 +94,7 @@ package struct OutboxMessageFields {
     private var formerOccurrence: UInt64 = 0
     private var formerExecution: UInt64 = 0
     private var isRetry = false
+    private var options: StartOptions?
 
     package mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -111,6 +115,9 @@ package struct OutboxMessageFields {
         case 15: formerOccurrence = try reader.varint()
         case 16: formerExecution = try reader.varint()
         case 17: isRetry = try reader.bool()
+        case 18:
+            var inner = try reader.message()
+            options = try StartOptions(from: &inner)
         default: throw reader.unknownField(in: "what is on its way to another run")
         }
     }
@@ -129,6 +136,7 @@ package struct OutboxMessageFields {
         var message = OutboxMessage(
             workflowID: workflowID, content: content, step: stepName.map { StepKey($0, occurrence) },
             createdAt: createdAt)
+        message.options = options
         message.former = formerName.map {
             OutboxMessage.FormerStep(step: StepKey($0, formerOccurrence), execution: formerExecution)
         }

@@ -116,6 +116,7 @@ extension WorkflowState {
         next.attributes = former.attributes
         (next.trace, next.fork, next.deeds) = (former.trace, former.fork, former.deeds)
         next.isListed = former.isListed
+        next.gate = former.gate
         next.messages = former.messages?.continued(at: context.time)
         next.relations = closingRelations(former, at: context.time, isLast: false, keeping: Set(kept))?
             .continued(from: former.execution, keeping: kept)

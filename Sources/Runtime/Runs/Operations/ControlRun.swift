@@ -62,6 +62,10 @@ extension WorkflowState {
         switch (action, run.status) {
         case (.cancel, .running), (.cancel, .parked), (.cancel, .paused):
             guard run.cancellation == nil else { return OperationResult(wasDone: true) }
+            guard run.gate?.hasRun != false else {
+                cancelUnstarted(key, request)
+                break
+            }
             transition(key) { $0.cancellation = request }
             wake(key, at: context.time)
         case (.terminate, .running), (.terminate, .parked), (.terminate, .paused):

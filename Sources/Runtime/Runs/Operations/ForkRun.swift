@@ -187,6 +187,7 @@ extension Run {
             startedAt: time, status: .parked)
         (fork.execution, fork.attributes, fork.trace) = (execution, attributes, trace)
         (fork.lastPlace, fork.semantics) = (lastPlace, semantics)
+        fork.gate = gate?.forked
         steps.visit { key, step in
             guard step.recordedAt < moment, !InnerKey.isInner(key) else { return }
             if ChildKey.isStart(key) {

@@ -1,14 +1,16 @@
 import FlotillaIO
-import FlotillaValues
+package import FlotillaValues
 
 extension WorkflowOperation {
     /// Removes a run that has ended, with everything that it recorded, or frees an ID that is only remembered.
     package struct PruneRun: Hashable, Sendable {
         package var workflowID: String
+        /// Spares any other run that has the ID by now. From `FeatureLevel.operations` on.
+        package var runID: RunID?
     }
 
-    package static func pruneRun(workflowID: String) -> WorkflowOperation {
-        .pruneRun(PruneRun(workflowID: workflowID))
+    package static func pruneRun(workflowID: String, runID: RunID? = nil) -> WorkflowOperation {
+        .pruneRun(PruneRun(workflowID: workflowID, runID: runID))
     }
 }
 
@@ -16,13 +18,19 @@ extension WorkflowOperation.PruneRun: ReplicatedOperation {
     static var number: OperationNumber { .pruneRun }
     var subject: String? { workflowID }
 
-    func write(to writer: inout ProtobufWriter) { writer.string(1, workflowID) }
+    func write(to writer: inout ProtobufWriter) {
+        writer.string(1, workflowID)
+        if let runID { writer.write(2, runID) }
+    }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         self.init(workflowID: "")
         while let field = try reader.next() {
-            guard field == 1 else { throw reader.unknownField(in: "pruneRun") }
-            workflowID = try reader.string()
+            switch field {
+            case 1: workflowID = try reader.string()
+            case 2: runID = try reader.withBytes(RunID.init(raw:))
+            default: throw reader.unknownField(in: "pruneRun")
+            }
         }
     }
 
@@ -32,10 +40,14 @@ extension WorkflowOperation.PruneRun: ReplicatedOperation {
             try state.freeRememberedID(key, context)
             return OperationResult(prunedCount: 1)
         }
+        guard runID ?? run.runID == run.runID else { return OperationResult(wasDone: true) }
+        guard run.queueRecord == nil else {
+            throw Refused(.wrongState, "'\(workflowID)' is a queue; use flotilla queue delete")
+        }
         guard run.status.isFinished else {
             throw Refused(.wrongState, "workflow '\(workflowID)' is \(run.status); only what has ended is removed")
         }
-        guard !run.hasUndeliveredMessages else {
+        guard !run.hasUndeliveredMessages, !run.isBoundToQueue else {
             throw Refused(
                 .wrongState, "workflow '\(workflowID)' still has to tell others of its end; remove it in a moment")
         }

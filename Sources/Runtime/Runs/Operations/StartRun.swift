@@ -28,6 +28,10 @@ extension WorkflowOperation {
         package var trace: TraceContext?
         /// The group chooses the version, and names it in its answer; that of `type` does not count.
         package var isVersionOpen = false
+        /// From `FeatureLevel.operations` on, like `signal`.
+        @Sparse package var options: StartOptions?
+        /// Goes to the new run, or to the ID's open run whatever its input.
+        @Sparse package var signal: StartSignal?
 
         /// How it is known that no other run has the id.
         package enum Placement: Hashable, Sendable {
@@ -88,6 +92,8 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         writer.varint(81, typeLimit)
         if let trace { writer.message(82) { trace.write(to: &$0) } }
         writer.bool(83, isVersionOpen)
+        if let options { writer.message(110) { options.write(to: &$0) } }
+        if let signal { writer.message(111) { signal.write(to: &$0) } }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -102,6 +108,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         var (runLimit, typeLimit) = (UInt64(0), UInt64(0))
         var trace: TraceContext?
         var isVersionOpen = false
+        var (options, signal): (StartOptions?, StartSignal?)
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -121,6 +128,12 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
                 var inner = try reader.message()
                 trace = try TraceContext(from: &inner)
             case 83: isVersionOpen = try reader.bool()
+            case 110:
+                var inner = try reader.message()
+                options = try StartOptions(from: &inner)
+            case 111:
+                var inner = try reader.message()
+                signal = try StartSignal(from: &inner)
             case 3:
                 var inner = try reader.message()
                 type = try WorkflowType(from: &inner)
@@ -137,6 +150,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             placement: try Placement(placement, epoch: epoch), admitBelow: admitBelow, runLimit: runLimit,
             typeLimit: typeLimit, attributes: attributes, parent: parent, trace: trace)
         self.isVersionOpen = isVersionOpen
+        (self.options, self.signal) = (options, signal)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -152,6 +166,12 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
     private func begin(
         _ key: RunKey, in state: inout WorkflowState, _ context: ApplyContext
     ) throws(Refused) -> OperationResult {
+        if let signal, let (known, id) = state.runs.read(key, { ($0.type, $0.runID) }),
+            ByteText(known.name) == ByteText(type.name)
+        {
+            _ = try sending(signal).apply(to: &state, context)
+            return OperationResult(wasDone: true, runID: id)
+        }
         if let run = state.runs[key] {
             guard run.matches(self) else {
                 let difference = run.type == type ? "with another input, or of another parent" : "of \(run.type)"
@@ -164,7 +184,16 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         if let problem = try state.admit(self, key, context) { return OperationResult(turnedDown: problem) }
         state.addRun(self, key: key, context)
         if !context.principal.isEmpty { state.update(key) { $0.note(.start, context) } }
+        if let queue = options?.queue { state.settle(key, in: ByteText(queue), context) }
+        // An empty mailbox takes any signal that the engine has accepted.
+        if let signal { _ = try? sending(signal).apply(to: &state, context) }
         return OperationResult(runID: runID)
+    }
+
+    private func sending(_ signal: StartSignal) -> MessageOperation.Sending {
+        MessageOperation.Sending(
+            workflowID: workflowID, box: Mailbox(.signal, signal.name), value: signal.value, sender: signal.sender,
+            number: 1)
     }
 }
 

@@ -28,6 +28,8 @@ package enum WorkflowOperation: Hashable, Sendable {
     case replayRunsAhead(ReplayRunsAhead)
     case reviseRun(ReviseRun)
     case recordLastProgress(RecordLastProgress)
+    case advanceQueues(AdvanceQueues)
+    case setQueue(SetQueue)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -69,6 +71,8 @@ enum OperationNumber: UInt32 {
     case replayRunsAhead = 105
     case reviseRun = 108
     case recordLastProgress
+    case advanceQueues = 110
+    case setQueue
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -131,6 +135,8 @@ extension WorkflowOperation {
         case .replayRunsAhead: .replayRunsAhead(try ReplayRunsAhead(from: &reader))
         case .reviseRun: .reviseRun(try ReviseRun(from: &reader))
         case .recordLastProgress: .recordLastProgress(try RecordLastProgress(from: &reader))
+        case .advanceQueues: .advanceQueues(try AdvanceQueues(from: &reader))
+        case .setQueue: .setQueue(try SetQueue(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -194,6 +200,8 @@ extension WorkflowOperation {
         case .replayRunsAhead(let operation): operation.encoded
         case .reviseRun(let operation): operation.encoded
         case .recordLastProgress(let operation): operation.encoded
+        case .advanceQueues(let operation): operation.encoded
+        case .setQueue(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -208,7 +216,7 @@ extension WorkflowOperation {
     package static func givesRoom(_ operation: Operation) -> Bool {
         switch OperationNumber(rawValue: operation.type) {
         case .pruneRun, .pruneFinished, .controlRun, .archiveEnded, .registerExecutor, .loseExecutor, .releaseRun,
-            .assignRuns, .applyRetention:
+            .assignRuns, .applyRetention, .advanceQueues:
             true
         case .finishRun: operation.body.count <= 1_024
         default: operation.type == TrapReport.number || operation.type == DeathReport.number
@@ -241,6 +249,8 @@ extension WorkflowOperation {
         case .replayRunsAhead(let operation): operation.subject
         case .reviseRun(let operation): operation.subject
         case .recordLastProgress(let operation): operation.subject
+        case .advanceQueues(let operation): operation.subject
+        case .setQueue(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -280,6 +290,8 @@ extension WorkflowState {
         case .replayRunsAhead(let operation): try operation.apply(to: &self, context)
         case .reviseRun(let operation): try operation.apply(to: &self, context)
         case .recordLastProgress(let operation): try operation.apply(to: &self, context)
+        case .advanceQueues(let operation): try operation.apply(to: &self, context)
+        case .setQueue(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

@@ -53,6 +53,9 @@ extension WorkflowState {
                 .unknownWorkflow,
                 "no node ever registered \(start.type); check the name, or start a node that has it")
         }
+        if let name = start.options?.queue, queue(named: name) == nil {
+            return Refused(.full, "queue '\(name)' is not in this group")
+        }
         guard start.admitBelow == 0 || unfinishedCount < start.admitBelow else {
             return Refused(.full, "\(unfinishedCount) runs of this group have not ended; start it in another group")
         }
@@ -112,7 +115,7 @@ extension WorkflowState {
         return .unknown(isHome: isHome(of: key, group))
     }
 
-    func isHome(of key: RunKey, _ group: GroupID) -> Bool {
+    package func isHome(of key: RunKey, _ group: GroupID) -> Bool {
         // The first cluster of a fleet is the home of everything before it says so.
         group == GroupID.common && transfers.slots.isEmpty || transfers.slots.openEpoch(of: key.slot) != nil
     }

@@ -24,3 +24,13 @@ package struct Sparse<Value: Sendable>: Sendable {
         }
     }
 }
+
+extension Sparse: Equatable where Value: Equatable {
+    @usableFromInline
+    package static func == (a: Sparse, b: Sparse) -> Bool { a.wrappedValue == b.wrappedValue }
+}
+
+extension Sparse: Hashable where Value: Hashable {
+    @usableFromInline
+    package func hash(into hasher: inout Hasher) { hasher.combine(wrappedValue) }
+}

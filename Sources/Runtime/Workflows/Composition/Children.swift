@@ -45,9 +45,24 @@ extension WorkflowContext {
         _ workflow: Workflow<Input, Output>, name: String? = nil, id: String? = nil, input: Input,
         attributes: [String: String] = [:], whenParentEnds policy: ParentClosePolicy = .terminate
     ) async throws -> ChildWorkflow<Output> {
+        try await child(
+            workflow, name: name, id: id, input: input, options: StartOptions(), attributes: attributes,
+            whenParentEnds: policy)
+    }
+
+    /// Starts a child workflow with a queue, a delay or a timeout, and returns after the start is durable.
+    ///
+    /// A parent keeps its own slot while it waits. If parents can fill a queue, give their children another one.
+    /// - Throws: `WorkflowError` with `invalidInput` if the options are invalid or the queue does not exist; the errors
+    ///   of a start without options.
+    public func child<Input, Output>(
+        _ workflow: Workflow<Input, Output>, name: String? = nil, id: String? = nil, input: Input,
+        options: StartOptions, attributes: [String: String] = [:], whenParentEnds policy: ParentClosePolicy = .terminate
+    ) async throws -> ChildWorkflow<Output> {
         let bytes = try encodeValue(input, "the input of \(workflow.type)")
         let (key, id, runID) = try await execution.startChild(
-            workflow.type, name: name ?? workflow.type.name, id: id, bytes, attributes, policy)
+            workflow.type, name: name ?? workflow.type.name, id: id, bytes, attributes, policy,
+            options: options.unlessDefault)
         return ChildWorkflow(workflowID: id, runID: runID, key: key, policy: policy, execution: execution)
     }
 

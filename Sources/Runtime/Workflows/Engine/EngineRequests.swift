@@ -140,15 +140,16 @@ extension WorkflowEngine {
         start.attributes = try RunAttributes(checking: request.start.attributes)
         start.parent = request.start.parent
         start.trace = request.start.trace
+        try addOptions(of: request.start, to: &start)
         setLimits(of: &start)
-        let result = try await admitting(input.count) { [environment, start] in
+        let result = try await admitting(input.count + (start.signal?.value.count ?? 0)) { [environment, start] in
             do {
                 let result = try environment.result(
                     of: try await environment.client.propose(
                         [WorkflowOperation.startRun(start).encoded], ownerEpoch: 0))
                 try result.checkTaken(id)
                 return result
-            } catch let refused as Refused where refused.code == .conflict {
+            } catch let refused as Refused where refused.code == .conflict && start.signal == nil {
                 guard let same = try await self.repetition(of: start) else { throw refused }
                 return same
             }

@@ -34,6 +34,15 @@ extension WorkflowStateMachine {
         return .ask(WorkflowOperation.assignRuns(limit: UInt32(Self.assignmentPortion), wakes: wakes).encoded)
     }
 
+    /// Ends delays, times runs out and admits queued runs that no other command has admitted. Loop only.
+    package func queueDuty(now: MonotonicTime, wallNow: WallTime) -> LeaderDuty {
+        guard let due = state.queuesDueAt else { return .nothing }
+        guard due <= wallNow.nanoseconds else { return .later(due) }
+        if let last = queuesProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
+        queuesProposedAt = now
+        return .ask(WorkflowOperation.advanceQueues(limit: UInt32(Self.assignmentPortion)).encoded)
+    }
+
     /// Timers stay dormant while the runs that were woken before them queue up, here or on another node.
     private func hasRoom(for wake: AssignmentIndex.Wake, _ now: MonotonicTime, _ wallNow: WallTime) -> Bool {
         // A leader that still replays its log would wake a portion for each old state that it passes.

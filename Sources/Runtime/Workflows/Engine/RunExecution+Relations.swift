@@ -22,29 +22,30 @@ extension RunExecution {
     /// - Parameter policy: nil for a child whose end is nothing to this run.
     package func startChild(
         _ type: WorkflowType, name: String, id: String?, _ input: [UInt8], _ attributes: [String: String],
-        _ policy: ParentClosePolicy?
+        _ policy: ParentClosePolicy?, options: StartOptions? = nil
     ) async throws -> (key: StepKey, id: String, runID: RunID) {
         try checkName(name)
+        try options?.check()
         try checkOutsideStep("child '\(name)'")
         let name = BranchScope.name(name)
         let step = try begin(
             "child", name, counter: .steps, countedAs: ByteText(ChildKey.start(name)))
         defer { finish("child", name) }
-        if let id { return try await startChild(type, id, as: step, input, attributes, policy) }
+        if let id { return try await startChild(type, id, as: step, input, attributes, policy, options) }
         let execution = recorded.execution == 1 ? "" : "\(recorded.execution)."
         let id = "\(key.workflowID)/\(execution)\(name)/\(step.occurrence)"
         do {
-            return try await startChild(type, id, as: step, input, attributes, policy)
+            return try await startChild(type, id, as: step, input, attributes, policy, options)
         } catch let error as WorkflowError where error.code == .conflict && semantics == .v2 {
             // A child of an earlier, pruned run with this workflow ID still has the ID.
             return try await startChild(
-                type, "\(id)/\(runID)", as: ChildKey.restart(of: step), input, attributes, policy)
+                type, "\(id)/\(runID)", as: ChildKey.restart(of: step), input, attributes, policy, options)
         }
     }
 
     private func startChild(
         _ type: WorkflowType, _ id: String, as step: StepKey, _ input: [UInt8], _ attributes: [String: String],
-        _ policy: ParentClosePolicy?
+        _ policy: ParentClosePolicy?, _ options: StartOptions?
     ) async throws -> (key: StepKey, id: String, runID: RunID) {
         try WorkflowLimits.checkID(id)
         let limit = environment.limits.inputBytesMax
@@ -55,8 +56,9 @@ extension RunExecution {
         let content = OutboxMessage.Content.startChild(
             type: type, input: try environment.codec.encode(JSONCoding.canonical(input)),
             attributes: try RunAttributes(checking: attributes))
-        let outcome = try await outcome(
-            of: OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0), step, policy)
+        var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
+        message.options = options
+        let outcome = try await outcome(of: message, step, policy)
         guard let runID = outcome.runID else {
             throw WorkflowError(.undecodableResult, "the record of child '\(id)' has no run ID")
         }
@@ -113,6 +115,12 @@ extension RunExecution {
         let reply = try await ask(record, .wait) { [self] in
             wait(record, until: nil)
             guard recorded.relations?.number(of: step) == nil else { return }
+            do throws(WorkflowError) {
+                if message.options != nil { try environment.context.featureLevel.requireStartOptions() }
+            } catch {
+                // Recorded, so that a replay after the upgrade fails in the same way.
+                return submitFailure(failure(error, StepEffort(), nil), of: step)
+            }
             submit(
                 .relation(.send(address, message, policy)),
                 refused: { error in

@@ -39,3 +39,8 @@ extension RunRequest {
 ///
 /// Routing has this type, so that the program holds it once and not for each kind of request.
 package typealias AnyReply = any Codable & Sendable
+
+/// A reply without content.
+package struct Nothing: Codable, Sendable {
+    package init() {}
+}

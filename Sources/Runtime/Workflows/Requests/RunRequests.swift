@@ -18,6 +18,9 @@ package struct WorkflowStart: Codable, Sendable {
     package var parent: RunRelations.Parent?
     /// What it is asked for in.
     package var trace: TraceContext?
+    /// From `FeatureLevel.operations` on, like `signal`. Older nodes would ignore both.
+    package var options: StartOptions?
+    package var signal: StartSignal?
 
     package init(
         _ type: String, version: UInt32? = nil, input: [UInt8], attributes: [String: String] = [:],
@@ -391,11 +394,5 @@ package struct CountRuns: RunRequest {
 
     package init(filter: WorkflowFilter) {
         self.filter = filter
-    }
-}
-
-/// A reply without content.
-package struct Nothing: Codable, Sendable {
-    package init() {
     }
 }

@@ -1,0 +1,138 @@
+package import FlotillaValues
+
+/// A group's queues, delays and timeouts. It is computed from the runs alone, so a slot cannot leak: a run holds one exactly
+/// while it is open and admitted.
+package struct QueueIndex: Sendable {
+    typealias Timer = AssignmentIndex.Wake
+
+    /// By name.
+    package private(set) var lines: [ByteText: QueueLine] = [:]
+    private(set) var timers = OrderedMap<Timer, Void>()
+    /// The queues that the current command has changed. The empty name stands for runs without a queue.
+    var touched: [ByteText] = []
+
+    mutating func insert(_ run: Run, _ key: RunKey) { change(run, key, by: 1) }
+    mutating func remove(_ run: Run, _ key: RunKey) { change(run, key, by: -1) }
+
+    private mutating func change(_ run: Run, _ key: RunKey, by step: Int) {
+        let name = run.gate?.queue ?? ByteText(String(key.workflowID.text.dropFirst(InternalID.queuePrefix.count)))
+        if touched.last != name { touched.append(name) }
+        if let time = run.gateTimer { timers.change(Timer(time: time, sequence: run.sequence), to: (), by: step) }
+        guard run.isBoundToQueue else { return }
+        lines[name, default: QueueLine(name, in: key.namespace)].change(run, by: step)
+        if step < 0, lines[name]?.bound.count == 0 { lines[name] = nil }
+    }
+}
+
+extension Run {
+    /// When the run's gate has something to do.
+    fileprivate var gateTimer: Int64? {
+        guard let gate, !status.isFinished else { return nil }
+        if gate.phase == .waiting { return !gate.hasQueue && status == .running ? 0 : nil }
+        return gate.dueAt == 0 ? nil : gate.dueAt
+    }
+}
+
+/// The part of one queue that is in this group. Each operation is logarithmic.
+package struct QueueLine: Sendable {
+    private struct Place: Comparable, Sendable {
+        var key: ByteText
+        var rank: Int64
+        var ticket: Int64
+        var sequence: UInt64
+
+        static func first(of key: ByteText) -> Place { Place(key: key, rank: .min, ticket: .min, sequence: 0) }
+
+        static func < (a: Place, b: Place) -> Bool {
+            let order = ByteText.difference(a.key, b.key)
+            return order == 0 ? (a.rank, a.ticket, a.sequence) < (b.rank, b.ticket, b.sequence) : order < 0
+        }
+    }
+
+    private typealias Turn = AssignmentIndex.Wake
+
+    /// The key of the run that carries the `QueueRecord`, wherever that is.
+    package let record: RunKey
+    /// The sequence numbers of the record and of the runs that must be with it.
+    package private(set) var bound = OrderedMap<UInt64, Void>()
+    /// Open runs that have not joined the queue, and finished runs that have not left it.
+    private(set) var unsettled = OrderedMap<UInt64, Void>()
+    private(set) var members = 0
+    private(set) var running = 0
+    private(set) var held = 0
+    private var runningByKey = BucketedMap<ByteText, Int>()
+    /// The runs that wait for a slot, with their turns.
+    private var places = OrderedMap<Place, Int64>()
+    /// The first run of each key, by the number of slots that the key holds. A new limit per key thus reorders nothing.
+    private var heads: [Int: OrderedMap<Turn, Void>] = [:]
+    private var debounced = OrderedMap<Place, Void>()
+
+    fileprivate init(_ name: ByteText, in namespace: ByteText) {
+        record = RunKey(namespace.text, InternalID.queue(name.text))
+    }
+
+    var waiting: Int { places.count }
+
+    func running(of key: ByteText) -> Int { runningByKey[key] ?? 0 }
+
+    /// The run whose turn it is, among the keys that are below the limit.
+    func next(perKey: Int?) -> UInt64? {
+        heads.lazy.filter { $0.key < perKey ?? .max }.compactMap(\.value.first?.key).min()?.sequence
+    }
+
+    func first(of key: ByteText) -> UInt64? { head(of: key)?.sequence }
+
+    /// The oldest debounced run of a key that has not started, and the one that supersedes it.
+    func superseded(of key: ByteText) -> (old: UInt64, new: UInt64)? {
+        let found = debounced.elements(after: .first(of: key), limit: 2).filter { $0.key.key == key }
+        return found.count == 2 ? (found[0].key.sequence, found[1].key.sequence) : nil
+    }
+
+    private func head(of key: ByteText) -> Turn? {
+        guard let (place, turn) = places.elements(after: .first(of: key), limit: 1).first, place.key == key else {
+            return nil
+        }
+        return Turn(time: turn, sequence: place.sequence)
+    }
+
+    fileprivate mutating func change(_ run: Run, by step: Int) {
+        bound.change(run.sequence, to: (), by: step)
+        guard let gate = run.gate else { return }
+        let isOpen = !run.status.isFinished
+        if gate.isMember { members += step }
+        if gate.isMember != isOpen { unsettled.change(run.sequence, to: (), by: step) }
+        guard isOpen else { return }
+        guard gate.isHeld else {
+            running += step
+            return changeKey(gate.key, by: step, nil)
+        }
+        held += step
+        guard gate.isMember else { return }
+        var place = Place(key: gate.key, rank: 0, ticket: gate.ticket, sequence: run.sequence)
+        if gate.isDebounced, !gate.hasRun { debounced.change(place, to: (), by: step) }
+        place.rank = -Int64(gate.priority)
+        if gate.phase == .waiting, run.status == .running { changeKey(gate.key, by: step, (place, gate.turn)) }
+    }
+
+    /// - Parameter waiter: nil changes the number of the key's slots.
+    private mutating func changeKey(_ key: ByteText, by step: Int, _ waiter: (place: Place, turn: Int64)?) {
+        var slots = running(of: key)
+        if let head = head(of: key) {
+            heads[slots]?.remove(head)
+            if heads[slots]?.count == 0 { heads[slots] = nil }
+        }
+        if let waiter {
+            places.change(waiter.place, to: waiter.turn, by: step)
+        } else {
+            slots += step
+            if slots == 0 { runningByKey.remove(key) } else { runningByKey.insert(slots, for: key) }
+        }
+        if let head = head(of: key) { heads[slots, default: OrderedMap()].insert((), for: head) }
+    }
+}
+
+extension OrderedMap {
+    fileprivate mutating func change(_ key: Key, to value: Value, by step: Int) {
+        if step > 0 { insert(value, for: key) } else { remove(key) }
+    }
+}

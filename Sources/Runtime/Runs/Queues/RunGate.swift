@@ -1,0 +1,186 @@
+import FlotillaIO
+package import FlotillaValues
+
+/// What a run's start options have made of it: its place in a queue, its delay and its timeout. It moves with the run.
+///
+/// It changes only in `WorkflowState.transition`, which keeps the `QueueIndex` up to date.
+package struct RunGate: Hashable, Sendable {
+    package enum Phase: UInt8, Sendable {
+        /// Until `dueAt`.
+        case delayed = 1
+        /// For a slot. A finished run is in this phase too, so whatever reopens it has to queue again.
+        case waiting
+        /// It holds a slot. It times out at `dueAt`, unless that is 0.
+        case admitted
+        /// It holds a slot, has timed out, and is terminated at `dueAt`.
+        case expired
+    }
+
+    /// Why a run waits for a slot.
+    package enum Obstacle: UInt8, Sendable {
+        case turn, concurrency, perKey, rate, parent, move, absence
+    }
+
+    /// Empty for a run that has only a delay or a timeout.
+    package var queue: ByteText
+    package var key: ByteText
+    /// Rises with each run that joins the queue.
+    var ticket: Int64 = 0
+    /// While the run is the first of its key, the key's position among the keys.
+    var turn: Int64 = 0
+    var dueAt: Int64 = 0
+    /// In nanoseconds; 0 for none.
+    var timeout: Int64 = 0
+    var gracePeriod: Int64 = 0
+    var priority: Int16 = 0
+    package var phase = Phase.waiting
+    /// Whether `QueueRecord.members` counts the run.
+    var isMember = false
+    var isDebounced = false
+    /// Whether the run may have something to undo.
+    var hasRun = false
+    /// Not part of the state: only `WorkflowState.visibleRun` sets it.
+    var obstacle = Obstacle.turn
+
+    var hasQueue: Bool { !queue.text.isEmpty }
+    var isHeld: Bool { phase == .delayed || phase == .waiting }
+
+    /// The gate of a fork, which queues like a new run.
+    var forked: RunGate {
+        var gate = self
+        (gate.phase, gate.dueAt, gate.isMember, gate.isDebounced, gate.hasRun) = (.waiting, 0, false, false, true)
+        return gate
+    }
+}
+
+extension RunGate {
+    /// - Returns: nil if the options leave nothing to remember.
+    init?(_ options: StartOptions, _ context: ApplyContext) {
+        let delay = options.delay ?? options.debounce ?? .zero
+        guard options.queue != nil || delay > .zero || options.timeout != nil else { return nil }
+        self.init(queue: ByteText(options.queue ?? ""), key: ByteText(options.key ?? ""))
+        (priority, isDebounced) = (Int16(clamping: options.priority), options.debounce != nil)
+        if delay > .zero { (phase, dueAt) = (.delayed, context.time(after: delay.clampedNanoseconds)) }
+        guard let limit = options.timeout else { return }
+        timeout = limit.clampedNanoseconds
+        gracePeriod = (options.gracePeriod ?? StartOptions.gracePeriodDefault).clampedNanoseconds
+    }
+
+    func write(to writer: inout ProtobufWriter) {
+        writer.string(1, queue.text)
+        writer.string(2, key.text)
+        writer.signed(3, ticket)
+        writer.signed(4, turn)
+        writer.signed(5, dueAt)
+        writer.signed(6, timeout)
+        writer.signed(7, gracePeriod)
+        writer.signed(8, Int64(priority))
+        writer.varint(9, UInt64(phase.rawValue))
+        writer.bool(10, isMember)
+        writer.bool(11, isDebounced)
+        writer.bool(12, hasRun)
+    }
+
+    init(from reader: inout ProtobufReader) throws(WireError) {
+        self.init(queue: ByteText(""), key: ByteText(""))
+        while let field = try reader.next() {
+            switch field {
+            case 1: queue = ByteText(try reader.string())
+            case 2: key = ByteText(try reader.string())
+            case 3: ticket = try reader.signed()
+            case 4: turn = try reader.signed()
+            case 5: dueAt = try reader.signed()
+            case 6: timeout = try reader.signed()
+            case 7: gracePeriod = try reader.signed()
+            case 8: priority = Int16(clamping: try reader.signed())
+            case 9:
+                guard let known = Phase(rawValue: UInt8(clamping: try reader.varint())) else {
+                    throw WireError(.unknownField, "this version does not know the phase of a queued run")
+                }
+                phase = known
+            case 10: isMember = try reader.bool()
+            case 11: isDebounced = try reader.bool()
+            case 12: hasRun = try reader.bool()
+            default: throw reader.unknownField(in: "the gate of a run")
+            }
+        }
+    }
+}
+
+extension Run {
+    /// Whether the run is open and has to wait for its delay or for a slot. It then has no owner.
+    package var isQueued: Bool { gate?.isHeld == true && !status.isFinished }
+
+    /// Whether the run must stay in the state, and go wherever its queue goes.
+    package var isBoundToQueue: Bool {
+        gate.map { $0.isMember || $0.hasQueue && !status.isFinished } ?? (queueRecord != nil)
+    }
+
+    /// The value of an attribute, or of `$queue` or `$queued`, by which filters find runs with start options.
+    package func attribute(_ name: ByteText) -> ByteText? {
+        if let gate {
+            if name == QueueAttribute.queue, gate.hasQueue { return gate.queue }
+            if name == QueueAttribute.queued, isQueued { return QueueAttribute.yes }
+        }
+        return attributes[name]
+    }
+
+    var queueInfo: WorkflowInfo.Queue? {
+        guard let gate, gate.hasQueue || isQueued else { return nil }
+        return WorkflowInfo.Queue(
+            name: gate.hasQueue ? gate.queue.text : nil, key: gate.key.text.isEmpty ? nil : gate.key.text,
+            priority: Int(gate.priority), reason: isQueued ? reasonToWait(gate) : nil)
+    }
+
+    /// When the run times out, or has timed out.
+    var timeoutAt: Int64? {
+        guard let gate, !gate.isHeld, gate.dueAt != 0 else { return nil }
+        return gate.phase == .expired ? gate.dueAt - gate.gracePeriod : gate.dueAt
+    }
+
+    private func reasonToWait(_ gate: RunGate) -> String {
+        if status == .paused { return "paused" }
+        if gate.phase == .delayed {
+            return "\(gate.isDebounced ? "debounced" : "delayed") until \(WallTime(nanoseconds: gate.dueAt).rfc3339)"
+        }
+        switch gate.obstacle {
+        case .turn: return "waiting for its turn"
+        case .concurrency: return "the queue is at its concurrency limit"
+        case .perKey: return "its key is at the limit per key"
+        case .rate: return "the queue is at its rate limit"
+        case .parent:
+            return "no slot is free, and its parent '\(relations?.parent?.workflowID ?? "")' holds one; if all slots "
+                + "belong to waiting parents, raise the limit or cancel one of them"
+        case .move: return "the queue is moving to another cluster"
+        case .absence: return "the queue is moving to another cluster, or was deleted and must be set again"
+        }
+    }
+}
+
+/// The attributes that runs have because of their start options.
+package enum QueueAttribute {
+    package static let queue = ByteText("$queue")
+    package static let queued = ByteText("$queued")
+    package static let yes = ByteText("true")
+}
+
+extension WorkflowInfo {
+    /// A run's place in a queue.
+    public struct Queue: Hashable, Codable, Sendable {
+        /// The queue's name, or nil if the run is only delayed.
+        public var name: String?
+        /// The run's key.
+        public var key: String?
+        /// The run's priority within its key.
+        public var priority: Int
+        /// Why the run has not started, or nil if it is not queued.
+        public var reason: String?
+
+        package init(name: String?, key: String?, priority: Int, reason: String?) {
+            (self.name, self.key, self.priority, self.reason) = (name, key, priority, reason)
+        }
+    }
+
+    /// Whether the run waits for its delay or for a slot. Its `status` is `running` or `paused` meanwhile.
+    public var isQueued: Bool { queue?.reason != nil }
+}

@@ -1,0 +1,189 @@
+import FlotillaIO
+package import FlotillaValues
+
+// Queued runs are admitted when a command is applied, so every replica admits the same ones. The command that frees a
+// slot also fills it. Only timers, and work that exceeds a command's portion, need the leader's `AdvanceQueues`.
+
+extension WorkflowState {
+    /// How many runs any command admits, settles or times out. All replicas must use the same number.
+    private static let inlinePortion = 64
+
+    /// Ends a command that has changed runs with gates.
+    ///
+    /// It fires only the timers that are due at once. The leader decides about the others, because it knows of a hold.
+    mutating func advanceTouchedQueues(_ context: ApplyContext) {
+        advanceQueues(limit: Self.inlinePortion, firingUntil: 0, context)
+    }
+
+    /// Fires the timers that are due, and then advances the touched queues.
+    mutating func advanceQueues(limit: Int, firingUntil due: Int64, _ context: ApplyContext) {
+        // What happens here is not the deed of the command's principal, nor of a run's owner.
+        var context = context
+        (context.principal, context.ownerEpoch) = ("", 0)
+        for _ in 0..<limit {
+            guard let timer = queues.timers.first?.key, timer.time <= due else { break }
+            fireGateTimer(of: timer.sequence, context)
+        }
+        var budget = limit
+        for name in Set(queues.touched).sorted() {
+            // Each queue gets a step, so a long one cannot starve the others.
+            while step(name, context) {
+                budget -= 1
+                if budget <= 0 { break }
+            }
+            // The migrator takes what has come to the wrong group to the queue's home.
+            if let record = queues.lines[name]?.record, !isHome(of: record, context.group) { changes.deliveries = true }
+        }
+        queues.touched.removeAll(keepingCapacity: true)
+    }
+
+    /// When `AdvanceQueues` has something to do next; nil if only another command can change that.
+    package var queuesDueAt: Int64? {
+        (queues.lines.values.compactMap(dueTime) + [queues.timers.first?.key.time].compactMap(\.self)).min()
+    }
+
+    func dueTime(of line: QueueLine) -> Int64? {
+        guard let record = record(of: line) else { return nil }
+        if line.unsettled.count > 0 { return 0 }
+        return candidate(in: line, record) == nil ? nil : record.nextStartAt
+    }
+
+    func record(of line: QueueLine) -> QueueRecord? { runs.read(line.record) { $0.queueRecord } ?? nil }
+
+    /// The run that only the rate limit can still hold back.
+    private func candidate(in line: QueueLine, _ record: QueueRecord) -> UInt64? {
+        guard line.members >= record.members, line.running < record.limits.concurrency ?? .max else {
+            return nil
+        }
+        return line.next(perKey: record.limits.perKey)
+    }
+
+    /// Settles or admits one run.
+    /// - Returns: false if there was none.
+    private mutating func step(_ name: ByteText, _ context: ApplyContext) -> Bool {
+        // No copy of the line may outlive these reads, or a change would copy its maps.
+        if let sequence = queues.lines[name]?.unsettled.first?.key, let key = startOrder[sequence] {
+            return settle(key, in: name, context)
+        }
+        let sequence = queues.lines[name].flatMap { line in
+            record(of: line).flatMap { $0.nextStartAt <= context.time ? candidate(in: line, $0) : nil }
+        }
+        guard let key = sequence.flatMap({ startOrder[$0] }), let gate = gate(of: key) else { return false }
+        // Two debounced runs of a key meet only here if one of them was moving when the other one started.
+        if gate.isDebounced, supersede(gate.key, in: name, context) { return true }
+        let turn = changeRecord(of: name) { record in
+            record.noteStart(at: context.time)
+            return record.nextNumber(at: context.time)
+        }
+        letStart(key, context)
+        if let turn, let next = queues.lines[name]?.first(of: gate.key).flatMap({ startOrder[$0] }) {
+            transition(next) { $0.gate?.turn = turn }
+        }
+        return true
+    }
+
+    private func gate(of key: RunKey) -> RunGate? { runs.read(key) { $0.gate } ?? nil }
+
+    /// - Returns: nil if the record is not in this group.
+    private mutating func changeRecord(of name: ByteText, _ change: (inout QueueRecord) -> Int64) -> Int64? {
+        guard let (key, members) = queues.lines[name].map({ ($0.record, $0.members) }) else { return nil }
+        return update(key) { run -> Int64? in
+            guard var record = run.queueRecord else { return nil }
+            // A queue that was deleted by force and set again finds members that it has not counted.
+            record.members = max(record.members, members)
+            defer { run.queueRecord = record }
+            return change(&record)
+        } ?? nil
+    }
+
+    /// Makes an open run join its queue, or a finished one leave it.
+    /// - Returns: false if the record is not in this group.
+    @discardableResult
+    mutating func settle(_ key: RunKey, in name: ByteText, _ context: ApplyContext) -> Bool {
+        guard let gate = gate(of: key) else { return false }
+        let ticket = changeRecord(of: name) { record in
+            record.members += gate.isMember ? -1 : 1
+            return record.nextNumber(at: context.time)
+        }
+        guard let ticket else { return false }
+        var settled = gate
+        (settled.isMember, settled.ticket, settled.turn) = (!gate.isMember, ticket, ticket)
+        transition(key) { $0.gate = settled }
+        if settled.isMember, gate.isDebounced { _ = supersede(gate.key, in: name, context) }
+        return true
+    }
+
+    /// Cancels the older of two debounced runs of a key.
+    private mutating func supersede(_ key: ByteText, in name: ByteText, _ context: ApplyContext) -> Bool {
+        guard let pair = queues.lines[name]?.superseded(of: key), let old = startOrder[pair.old],
+            let new = startOrder[pair.new]
+        else { return false }
+        cancelUnstarted(old, Run.Request(reason: "superseded by '\(new.workflowID)'", requestedAt: context.time))
+        return true
+    }
+
+    /// Ends a run that has nothing to undo, without a slot.
+    mutating func cancelUnstarted(_ key: RunKey, _ request: Run.Request) {
+        transition(key) { run in
+            (run.status, run.finishedAt) = (.cancelled, request.requestedAt)
+            (run.cancellation, run.intervention) = (request, nil)
+        }
+        closeRelations(key, time: request.requestedAt)
+    }
+
+    private mutating func letStart(_ key: RunKey, _ context: ApplyContext) {
+        guard var gate = gate(of: key), let chosen = runs.read(key, { leastLoadedNode(for: $0.type) }) else { return }
+        (gate.phase, gate.hasRun) = (.admitted, true)
+        gate.dueAt = gate.timeout == 0 ? 0 : context.time(after: gate.timeout)
+        transition(key) { run in
+            run.gate = gate
+            if let chosen { run.assign(to: chosen) } else { run.status = .parked }
+        }
+    }
+
+    private mutating func fireGateTimer(of sequence: UInt64, _ context: ApplyContext) {
+        guard let key = startOrder[sequence], var gate = gate(of: key) else {
+            preconditionFailure("run \(sequence) has a timer and no gate")
+        }
+        let reason = "timed out after \(DurationText.text(.nanoseconds(gate.timeout)))"
+        var context = context
+        context.namespace = key.namespace.text
+        switch gate.phase {
+        case .delayed:
+            // Its key must not overtake those that have been waiting meanwhile.
+            (gate.phase, gate.dueAt, gate.turn) = (.waiting, 0, max(gate.turn, context.time))
+            transition(key) { $0.gate = gate }
+        case .waiting: letStart(key, context)
+        case .admitted:
+            // The grace period counts from now, so a run can clean up after an outage too.
+            (gate.phase, gate.dueAt) = (.expired, context.time(after: gate.gracePeriod))
+            transition(key) { $0.gate = gate }
+            _ = try? control(key.workflowID.text, .cancel, reason: reason, context)
+        case .expired: _ = try? control(key.workflowID.text, .terminate, reason: reason, context)
+        }
+    }
+
+    // MARK: What users see
+
+    func obstacle(of run: Run, _ gate: RunGate) -> RunGate.Obstacle {
+        guard let line = queues.lines[gate.queue] else { return .turn }
+        guard let record = record(of: line) else { return .absence }
+        guard line.members >= record.members else { return .move }
+        let parent = run.relations?.parent.flatMap { self.gate(of: RunKey(line.record.namespace.text, $0.workflowID)) }
+        let parentsKey = parent.flatMap { $0.queue == gate.queue && !$0.isHeld ? $0.key : nil }
+        if line.running(of: gate.key) >= record.limits.perKey ?? .max {
+            return parentsKey == gate.key ? .parent : .perKey
+        }
+        if line.running >= record.limits.concurrency ?? .max { return parentsKey == nil ? .concurrency : .parent }
+        return record.limits.rate == nil ? .turn : .rate
+    }
+
+    /// - Returns: nil if the queue's record is not in this group.
+    package func queue(named name: String) -> WorkflowQueue? {
+        guard let line = queues.lines[ByteText(name)], let record = record(of: line) else { return nil }
+        var queue = WorkflowQueue(name: name, limits: record.limits)
+        (queue.running, queue.queued, queue.delayed) = (line.running, line.waiting, line.held - line.waiting)
+        queue.moving = max(0, record.members - line.members)
+        return queue
+    }
+}

@@ -1,0 +1,24 @@
+import FlotillaIO
+
+@testable import FlotillaFeatures
+@testable import FlotillaValues
+
+extension FakeNode: QueueOperations {
+    func setQueue(_ name: String, _ limits: WorkflowQueueLimits) async throws -> WorkflowQueue {
+        try limits.check()
+        calls.withLock { $0.changes.append("set queue \(name)") }
+        return WorkflowQueue(name: name, limits: limits)
+    }
+
+    func queue(_ name: String) async throws -> WorkflowQueue {
+        WorkflowQueue(name: name, limits: WorkflowQueueLimits(concurrency: 50, perKey: 3, rate: .init("100/m")))
+    }
+
+    func listQueues() async throws -> (queues: [WorkflowQueue], unavailable: [String]) {
+        ([try await queue("imports")], [])
+    }
+
+    func deleteQueue(_ name: String, isForced: Bool) async throws {
+        calls.withLock { $0.changes.append("delete queue \(name)") }
+    }
+}
