@@ -22,6 +22,7 @@ extension LinkBytes {
         var run = run
         // Older workers refuse these fields, and no worker needs them.
         (run.tenure, run.wakeAt) = (0, 0)
+        run.gate = nil
         self.init(TransferredRun(key: key, run: run).encoded)
     }
 
