@@ -64,10 +64,16 @@ enum ClientTables {
         let names = ["id", "type", "version", "status", "owner", "startedAt", "finishedAt"]
         var table = TextTable(["ID", "TYPE", "VERSION", "STATUS", "OWNER", "STARTED", "FINISHED"])
         for workflow in page["workflows"]?.elements ?? [] {
-            table.add(names.map { cell(workflow, $0) })
+            table.add(names.map { runCell(workflow, $0) })
         }
         let more = page["next"]?.text.map { "More: --after \($0)\n" } ?? ""
         return table.text + more
+    }
+
+    /// The API reports a queued run as running, for older clients.
+    private static func runCell(_ workflow: JSONValue, _ name: String) -> String {
+        let isQueued = workflow["queue"]?["reason"] != nil && workflow["status"]?.text == "running"
+        return name == "status" && isQueued ? "queued" : cell(workflow, name)
     }
 
     static func count(_ count: JSONValue) -> String {
@@ -85,11 +91,15 @@ enum ClientTables {
             ("reason", "reason"), ("cancel requested", "cancelRequestedAt"),
             ("owner", "owner"), ("running on worker", "worker"), ("owner epoch", "epoch"),
             ("started", "startedAt"),
-            ("finished", "finishedAt"), ("attributes", "attributes"), ("trace", "traceparent"),
+            ("times out", "timeoutAt"), ("finished", "finishedAt"), ("attributes", "attributes"),
+            ("trace", "traceparent"),
             ("forked from", "forkedFrom"), ("input", "input"),
             ("output", "output"),
         ] where workflow[name] != nil {
-            add(label, cell(workflow, name), to: &facts)
+            add(label, runCell(workflow, name), to: &facts)
+        }
+        for (label, name) in [("queue", "name"), ("key", "key"), ("priority", "priority"), ("queued", "reason")] {
+            if let value = workflow["queue"]?[name] { add(label, value.cell, to: &facts) }
         }
         for wait in workflow["waits"]?.elements ?? [] { add("waits", wait["description"]?.cell ?? "", to: &facts) }
         if let earlier = workflow["earlierSteps"]?.cell, earlier != "0" {

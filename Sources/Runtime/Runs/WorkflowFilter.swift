@@ -28,7 +28,7 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
         (self.status.map { $0 == status } ?? true) && (type.map { ByteText($0) == ByteText(run.type.name) } ?? true)
             && (idPrefix.map { key.workflowID.text.utf8.starts(with: $0.utf8) } ?? true)
             && (startedFrom.map { $0 <= run.startedAt } ?? true) && (startedBefore.map { $0 > run.startedAt } ?? true)
-            && attributes.allSatisfy { run.attributes[ByteText($0.key)] == ByteText($0.value) }
+            && attributes.allSatisfy { run.attribute(ByteText($0.key)) == ByteText($0.value) }
     }
 }
 
