@@ -23,6 +23,7 @@ enum FlotillaBench {
         Subcommand(description: JobsBenchmark.command, run: JobsBenchmark.run),
         Subcommand(description: ServicesBenchmark.command, run: ServicesBenchmark.run),
         Subcommand(description: WorkflowsBenchmark.command, run: WorkflowsBenchmark.run),
+        Subcommand(description: QueuesBenchmark.command, run: QueuesBenchmark.run),
         Subcommand(description: SingleGroupBenchmark.command, run: SingleGroupBenchmark.run),
         Subcommand(description: GroupClient.command, run: GroupClient.run),
         Subcommand(description: EngineBenchmark.command, run: EngineBenchmark.run),

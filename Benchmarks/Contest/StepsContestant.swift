@@ -10,6 +10,8 @@ struct StepsContestant: Contestant {
         case steps
         case tasks
         case workflows
+        /// Workflows that pass through a queue.
+        case queued
     }
 
     var counted: Counted
@@ -19,7 +21,11 @@ struct StepsContestant: Contestant {
 
     var name: String { isEncrypted ? "\(Report.ours)-tls" : Report.ours }
     var conditions: String {
-        "3 node processes, fsync on a majority before a step counts as recorded; "
+        guard counted != .queued else {
+            return "3 node processes, fsync on a majority; callers enqueue workflows and wait for their results over "
+                + "HTTP, from a process of their own; the queue's limits are \(QueuesBenchmark.limits)"
+        }
+        return "3 node processes, fsync on a majority before a step counts as recorded; "
             + (counted != .workflows
                 ? "callers are workflows on all nodes"
                     + (counted == .tasks ? ", whose tasks two worker processes in Python do" : "")
@@ -61,7 +67,8 @@ struct StepsContestant: Contestant {
             roots += workers.map(\.pid)
             defer { for worker in workers { worker.send(signal: SIGKILL) } }
             // Those that make the load count as well.
-            if counted == .workflows { roots = [getpid()] }
+            if counted == .workflows || counted == .queued { roots = [getpid()] }
+            if counted == .queued { try await nodes[0].setQueue(QueuesBenchmark.limits) }
             var addresses: [String] = []
             for node in cluster.nodes { addresses.append(await cluster.clientAddress(node)) }
             async let result = work(load, nodes, addresses, certificates)
@@ -92,6 +99,10 @@ struct StepsContestant: Contestant {
     ) async throws -> LoadResult {
         switch counted {
         case .steps, .tasks: return try await steps(load, nodes)
+        case .queued:
+            return try await load.run { caller in
+                try await nodes[caller % nodes.count].runQueued(id: "one-\(UInt64.random(in: 0 ... .max))", key: "all")
+            }
         case .workflows:
             return try await withMeasuredClient(clients[0], certificates) { first in
                 try await withMeasuredClient(clients[1], certificates) { second in

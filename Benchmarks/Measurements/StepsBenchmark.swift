@@ -14,7 +14,7 @@ enum StepsBenchmark {
             levels: [1, 4, 16, 64], Peer.steps)
     }
 
-    fileprivate static func options(_ callers: String, _ peers: [Peer]) -> [CommandDescription.Option] {
+    static func options(_ callers: String, _ peers: [Peer]) -> [CommandDescription.Option] {
         [
             .value("rounds", "N", "how often each contestant is measured, in turns (default: 3)"),
             .value("callers", "N,N", callers),
@@ -25,14 +25,14 @@ enum StepsBenchmark {
         ]
     }
 
-    fileprivate static func run(
+    static func run(
         _ scenario: String, _ options: ParsedOptions, _ ours: StepsContestant, levels: [Int], _ peers: [Peer]
     ) async throws {
         let base = try GroupLoad(options)
         var encrypted = ours
         encrypted.isEncrypted = true
         let contest = Contest(
-            unit: scenario,
+            unit: ours.counted == .queued ? "workflows" : scenario,
             contestants: (options.has("tls") ? [ours, encrypted] : [ours]) + (try PeerChoice.peers(options, of: peers)),
             loads: (try options.numbers("callers", in: 1...10_000) ?? levels).map { count in
                 ("\(count) at a time", base.with { $0.callers = count })

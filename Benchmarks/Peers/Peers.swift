@@ -15,6 +15,8 @@ extension Peer {
     static let steps = [postgresql, dbos(.steps)]
     /// Those that run workflows from start to result.
     static let workflows = [dbos(.workflows)]
+    /// Those that run workflows from a queue with a limit.
+    static let queues = [dbos(.queues)]
     /// Those that have tasks done by workers.
     static let tasks = [celery, ray]
     /// Those that make requests for others.
@@ -129,13 +131,15 @@ extension Peer {
     enum WorkflowLoad: String {
         case steps
         case workflows
+        case queues
     }
 
     static func dbos(_ mode: WorkflowLoad) -> Peer {
         Peer(
             name: "dbos",
             conditions: "DBOS in threads of one Python process, on a PostgreSQL with two standbys and "
-                + "synchronous_standby_names 'ANY 1'",
+                + "synchronous_standby_names 'ANY 1'"
+                + (mode == .queues ? "; its queue and results are polled every 10 ms instead of every second" : ""),
             packages: ["postgresql", "python3-venv", "dbos of PyPI"],
             needs: ["\(scripts)/dbos-load", "\(folder)/dbos/bin/python"],
             programs: { setting in

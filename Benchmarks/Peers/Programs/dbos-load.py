@@ -1,9 +1,10 @@
 """Runs workflows of DBOS in threads of this process for a while, and writes one line of JSON.
 
-dbos-load.py URL CALLERS WARMUP SECONDS steps|workflows
+dbos-load.py URL CALLERS WARMUP SECONDS steps|workflows|queues
 
 "steps": each thread runs a workflow of steps that do nothing, and what is counted are steps. "workflows": each thread
 starts workflows of one such step one after the other, and what is counted are workflows, from start to result.
+"queues": the same through a queue that runs 50 at a time.
 """
 
 import math
@@ -25,6 +26,9 @@ DBOS(
         "log_level": "ERROR",
     }
 )
+
+# At DBOS's default of a second, the polling would be all that is measured.
+POLL = 0.01
 
 latencies = [[] for _ in range(callers)]
 begin = end = math.inf
@@ -63,7 +67,10 @@ def work(caller):
         return
     moment = time.monotonic()
     while moment < end:
-        one_step(caller)
+        if mode == "queues":
+            queue.enqueue(one_step, caller).get_result(polling_interval_sec=POLL)
+        else:
+            one_step(caller)
         moment = note(caller, moment)
 
 
@@ -72,6 +79,8 @@ def at(share, values):
 
 
 DBOS.launch()
+if mode == "queues":
+    queue = DBOS.register_queue("load", global_concurrency=50, polling_interval_sec=POLL)
 begin = time.monotonic() + warmup
 end = begin + seconds
 threads = [threading.Thread(target=work, args=(caller,)) for caller in range(callers)]
