@@ -1,15 +1,19 @@
-/// The workflow IDs of schedules and jobs, which only nodes start.
+/// The workflow IDs of schedules, jobs and bulk operations, which only nodes start.
 package enum InternalID {
     package static let schedulePrefix = "$schedule/"
     package static let jobPrefix = "$job/"
     package static let queuePrefix = "$queue/"
+    package static let bulkPrefix = "$bulk/"
 
     /// The ID of the run that carries a workflow queue's state.
     package static func queue(_ name: String) -> String { queuePrefix + name }
 
+    /// Whether a workflow type is that of internal runs. Graphs are not internal: users start them and choose their IDs.
+    package static func isInternal(type: String) -> Bool { type == "$job" || type == "$schedule" || type == "$bulk" }
+
     package static func isInternal(_ id: String) -> Bool {
         id.utf8.starts(with: schedulePrefix.utf8) || id.utf8.starts(with: jobPrefix.utf8)
-            || id.utf8.starts(with: queuePrefix.utf8)
+            || id.utf8.starts(with: queuePrefix.utf8) || id.utf8.starts(with: bulkPrefix.utf8)
     }
 
     /// The name that a user gave to the schedule or job; the ID itself for any other run.
