@@ -54,16 +54,27 @@ extension HTTPRequest {
         }
     }
 
+    /// The parameters that `filter` reads.
+    package static let filterParameters: [String: Schema] = [
+        "status?": .text, "type?": .text, "attribute?": .list(.text), "idPrefix?": .text, "startedFrom?": .moment,
+        "startedBefore?": .moment, "since?": .duration, "until?": .duration, "internal?": .bit,
+    ]
+
     /// Which workflows are meant: "attribute" may stand there more than once.
     package func filter() throws(Problem) -> WorkflowFilter {
         var filter = WorkflowFilter(type: text("type"))
-        if let name = text("status") {
-            guard let status = WorkflowStatus(name: name) else {
+        var statuses: [WorkflowStatus] = []
+        for name in text("status")?.split(separator: ",", omittingEmptySubsequences: false) ?? [] {
+            guard let status = WorkflowStatus(name: String(name)) else {
                 let known = WorkflowStatus.allCases.map(\.description).joined(separator: ", ")
                 throw .badRequest("status=\(name): expected one of \(known)")
             }
-            filter.status = status
+            if !statuses.contains(status) { statuses.append(status) }
         }
+        // Nodes of every version understand a single status.
+        if statuses.count > 1 { filter.statuses = statuses } else { filter.status = statuses.first }
+        (filter.since, filter.until) = (try age("since"), try age("until"))
+        if text("internal") != nil { filter.excludesInternal = try !flag("internal") }
         filter.idPrefix = text("idPrefix")
         filter.attributes = try attributes()
         filter.startedFrom = try moment("startedFrom")

@@ -3,25 +3,18 @@ import FlotillaFeatures
 import FlotillaIO
 import FlotillaRuns
 
-/// `flotilla workflow list` and `count`, and the options that say which workflows are meant.
+/// `flotilla workflow list` and `count`.
 enum ListCommands {
     static let all = [list, count]
 
-    private static let filter: [CommandDescription.Option] = [
-        .value(
-            "status", "STATUS",
-            "only " + WorkflowStatus.allCases.map(\.description).joined(separator: ", ") + " ones"),
-        .value("type", "TYPE", "only workflows of this type"),
-        .value("id-prefix", "TEXT", "only workflows whose ID starts with this text"),
-        SharedOptions.attributes("only those with all of these attributes"),
-        .value("started-from", "TIME", "only workflows started at or after this time, such as 2026-11-22T08:00:00Z"),
-        .value("started-before", "TIME", "only workflows started before this time"),
-    ]
+    private static let filter =
+        FilterOptions.all + [.flag("no-internal", "leave out the runs of jobs, schedules and bulk operations")]
 
     private static let list = Subcommand(
         description: CommandDescription(
-            "flotilla workflow list", summary: "Lists workflows, oldest first.",
+            "flotilla workflow list", summary: "Lists workflows, oldest first by default.",
             options: filter + [
+                .value("order", "ORDER", "oldest or newest first (default: oldest)"),
                 .value("limit", "N", "maximum number of results (default: \(HTTPAPI.listLimitDefault))"),
                 .value("after", "PLACE", "pagination cursor from the previous page"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
@@ -29,7 +22,7 @@ enum ListCommands {
     ) { options in
         try checkLimit(options)
         let value = try APIClient(options).get(
-            "/v1/workflows", query: try query(options) + ["limit", "after"].map { ($0, options.string($0)) })
+            "/v1/workflows", query: try query(options) + ["order", "limit", "after"].map { ($0, options.string($0)) })
         if options.has("json") {
             Terminal.writeJSON(value)
         } else {
@@ -58,10 +51,8 @@ enum ListCommands {
     }
 
     private static func query(_ options: ParsedOptions) throws -> [(String, String?)] {
-        [
-            ("status", options.string("status")), ("type", options.string("type")),
-            ("startedFrom", options.string("started-from")), ("startedBefore", options.string("started-before")),
-            ("idPrefix", options.string("id-prefix")), ("namespace", options.string("namespace")),
-        ] + (try SharedOptions.attributes(options).map { ("attribute", "\($0.name)=\($0.value)") })
+        try FilterOptions.query(options) + [
+            ("internal", options.has("no-internal") ? "0" : nil), ("namespace", options.string("namespace")),
+        ]
     }
 }

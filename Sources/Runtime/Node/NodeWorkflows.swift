@@ -162,6 +162,14 @@ extension Node {
         try await router.list(filter, after: after, limit: limit)
     }
 
+    /// Returns a page of runs, oldest or newest first.
+    /// - Parameter after: the `next` cursor of the previous page in the same order. Nil starts at the first page.
+    public func list(
+        _ filter: WorkflowFilter = WorkflowFilter(), order: ListOrder, after: String? = nil, limit: Int = 100
+    ) async throws -> WorkflowPage {
+        try await router.list(filter, order: order, after: after, limit: limit)
+    }
+
     /// Counts the runs that match a filter, by status. The count is linearizable within each cluster.
     public func count(_ filter: WorkflowFilter = WorkflowFilter()) async throws -> WorkflowCount {
         try await router.count(filter)

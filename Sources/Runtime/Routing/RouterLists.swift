@@ -22,6 +22,7 @@ extension WorkflowRouter {
             throw WorkflowError(
                 .invalidPage, "'\(after ?? "")' is not a valid pagination cursor; use 'next' from the previous page")
         }
+        let filter = filter.resolved(at: core.loop.wallNow.nanoseconds)
         let groups = try await workflowGroups(for: filter)
         let start = place
         let answers = await inPortions(groups) { group in
@@ -84,6 +85,7 @@ extension WorkflowRouter {
     }
 
     package func count(_ filter: WorkflowFilter) async throws -> WorkflowCount {
+        let filter = filter.resolved(at: core.loop.wallNow.nanoseconds)
         let groups = try await workflowGroups(for: filter)
         let answers = await inPortions(groups) { group in try? await self.perform(CountRuns(filter: filter), in: group)
         }
@@ -135,6 +137,11 @@ extension WorkflowRouter {
         // An older node would ignore the prefix and answer with all of its runs.
         guard filter.idPrefix == nil || core.featureLevel.agreed >= FeatureLevel.growth else {
             throw WorkflowError(.unavailable, "filtering by ID prefix works once all nodes are upgraded")
+        }
+        guard !filter.hasNewerMembers || core.featureLevel.agreed >= FeatureLevel.operations else {
+            throw WorkflowError(
+                .unavailable, "filtering by several statuses or without internal runs works once all nodes are upgraded"
+            )
         }
         return groups
     }

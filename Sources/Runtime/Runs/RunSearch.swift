@@ -4,7 +4,8 @@ import FlotillaValues
 package struct RunSearch: Sendable {
     private enum Candidates: Sendable {
         case all
-        case term(RunIndex.Term)
+        /// The runs that have any of the terms.
+        case terms(Set<RunIndex.Term>)
         /// The index is held until `resolved` has collected the prefix's runs from it.
         case prefix(String, RunIndex, through: UInt64)
         /// The candidates up to a sequence number. Every later run is one too.
@@ -13,6 +14,8 @@ package struct RunSearch: Sendable {
 
     /// A prefix's runs must be sorted before the first page. Above this share of all runs, a scan finds a page sooner.
     private static let prefixShareMax = 8
+    /// Each term of a union costs a lookup per turn of the loop.
+    private static let termsMax = 32
 
     private let filter: WorkflowFilter
     private var candidates = Candidates.all
@@ -20,16 +23,23 @@ package struct RunSearch: Sendable {
     /// Chooses the candidates. Loop only.
     package init(_ filter: WorkflowFilter, in state: WorkflowState) {
         self.filter = filter
-        var terms = filter.attributes.sorted { $0.key < $1.key }.map { RunIndex.Term(attribute: $0.key, $0.value) }
-        if let type = filter.type { terms.append(RunIndex.Term(type: type)) }
+        var unions: [Set<RunIndex.Term>] = filter.attributes.sorted { $0.key < $1.key }.map {
+            [RunIndex.Term(attribute: $0.key, $0.value)]
+        }
+        if let type = filter.type {
+            unions.append([RunIndex.Term(type: type)])
+        } else if filter.excludesInternal {
+            let types = state.visibleCounts.keys.filter { filter.includes(type: $0.name) }
+            unions.append(Set(types.map { RunIndex.Term(type: $0.name) }))
+        }
         // Dormant runs that look parked are indexed as running.
-        if let status = filter.status, status != .parked || state.unservedNeeds.isEmpty {
-            terms.append(RunIndex.Term(status))
+        if filter.status != nil || filter.statuses != nil, !filter.includes(.parked) || state.unservedNeeds.isEmpty {
+            unions.append(Set(WorkflowStatus.allCases.filter { filter.includes($0) }.map { RunIndex.Term($0) }))
         }
         var fewest = state.runs.count
-        for term in terms {
-            let count = state.index.estimatedCount(of: term)
-            if count < fewest { (fewest, candidates) = (count, .term(term)) }
+        for terms in unions where terms.count <= Self.termsMax {
+            let count = terms.reduce(0) { $0 + state.index.estimatedCount(of: $1) }
+            if count < fewest { (fewest, candidates) = (count, .terms(terms)) }
         }
         if let prefix = filter.idPrefix, state.index.estimatedCount(ofPrefix: prefix) * Self.prefixShareMax < fewest {
             candidates = .prefix(prefix, state.index, through: state.startCount)
@@ -104,7 +114,11 @@ package struct RunSearch: Sendable {
         }
         switch candidates {
         case .all, .prefix: return keys(of: state.startOrder, after: position)
-        case .term(let term): return state.index.sequences(of: term, order, after: position, limit: limit)
+        case .terms(let terms):
+            // No run has two statuses or two types, so the union has no duplicates.
+            var found = terms.flatMap { state.index.sequences(of: $0, order, after: position, limit: limit) }
+            if terms.count > 1 { found.sort { order == .oldest ? $0 < $1 : $0 > $1 } }
+            return Array(found.prefix(limit))
         case .listed(let listed, let through):
             let found = keys(of: listed, after: position)
             // A run that continues as new meanwhile gets a later sequence number.

@@ -5,6 +5,8 @@ import FlotillaValues
 public struct WorkflowFilter: Hashable, Codable, Sendable {
     /// Only runs with this status; nil for all.
     public var status: WorkflowStatus?
+    /// Only runs with one of these statuses; nil for all. An empty list matches no run.
+    public var statuses: [WorkflowStatus]?
     /// Only runs of workflows of this name; nil for all.
     public var type: String?
     /// Only runs whose workflow ID starts with this text; nil for all.
@@ -15,6 +17,19 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     public var startedFrom: Int64?
     /// Started before this moment, in nanoseconds since 1970.
     public var startedBefore: Int64?
+    /// Only runs that started at most this long ago, by the clock of the node that is asked.
+    public var since: Duration?
+    /// Only runs that started more than this long ago, by the clock of the node that is asked.
+    public var until: Duration?
+    /// Whether to leave out the runs that implement jobs, schedules and bulk operations.
+    public var excludesInternal: Bool {
+        get { withoutInternal == true }
+        set { withoutInternal = newValue ? true : nil }
+    }
+    /// Optional, because older nodes do not send it.
+    private var withoutInternal: Bool?
+    /// Only runs that existed before this moment. Unlike `startedBefore`, it holds on to a run that continues as new.
+    package var createdBefore: Int64?
 
     /// All runs, but for what is named.
     public init(status: WorkflowStatus? = nil, type: String? = nil, attributes: [String: String] = [:]) {
@@ -23,12 +38,47 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
         self.attributes = attributes
     }
 
+    /// Creates a filter for the runs that have one of several statuses.
+    public init(statuses: [WorkflowStatus], type: String? = nil, attributes: [String: String] = [:]) {
+        self.init(type: type, attributes: attributes)
+        self.statuses = statuses
+    }
+
+    /// The same filter with `since` and `until` turned into moments.
+    package func resolved(at now: Int64) -> WorkflowFilter {
+        func moment(_ age: Duration) -> Int64 { max(0, now) - max(0, age.clampedNanoseconds) }
+        var filter = self
+        (filter.since, filter.until) = (nil, nil)
+        if let since { filter.startedFrom = max(startedFrom ?? .min, moment(since)) }
+        if let until { filter.startedBefore = min(startedBefore ?? .max, moment(until)) }
+        return filter
+    }
+
+    /// Whether it has a member that a node below `FeatureLevel.operations` would ignore.
+    package var hasNewerMembers: Bool { statuses != nil || excludesInternal || createdBefore != nil }
+
+    package func includes(_ status: WorkflowStatus) -> Bool {
+        self.status ?? status == status && statuses?.contains(status) != false
+    }
+
+    func includes(type name: String) -> Bool {
+        (type.map { ByteText($0) == ByteText(name) } ?? true)
+            && !(excludesInternal && InternalID.isInternal(type: name))
+    }
+
     /// - Parameter status: the run's status as users see it.
     func includes(_ run: borrowing Run, _ key: RunKey, status: WorkflowStatus) -> Bool {
-        (self.status.map { $0 == status } ?? true) && (type.map { ByteText($0) == ByteText(run.type.name) } ?? true)
+        includes(status) && includes(type: run.type.name) && (createdBefore.map { run.existed(before: $0) } ?? true)
             && (idPrefix.map { key.workflowID.text.utf8.starts(with: $0.utf8) } ?? true)
             && (startedFrom.map { $0 <= run.startedAt } ?? true) && (startedBefore.map { $0 > run.startedAt } ?? true)
             && attributes.allSatisfy { run.attribute(ByteText($0.key)) == ByteText($0.value) }
+    }
+}
+
+extension Run {
+    func existed(before moment: Int64) -> Bool {
+        // A later execution keeps the run ID, which has the millisecond of the first start.
+        startedAt < moment || (execution > 1 && runID.milliseconds < moment / 1_000_000)
     }
 }
 
@@ -77,11 +127,12 @@ public struct WorkflowCount: Hashable, Sendable {
 extension WorkflowState {
     /// How many runs there are, without a look at them; nil for a filter that names more than status and type.
     package func knownCount(_ filter: WorkflowFilter) -> [WorkflowStatus: Int]? {
-        guard filter.attributes.isEmpty, filter.idPrefix == nil, filter.startedFrom == nil, filter.startedBefore == nil
+        guard filter.attributes.isEmpty, filter.idPrefix == nil, filter.startedFrom == nil, filter.startedBefore == nil,
+            filter.createdBefore == nil
         else { return nil }
         var counts: [WorkflowStatus: Int] = [:]
-        for (type, byStatus) in visibleCounts where ByteText(filter.type ?? type.name) == ByteText(type.name) {
-            for (status, count) in byStatus where count > 0 && filter.status ?? status == status {
+        for (type, byStatus) in visibleCounts where filter.includes(type: type.name) {
+            for (status, count) in byStatus where count > 0 && filter.includes(status) {
                 counts[status, default: 0] += count
             }
         }

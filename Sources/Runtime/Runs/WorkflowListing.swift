@@ -250,9 +250,11 @@ package struct ListedRun: Hashable, Codable, Sendable {
     package var position: UInt64
 }
 
-/// How a list begins.
-package enum ListOrder: String, Sendable, CaseIterable {
+/// The order of a list of runs, by their start times.
+public enum ListOrder: String, Sendable, CaseIterable {
+    /// The run that started first comes first.
     case oldest
+    /// The run that started last comes first.
     case newest
 }
 

@@ -16,10 +16,7 @@ enum WorkflowRoutes {
 
     private static let namespace: [String: Schema] = ["namespace?": .text]
     static let page: [String: Schema] = ["limit?": .count(HTTPAPI.listLimitMax), "namespace?": .text]
-    private static let filter: [String: Schema] = [
-        "status?": .choice(WorkflowStatus.allCases.map(\.description)), "type?": .text, "attribute?": .list(.text),
-        "idPrefix?": .text, "startedFrom?": .moment, "startedBefore?": .moment, "namespace?": .text,
-    ]
+    private static let filter = HTTPRequest.filterParameters + namespace
 
     private static let lists: [Route] = [
         Route(

@@ -67,6 +67,7 @@ extension WorkflowEngine {
         _ filter: WorkflowFilter, order: ListOrder = .oldest, after position: UInt64, limit: Int
     ) async throws -> (runs: [ListedRun], next: UInt64?) {
         let limit = max(1, min(limit, WorkflowLimits.listLimitMax))
+        let filter = filter.resolved(at: environment.loop.wallNow.nanoseconds)
         return try await namingErrors { [environment] in
             let search = try await environment.readMachine { RunSearch(filter, in: $0.state) }.resolved()
             var runs: [ListedRun] = []
@@ -94,7 +95,7 @@ extension WorkflowEngine {
         let asOf = environment.loop.wallNow.nanoseconds
         let census = try await namingErrors { [environment] in
             try await environment.client.barrier()
-            return try await environment.withMachine { RunCensus($0.state, filter) }
+            return try await environment.withMachine { RunCensus($0.state, filter.resolved(at: asOf)) }
         }
         return WorkflowCount(byStatus: census.count, asOf: asOf)
     }
