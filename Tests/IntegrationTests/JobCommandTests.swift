@@ -106,6 +106,7 @@ struct JobCommandTests {
         #expect(list.contains("dead-1") && list.contains("dead-3") && !list.contains("paid"), "\(list)")
         try await desk.flotilla("job", "retry", "dead-1")
         _ = try await desk.wait(job: "dead-1", is: "delivered")
+        #expect(try await desk.flotilla("job", "retry", "--all", "--dry-run") == "This would retry 2 jobs.\n")
         #expect(try await desk.flotilla("job", "retry", "--all", "--destination", url) == "Retrying 2 jobs.\n")
         for number in 2...3 { _ = try await desk.wait(job: "dead-\(number)", is: "delivered") }
         try await desk.flotilla("job", "redeliver", "dead-1", "--url", "\(url)/204")

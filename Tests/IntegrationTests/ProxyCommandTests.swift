@@ -32,6 +32,11 @@ struct ProxyCommandTests {
             let listed = try await desk.json("workflow", "list", "--http", address, "--json")
             #expect(listed["workflows"]?.items.count == 6)
             #expect(try await desk.flotilla("node", "list", "--http", "http://\(address)/shards/a").contains("voter"))
+            let prune = ["workflow", "prune", "--all", "--yes", "--id-prefix", "run-", "--http"]
+            let refusal = try await desk.run(prune + [address])
+            #expect(refusal.code == .exited(1) && refusal.errors.contains("/shards/NAME"), "\(refusal)")
+            let counted = try await desk.run(prune + ["http://\(address)/shards/a", "--dry-run"])
+            #expect(counted.output == "This would delete 6 workflows.\n", "\(counted)")
             let moves = try await desk.flotilla("proxy", "moves", "--http", address)
             #expect(moves.contains("Every run is in its current shard"), "\(moves)")
 

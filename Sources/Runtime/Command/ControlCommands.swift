@@ -1,11 +1,12 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 import FlotillaRuns
 import FlotillaValues
 
 /// The commands that do something to a run, one for each action: `flotilla workflow cancel` and so on.
 enum ControlCommands {
-    static let all = WorkflowAction.allCases.map(command) + [fork]
+    static let all = WorkflowAction.allCases.map { command($0).withAll(BulkAction($0)) } + [fork]
 
     private static let fork = Subcommand(
         description: CommandDescription(

@@ -1,11 +1,13 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
+import FlotillaRuns
 import FlotillaValues
 
 /// The commands that tell a workflow something, or ask it: `flotilla workflow signal`, `update` and `query`, and
 /// `flotilla awakeable resolve`, `reject` and `heartbeat`.
 enum MessageCommands {
-    static let all = [signal, update, query, resolve, reject, heartbeat]
+    static let all = [signal.withAll(.signal), update, query, resolve, reject, heartbeat]
 
     private static let jsonText = "JSON|@FILE|-"
 

@@ -1,12 +1,12 @@
 package import FlotillaAPI
-package import FlotillaFeatures
+public import FlotillaFeatures
 public import FlotillaJobs
 public import FlotillaServices
 import FlotillaTasks
 import FlotillaWorkflows
 
 extension Feature {
-    package static let all = [schedules, queues, objects, jobs, tasks, graphs, services, dashboard]
+    package static let all = [schedules, queues, objects, jobs, tasks, graphs, services, bulk, dashboard]
     package static let settings = all.compactMap(\.settings)
 }
 
@@ -20,6 +20,9 @@ extension Node {
 
     /// The API for the services that the fleet runs on this node and on others. See `FleetService`.
     public var services: Services { Services(node: self) }
+
+    /// The API for cancelling, retrying, signalling or deleting many runs at once.
+    public var bulk: Bulk { Bulk(node: self) }
 
     func feature<Operations>(_ type: Operations.Type) async throws -> Operations {
         for case let feature as Operations in try await running().features { return feature }

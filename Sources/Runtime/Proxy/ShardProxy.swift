@@ -85,6 +85,12 @@ package final class ShardProxy: Sendable {
             return try await passOn(inner, to: shard)
         case (.unknown, _), (_, nil):
             do { _ = try table.route(request.method, segments) } catch { if error.status == 405 { throw error } }
+            if segments.starts(with: ["v1", "bulk"]) || segments.starts(with: ["v1", "bulk-operations"]) {
+                let names = shards.map(\.shard.name).joined(separator: ", ")
+                throw .notFound(
+                    "a bulk operation belongs to one shard: send it to /shards/NAME\(request.path) for each of \(names), "
+                        + "or use --http PROXY/shards/NAME")
+            }
             throw .notFound(
                 "this proxy has no route \(request.path): resources of a single fleet are at paths such as "
                     + "/shards/NAME/v1/nodes")

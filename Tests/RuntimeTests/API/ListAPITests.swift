@@ -54,6 +54,28 @@ struct ListAPITests {
         }
     }
 
+    @Test("a filter takes several statuses and relative times, and can leave out internal runs")
+    func severalStatuses() async throws {
+        let node = FakeNode()
+        let query = [("status", "failed,paused"), ("since", "1h"), ("until", "5m"), ("internal", "0")]
+        #expect(try await ask(node, "GET", ["v1", "workflows"], query).status == 200)
+        var filter = WorkflowFilter(statuses: [.failed, .paused])
+        (filter.since, filter.until, filter.excludesInternal) = (.seconds(3_600), .seconds(300), true)
+        #expect(node.calls.withLock { $0.lists.first?.filter } == filter)
+        for bad in [("status", "failed,"), ("status", ","), ("since", "yesterday"), ("internal", "no")] {
+            #expect(try await ask(node, "GET", ["v1", "workflows"], [bad]).status == 400, "\(bad)")
+        }
+    }
+
+    @Test("a bulk operation without a selection, or with an unknown action, is refused")
+    func bulkSelection() async throws {
+        for (action, query) in [("cancel", []), ("cancel", [("internal", "1")]), ("fork", [("type", "t")])] {
+            #expect(try await ask(FakeNode(), "POST", ["v1", "bulk", "workflows", action], query).status == 400)
+        }
+        let answer = try await ask(FakeNode(), "POST", ["v1", "bulk", "workflows", "cancel"], body: #"{"all":true}"#)
+        #expect(answer.status == 201)
+    }
+
     @Test("a list begins with the oldest run, or with the newest")
     func order() async throws {
         let node = FakeNode()

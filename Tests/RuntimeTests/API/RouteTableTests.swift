@@ -18,7 +18,7 @@ struct RouteTableTests {
     private func request(_ route: Route, id: String = "1", bearer: String? = nil, body: JSONValue? = nil) -> HTTPRequest
     {
         var request = HTTPRequest(route.method, "", bearer: bearer)
-        request.segments = route.parts.map { $0 == "{id}" ? id : $0.hasPrefix("{") ? "1" : $0 }
+        request.segments = route.parts.map { ["{id}": id, "{action}": "cancel"][$0] ?? ($0.hasPrefix("{") ? "1" : $0) }
         request.path = "/" + request.segments.joined(separator: "/")
         request.body = body?.canonicalBytes ?? []
         return request
@@ -161,7 +161,8 @@ struct RouteTableTests {
                 request.query = [(name, "")]
                 let response = await respond(request)
                 let isBulk =
-                    ["retryJobs", "removeEndedRuns"].contains(route.name) && !["after", "namespace"].contains(name)
+                    (["retryJobs", "removeEndedRuns"].contains(route.name) || route.path.hasPrefix("/v1/bulk/"))
+                    && !["after", "namespace"].contains(name)
                 if isBulk || schema == .list(.text) {
                     #expect(response.status == 400 && response.detail.contains(name), "\(route.name) \(name)")
                 } else {

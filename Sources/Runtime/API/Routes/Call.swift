@@ -61,7 +61,7 @@ extension Route {
             if case .list = schema { continue }
             guard value == request.query(name) else { throw .badRequest("\(name) appears twice in the query") }
             // Elsewhere an empty parameter counts as missing, because forms send those.
-            if value.isEmpty, method != "GET", case .all = shard, name != "after", name != "namespace" {
+            if value.isEmpty, refusesEmptyParameters, name != "after", name != "namespace" {
                 throw .badRequest("\(name) is empty: give it a value, or omit it to select everything")
             }
         }

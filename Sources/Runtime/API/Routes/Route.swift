@@ -21,6 +21,8 @@ package struct Route: Sendable {
         /// The handler parses the body, which `body` only documents.
         package static let parsesBody = Traits(rawValue: 2)
         package static let ignoresQuery = Traits(rawValue: 4)
+        /// The query selects what a bulk operation changes, so an empty parameter is an error.
+        package static let selects = Traits(rawValue: 16)
         /// A route of scheduled-db, which ignores unknown input and has its own error format.
         package static let former: Traits = [Traits(rawValue: 8), .parsesBody, .ignoresQuery]
 
@@ -81,6 +83,11 @@ package struct Route: Sendable {
     /// The values of `pathParameters` in a path that matches.
     package func arguments(in segments: [String]) -> [String] {
         zip(parts, segments).filter { $0.0.hasPrefix("{") }.map(\.1)
+    }
+
+    /// Whether an empty parameter, taken as missing, would widen a change.
+    var refusesEmptyParameters: Bool {
+        if case .all = shard, method != "GET" { true } else { traits.contains(.selects) }
     }
 
     /// Whether the audit log records a successful request.

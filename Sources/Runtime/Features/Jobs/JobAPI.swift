@@ -34,7 +34,11 @@ enum JobRoutes {
     /// How many dead jobs one request retries; whoever wants more retried asks again.
     private static let retryLimit = 1_000
 
-    static let all = jobs + actions
+    static let all =
+        jobs + actions
+        + BulkRoutes.routes(for: .jobs, query: filter.filter { $0.key != "after?" }) {
+            try BulkRequest($0, jobs: filter(of: $1))
+        }
 
     private static let jobs: [Route] = [
         Route(

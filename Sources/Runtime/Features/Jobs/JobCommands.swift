@@ -1,16 +1,34 @@
 package import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaRuns
 package import FlotillaValues
 
 /// `flotilla job`: HTTP requests that are sent at certain times until they are answered.
 package enum JobCommands {
     package static let all =
-        [create, list, describe, update, retry, redeliver, trigger, delete, destinations]
+        [create, list, describe, update, retryWithBulk, redeliver, trigger, withAll(delete, .prune), destinations]
         + [
-            ("cancel", "Cancels a job that has not been delivered."), ("pause", "Pauses a job until it is resumed."),
-            ("resume", "Resumes a paused job."),
-        ].map(change)
+            (BulkAction.cancel, "Cancels a job that has not been delivered."),
+            (.pause, "Pauses a job until it is resumed."), (.resume, "Resumes a paused job."),
+        ].map { withAll(change($0.rawValue, $1), $0) }
+
+    private static func withAll(_ command: Subcommand, _ action: BulkAction) -> Subcommand {
+        let status = CommandDescription.Option.value("status", "STATUS", "only jobs with this status")
+        return command.withAll(action, of: .jobs, filter: filter + [status]) {
+            try query($0) + [("status", $0.string("status"))]
+        }
+    }
+
+    /// Released scripts call `job retry --all` without `--yes`, also through a proxy. It must not ask them.
+    private static var retryWithBulk: Subcommand {
+        var command = withAll(retry, .retry)
+        command.run = { [bulk = command.run] options in
+            let isBulk = (BulkCommands.options.map(\.name) + ["status"]).contains(where: options.has)
+            try await (isBulk ? bulk : retry.run)(options)
+        }
+        return command
+    }
 
     private static let filter: [CommandDescription.Option] = [
         .value("destination", "URL", "only jobs for this scheme, host and port, such as https://shop.example"),

@@ -1,6 +1,7 @@
 package import FlotillaAPI
-import FlotillaFeatures
+public import FlotillaFeatures
 import FlotillaIO
+public import FlotillaRuns
 public import FlotillaValues
 import FlotillaWorkflows
 
@@ -114,11 +115,32 @@ public struct Jobs: Sendable {
         return (count, next)
     }
 
+    /// Starts a bulk operation on the one-time jobs and the occurrences that match a filter.
+    /// - Parameters:
+    ///   - action: `cancel`, `pause`, `resume`, `retry`, or `prune`, which deletes finished jobs.
+    ///   - rate: the maximum number of jobs per second.
+    /// - Returns: the operation, which you can follow with `Node.bulk`.
+    @discardableResult
+    public func startBulk(
+        _ action: BulkAction, _ filter: JobFilter, reason: String = "", rate: Int = BulkRequest.rateDefault
+    ) async throws -> BulkOperation {
+        var request = try BulkRequest(action, jobs: filter)
+        (request.reason, request.rate) = (reason, rate)
+        return try await Bulk(node: node).start(request)
+    }
+
     /// Deletes a job, and stops it first if it has not finished. Its ID can then be reused.
     public func delete(_ id: String) async throws { try await node.jobOperations.deleteJob(id) }
 
     /// Returns this node's view of each job destination, including its circuit breaker.
     public func destinations() async throws -> [JobDestination] {
         try await node.feature((any JobDestinationSource).self).jobDestinations
+    }
+}
+
+extension BulkRequest {
+    init(_ action: BulkAction, jobs filter: JobFilter) throws {
+        self.init(action, try filter.normalized().runs)
+        (subject, includesInternal) = (.jobs, true)
     }
 }

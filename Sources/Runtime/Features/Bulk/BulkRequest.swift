@@ -1,0 +1,124 @@
+import FlotillaIO
+public import FlotillaRuns
+import FlotillaValues
+public import FlotillaWorkflows
+
+/// An action, and the runs that a bulk operation applies it to.
+public struct BulkRequest: Sendable {
+    /// The default of `rate`.
+    public static let rateDefault = 200
+    package static let rateMax = 10_000
+    package static let idsMax = 1_000
+    /// The value travels with the request for each run.
+    private static let signalBytesMax = 64 << 10
+
+    package enum Subject: String, Codable, Sendable {
+        case workflows, jobs
+
+        package var actions: [BulkAction] {
+            self == .jobs ? [.cancel, .pause, .resume, .retry, .prune] : BulkAction.allCases
+        }
+    }
+
+    /// What to do to each run.
+    public var action: BulkAction
+    /// Selects the runs. Only those whose status allows the action count.
+    public var filter: WorkflowFilter
+    /// Up to 1,000 workflow IDs, which narrow the filter further. Nil selects by the filter alone.
+    public var ids: [String]?
+    /// Whether the runs that implement jobs, schedules and other bulk operations can be selected.
+    public var includesInternal = false
+    /// A note that is stored with each run that is cancelled, terminated or paused.
+    public var reason = ""
+    /// The maximum number of runs per second, from 1 to 10,000.
+    public var rate = rateDefault
+    /// Leaves out runs that started at this moment or later, in nanoseconds since 1970. Relative times count from it.
+    ///
+    /// Set it to `WorkflowCount.asOf` of a count that somebody has confirmed. Nil is the start of the operation.
+    public var asOf: Int64?
+    package var signal: BulkOrder.Signal?
+    package var subject = Subject.workflows
+
+    /// Creates a request for any action other than a signal.
+    public init(_ action: BulkAction, _ filter: WorkflowFilter) { (self.action, self.filter) = (action, filter) }
+
+    /// Creates a request that sends a signal to each open run.
+    /// - Throws: `WorkflowError` with `unencodable`.
+    public init<Value>(signal: WorkflowSignal<Value>, _ value: Value, _ filter: WorkflowFilter) throws {
+        self.init(.signal, filter)
+        self.signal = BulkOrder.Signal(name: signal.name, value: try encodeValue(value, "signal '\(signal.name)'"))
+    }
+
+    /// - Throws: `WorkflowError` with `invalidInput`.
+    func order(at now: Int64) throws -> BulkOrder {
+        if let problem = selectionProblem { throw WorkflowError(.invalidInput, problem) }
+        let statuses = action.statuses.filter { self.filter.includes($0) }
+        guard !statuses.isEmpty else {
+            let known = action.statuses.map(\.description).joined(separator: ", ")
+            throw WorkflowError(
+                .invalidInput,
+                "'\(action)' does not apply to that status" + (subject == .jobs ? "" : "; it applies to: \(known)"))
+        }
+        var filter = filter.resolved(at: asOf ?? now)
+        (filter.status, filter.statuses, filter.createdBefore) = (nil, statuses, asOf)
+        if !includesInternal { filter.excludesInternal = true }
+        // Lists know cancelled jobs as terminated runs.
+        let change = subject == .jobs && action == .cancel ? .terminate : action
+        return BulkOrder(action: change, filter: filter, reason: reason, signal: signal)
+    }
+
+    /// The workflow IDs of the selection, each once.
+    var workflowIDs: [String]? {
+        var seen: Set<[UInt8]> = []
+        return ids?.filter { seen.insert(Array($0.utf8)).inserted }
+            .map { subject == .jobs ? InternalID.jobPrefix + $0 : $0 }
+    }
+
+    private var selectionProblem: String? {
+        guard subject.actions.contains(action) else { return "'\(action)' does not apply to \(subject)" }
+        // An empty value is usually an unset variable.
+        if filter.type == "" { return "the type is empty" }
+        if filter.idPrefix == "" { return "the ID prefix is empty" }
+        if let name = filter.attributes.filter(\.value.isEmpty).keys.min() { return "the attribute \(name) is empty" }
+        if let ids, !(1...Self.idsMax).contains(ids.count) || ids.contains("") {
+            return "ids must have 1 to \(Self.idsMax) IDs, and no empty one"
+        }
+        return nil
+    }
+
+    /// What is wrong with the members that a count does not need.
+    var startProblem: String? {
+        guard (1...Self.rateMax).contains(rate) else { return "the rate must be from 1 to \(Self.rateMax) per second" }
+        guard reason.utf8.count <= WorkflowLimits.reasonBytesMax else {
+            return "a reason must not exceed \(WorkflowLimits.reasonBytesMax) bytes"
+        }
+        guard let signal else { return action == .signal ? "the signal's name is missing" : nil }
+        guard action == .signal else { return "'\(action)' sends no signal" }
+        guard (1...WorkflowLimits.nameBytesMax).contains(signal.name.utf8.count), !signal.name.hasPrefix("$") else {
+            return "a signal's name must have 1 to \(WorkflowLimits.nameBytesMax) bytes, and not begin with '$'"
+        }
+        return signal.value.count > Self.signalBytesMax
+            ? "the value of a bulk signal must not exceed \(Self.signalBytesMax) bytes" : nil
+    }
+
+    /// The selection, for people.
+    var selectionText: String {
+        var parts = ids.map { ["\($0.count) selected"] } ?? []
+        if subject == .workflows || filter.status != nil {
+            let statuses = action.statuses.filter { filter.includes($0) }
+            if statuses != action.statuses {
+                parts.append("status=" + statuses.map(\.description).joined(separator: ","))
+            }
+        }
+        let members = [
+            ("type", subject == .jobs ? nil : filter.type), ("idPrefix", filter.idPrefix),
+            ("since", filter.since.map(DurationText.text)), ("until", filter.until.map(DurationText.text)),
+            ("startedFrom", filter.startedFrom.map { WallTime(nanoseconds: $0).rfc3339 }),
+            ("startedBefore", filter.startedBefore.map { WallTime(nanoseconds: $0).rfc3339 }),
+            ("internal", subject == .workflows && includesInternal ? "1" : nil),
+        ]
+        parts += members.compactMap { name, value in value.map { "\(name)=\($0)" } }
+        parts += filter.attributes.map { "\($0)=\($1)" }.sorted()
+        return parts.isEmpty ? "all" : parts.joined(separator: " ")
+    }
+}

@@ -1,0 +1,240 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+/// A bulk operation is a workflow that every node has. It lists a batch of runs, changes them, and waits for its rate.
+///
+/// A list can miss a run that moves between clusters. So the operation ends only after a pass over all matches during
+/// which no run has moved and every cluster has responded. A further pass changes no run twice (`BulkOrder.verdict`).
+enum BulkWorkflow {
+    static let typeName = "$bulk"
+    static let failuresKey = "failures"
+    private static let batchesPerExecution = 20
+
+    static let workflow = Workflow<BulkState, BulkState.Counts>(typeName, version: 1) { state, context in
+        var runner = BulkRunner(state: state, context: context)
+        try await runner.begin()
+        for _ in 0..<batchesPerExecution {
+            guard try await runner.runBatch() else { return runner.state.counts }
+        }
+        try await context.continueAsNew(runner.state)
+    }
+}
+
+/// The input of each execution of a bulk operation.
+struct BulkState: Codable, Sendable {
+    struct Counts: Codable, Sendable {
+        var done = 0
+        var skipped = 0
+        var failed = 0
+        var failures: [BulkOperation.Failure] = []
+    }
+
+    var order: BulkOrder
+    /// What is left of a selection; nil if the filter alone selects.
+    var ids: [String]?
+    var rate: Int
+    var principal: String
+    var counts = Counts()
+    var pass = 1
+    /// Nil at the start of a pass.
+    var cursor: String?
+    /// `WorkflowRouter.departures` at the start of the pass.
+    var departures: String?
+}
+
+private struct BulkRunner {
+    private struct Target: Codable, Sendable {
+        var id: String
+        var runID: RunID?
+    }
+
+    private struct Batch: Codable, Sendable {
+        var targets: [Target]
+        var next: String?
+        var isPartial = false
+        var listedAt: Int64
+        /// The fencing token of the owner that listed it.
+        var token: UInt64
+    }
+
+    private enum Outcome: Sendable {
+        case reply(ActOnRun.Reply)
+        case refused(BulkOperation.Failure)
+    }
+
+    private static let batchMax = 200
+    /// So many runs are changed at the same time.
+    private static let breadth = 50
+    private static let failuresMax = 20
+    /// An outage delays an operation, and never fails it.
+    private static let policy: RetryPolicy = {
+        var policy = RetryPolicy(attempts: nil)
+        policy.delayMax = .seconds(10)
+        return policy
+    }()
+
+    var state: BulkState
+    let context: WorkflowContext
+
+    private var router: WorkflowRouter {
+        get throws {
+            guard let bulk = context.execution.environment.context.tools.get(RunningBulk.self) else {
+                throw WorkflowError(.unavailable, "this node cannot reach other workflows yet")
+            }
+            return bulk.router
+        }
+    }
+
+    mutating func begin() async throws {
+        guard context.executionNumber == 1 else {
+            if !state.counts.failures.isEmpty {
+                try await context.checkpoint(BulkWorkflow.failuresKey, state.counts.failures)
+            }
+            return
+        }
+        // By the group's clock, which also stamps the runs. Recorded starts never go back in it.
+        let began = context.execution.recorded.startedAt
+        state.order.filter.createdBefore = min(began, state.order.filter.createdBefore ?? .max)
+        state.order.sender = RunMessages.Sender.singlePrefix + context.runID.description
+        try await context.setAttributes(["bulk.began": "\(began)"])
+        guard state.ids == nil else { return }
+        state.departures = try await context.step("begin", retry: Self.policy) { [self] _ in
+            try? await router.departures()
+        }
+    }
+
+    /// - Returns: whether there is more to do.
+    mutating func runBatch() async throws -> Bool {
+        let batch = try await context.step("list", retry: Self.policy) { [self] in try await list($0) }
+        if !batch.targets.isEmpty {
+            let known = state.counts.failures
+            state.counts = try await context.step("act", retry: Self.policy) { [self] in try await act(on: batch, $0) }
+            try await context.setAttributes([
+                "bulk.done": "\(state.counts.done)", "bulk.skipped": "\(state.counts.skipped)",
+                "bulk.failed": "\(state.counts.failed)",
+            ])
+            if state.counts.failures != known {
+                try await context.checkpoint(BulkWorkflow.failuresKey, state.counts.failures)
+            }
+        }
+        if state.ids != nil {
+            state.ids?.removeFirst(batch.targets.count)
+            if state.ids == [] { return false }
+        } else {
+            state.cursor = batch.next
+            if batch.next == nil, try await endPass(isPartial: batch.isPartial) { return false }
+        }
+        let pause = Int64(batch.targets.count) * 1_000_000_000 / Int64(state.rate)
+        try await context.sleep(until: WallTime(nanoseconds: batch.listedAt + pause), name: "rate")
+        return true
+    }
+
+    /// Waits until no run is moving and all clusters respond.
+    /// - Returns: whether the pass has seen every match.
+    private mutating func endPass(isPartial: Bool) async throws -> Bool {
+        let departures = try await context.step("settle", retry: Self.policy) { [self] _ in
+            try await router.departures()
+        }
+        if departures == state.departures, !isPartial { return true }
+        state.departures = departures
+        state.pass += 1
+        // Runs that refused still match, so the next pass counts them again.
+        (state.counts.failed, state.counts.failures) = (0, [])
+        try await context.setAttributes(["bulk.failed": "0"])
+        try await context.checkpoint(BulkWorkflow.failuresKey, state.counts.failures)
+        try await context.sleep(for: .seconds(1), name: "pass")
+        return false
+    }
+
+    private func list(_ step: StepContext) async throws -> Batch {
+        let router = try router
+        let size = min(Self.batchMax, state.rate)
+        var batch = Batch(targets: [], listedAt: router.core.loop.wallNow.nanoseconds, token: step.fencingToken)
+        if let ids = state.ids {
+            batch.targets = ids.prefix(size).map { Target(id: $0) }
+        } else {
+            let page = try await router.list(state.order.filter, after: state.cursor, limit: size)
+            batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
+                Target(id: $0.workflowID, runID: $0.runID)
+            }
+            (batch.next, batch.isPartial) = (page.next, page.isPartial)
+        }
+        return batch
+    }
+
+    private func isOwn(_ id: String) -> Bool { ExecutionID.run(of: id) ?? id == context.workflowID }
+
+    private func act(on batch: Batch, _ step: StepContext) async throws -> BulkState.Counts {
+        // After a failure or a failover, what is found done is most likely this batch's own work.
+        let isRepetition = step.attempt > 1 || step.fencingToken != batch.token
+        var counts = state.counts
+        for start in stride(from: 0, to: batch.targets.count, by: Self.breadth) {
+            let targets = batch.targets[start...].prefix(Self.breadth)
+            for (target, outcome) in zip(targets, try await outcomes(of: targets)) {
+                switch outcome {
+                case .reply(.changed): counts.done += 1
+                // A selection was not listed, so its runs may never have needed the action.
+                case .reply(.alreadyDone) where isRepetition && target.runID != nil && state.pass == 1: counts.done += 1
+                case .reply: if state.pass == 1 { counts.skipped += 1 }
+                case .refused(let failure):
+                    counts.failed += 1
+                    if counts.failures.count < Self.failuresMax { counts.failures.append(failure) }
+                }
+            }
+        }
+        return counts
+    }
+
+    private func outcomes(of targets: ArraySlice<Target>) async throws -> [Outcome] {
+        let router = try router
+        return try await CommandPrincipal.$current.withValue(state.principal) {
+            try await withThrowingTaskGroup(of: (Int, Outcome).self) { group in
+                for (index, target) in targets.enumerated() {
+                    group.addTask { (index, try await outcome(of: target, router)) }
+                }
+                var outcomes: [(Int, Outcome)] = []
+                for try await outcome in group { outcomes.append(outcome) }
+                return outcomes.sorted { $0.0 < $1.0 }.map(\.1)
+            }
+        }
+    }
+
+    private func outcome(of target: Target, _ router: WorkflowRouter) async throws -> Outcome {
+        guard !isOwn(target.id) else { return .reply(.notSelected) }
+        do {
+            let request = ActOnRun(id: target.id, runID: target.runID, order: state.order)
+            return .reply(try await router.perform(request, on: target.id))
+        } catch let error as WorkflowError {
+            switch error.code {
+            case .notFound: return .reply(state.order.action == .prune ? .alreadyDone : .notSelected)
+            // It has ended since it was checked.
+            case .wrongState where ![.retry, .prune].contains(state.order.action): return .reply(.notSelected)
+            case .unavailable, .timedOut, .stopped, .overloaded, .diskFull: throw error
+            default: return .refused(BulkOperation.Failure(id: target.id, message: error.message))
+            }
+        }
+    }
+}
+
+extension WorkflowRouter {
+    /// A text that changes whenever a run moves between clusters.
+    /// - Throws: `WorkflowError` with `unavailable` while a run is moving, or a cluster does not respond.
+    fileprivate func departures() async throws -> String {
+        let replies = await inPortions(try await workflowGroups()) {
+            try? await self.perform(CountDepartures(), in: $0)
+        }
+        try Task.checkCancellation()
+        return try replies.map { group, reply in
+            guard let reply else { throw WorkflowError.incomplete(without: [directory.name(of: group)]) }
+            guard !reply.isMoving else {
+                throw WorkflowError(.unavailable, "runs are moving out of cluster \(directory.name(of: group))")
+            }
+            return "\(group.rawValue).\(reply.count)"
+        }.joined(separator: "-")
+    }
+}

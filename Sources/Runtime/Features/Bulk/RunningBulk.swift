@@ -1,0 +1,128 @@
+import FlotillaAPI
+import FlotillaActors
+import FlotillaIO
+import FlotillaRouting
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+extension Feature {
+    /// Actions on all runs that match a filter.
+    package static let bulk = Feature(
+        workflows: [BulkWorkflow.workflow], routes: BulkRoutes.all, commands: BulkCommands.all,
+        start: { context in
+            let bulk = RunningBulk(router: context.router)
+            context.router.engines.tools.add(bulk)
+            return bulk
+        })
+}
+
+/// Starts and inspects bulk operations. Their workflow finds the router here.
+struct RunningBulk: RunningFeature, BulkCalls {
+    let router: WorkflowRouter
+
+    var answers: [NodeAnswer] { [] }
+
+    private func order(for request: BulkRequest) async throws -> BulkOrder {
+        let order = try request.order(at: router.core.loop.wallNow.nanoseconds)
+        // The level is known once the node has heard of the fleet.
+        _ = try await router.workflowGroups()
+        guard router.core.featureLevel.agreed >= FeatureLevel.operations else {
+            throw WorkflowError(.unavailable, "bulk operations work once all nodes are upgraded")
+        }
+        return order
+    }
+
+    func count(_ request: BulkRequest) async throws -> WorkflowCount {
+        try await router.count(order(for: request).filter)
+    }
+
+    func start(_ request: BulkRequest, id: String?) async throws -> (operation: BulkOperation, isNew: Bool) {
+        if let problem = request.startProblem { throw WorkflowError(.invalidInput, problem) }
+        let id = id ?? router.newRunID().description
+        guard (1...200).contains(id.utf8.count), id.first != ".",
+            id.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) })
+        else {
+            throw WorkflowError(
+                .invalidName,
+                "an operation's ID must have 1 to 200 letters, digits, '-', '_' and '.', and not begin with '.'")
+        }
+        let (order, ids) = (try await order(for: request), request.workflowIDs)
+        let total = if let ids { ids.count } else { try await router.count(order.filter).total }
+        let principal = CommandPrincipal.current
+        var attributes = [
+            "bulk.action": request.action.rawValue, "bulk.subject": request.subject.rawValue,
+            "bulk.selection": Self.shortened(request.selectionText), "bulk.total": "\(total)",
+            "bulk.request": request.fingerprint,
+        ]
+        if !principal.isEmpty { attributes["bulk.principal"] = Self.shortened(principal) }
+        let state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
+        var isNew = false
+        do {
+            isNew = try await !router.start(
+                BulkWorkflow.workflow, id: InternalID.bulkPrefix + id, input: state, attributes: attributes
+            ).started.existed
+        } catch let error as WorkflowError where error.code == .conflict && !error.hasAlreadyRun {
+            // The input has resolved times and progress, so it differs for the same request.
+        }
+        let run = try await naming(id) { try await router.perform(DescribeRun(id: $0), on: $0) }
+        guard run.info.attributes["bulk.request"] == attributes["bulk.request"] else {
+            throw WorkflowError(.conflict, "bulk operation '\(id)' already exists and does something else")
+        }
+        return (BulkOperation(run), isNew)
+    }
+
+    func operation(_ id: String, wait: Duration?) async throws -> BulkOperation {
+        try await naming(id) { id in
+            if wait != .zero { _ = try await router.outcome(of: id, timeout: wait) }
+            return BulkOperation(try await router.perform(DescribeRun(id: id), on: id))
+        }
+    }
+
+    func operations(after: String?, limit: Int) async throws -> BulkPage {
+        _ = try await router.workflowGroups()
+        guard router.core.featureLevel.agreed >= FeatureLevel.operations else {
+            return BulkPage(operations: [], unavailable: [])
+        }
+        let filter = WorkflowFilter(
+            statuses: WorkflowStatus.allCases.filter { $0 != .continued }, type: BulkWorkflow.typeName)
+        let page = try await router.list(filter, order: .newest, after: after, limit: limit)
+        return BulkPage(operations: page.runs.map(BulkOperation.init), next: page.next, unavailable: page.unavailable)
+    }
+
+    func control(_ id: String, _ action: WorkflowAction) async throws -> BulkOperation {
+        try await naming(id) { id in
+            let info = try await router.perform(ControlRun(id: id, action: action, reason: ""), on: id)
+            // A paused run would hear of its cancellation only when somebody resumes it.
+            guard action == .cancel, info.status == .paused else { return BulkOperation(info) }
+            return BulkOperation(try await router.perform(ControlRun(id: id, action: .terminate, reason: ""), on: id))
+        }
+    }
+
+    private func naming<Result>(_ id: String, _ body: (String) async throws -> Result) async throws -> Result {
+        do {
+            return try await body(InternalID.bulkPrefix + id)
+        } catch let error as WorkflowError where error.code == .notFound {
+            throw WorkflowError(.notFound, "there is no bulk operation '\(id)'; GET /v1/bulk-operations lists them")
+        }
+    }
+
+    private static func shortened(_ text: String) -> String {
+        guard text.utf8.count > WorkflowLimits.attributeValueBytesMax else { return text }
+        // A cut scalar is replaced by three bytes.
+        return String(decoding: text.utf8.prefix(WorkflowLimits.attributeValueBytesMax - 6), as: UTF8.self) + "..."
+    }
+}
+
+extension BulkRequest {
+    /// Tells a repeated start from a different request with the same ID.
+    fileprivate var fingerprint: String {
+        var hash = StableHash()
+        let value = String(decoding: signal?.value ?? [], as: UTF8.self)
+        for part in [action.rawValue, subject.rawValue, selectionText, signal?.name ?? "", value] + (ids ?? []) {
+            hash.add(part)
+            hash.add(UInt8(0))
+        }
+        return String(hash.value, radix: 16)
+    }
+}

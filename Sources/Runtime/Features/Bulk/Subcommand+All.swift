@@ -1,0 +1,112 @@
+package import FlotillaAPI
+package import FlotillaIO
+package import FlotillaRuns
+import FlotillaValues
+
+extension Subcommand {
+    /// Lets a command about one workflow take `--all` and a filter instead of the ID.
+    package func withAll(_ action: BulkAction) -> Subcommand {
+        let flag = CommandDescription.Option.flag("internal", "also the runs of jobs, schedules and bulk operations")
+        return withAll(action, of: .workflows, filter: FilterOptions.all + [flag]) {
+            try FilterOptions.query($0) + [("internal", $0.has("internal") ? "1" : nil)]
+        }
+    }
+
+    /// - Parameter query: turns the options of `filter` into the request's parameters.
+    package func withAll(
+        _ action: BulkAction, of subject: BulkRequest.Subject, filter: [CommandDescription.Option],
+        query: @escaping @Sendable (ParsedOptions) throws -> [(String, String?)]
+    ) -> Subcommand {
+        let noun = subject == .jobs && action == .prune ? "finished jobs" : subject.rawValue
+        let all = CommandDescription.Option.flag("all", "instead of an ID: all \(noun) that match the filter")
+        let own = description.options.map(\.name)
+        let added = ([all] + filter + BulkCommands.options + [SharedOptions.json]).filter { !own.contains($0.name) }
+        let shared = ["all", "reason", "value", "json", APIClient.option.name] + filter.map(\.name)
+        let arguments = description.arguments
+        var command = self
+        command.description.arguments[0] = "[ID]"
+        command.description.options += added.under("Bulk operation")
+        command.run = { [run] options in
+            guard options.has("all") else {
+                if let option = added.first(where: { options.has($0.name) }) {
+                    throw options.fail("--\(option.name) requires --all")
+                }
+                if let missing = arguments.dropFirst(options.arguments.count).first, !missing.hasPrefix("[") {
+                    throw options.fail("\(missing) is missing")
+                }
+                return try await run(options)
+            }
+            guard options.arguments.count < arguments.count else { throw options.fail("specify either an ID or --all") }
+            if let name = own.first(where: { options.has($0) && !shared.contains($0) }) {
+                throw options.fail("--\(name) and --all are mutually exclusive")
+            }
+            // An empty value is usually an unset variable, and must not select everything.
+            for option in filter where option.placeholder != nil {
+                let parts = options.string(option.name)?.split(separator: ",", omittingEmptySubsequences: false) ?? []
+                let isList = ["attributes", "status"].contains(option.name)
+                if parts == [""] || (isList && parts.contains("")) {
+                    throw options.fail("--\(option.name) has an empty value")
+                }
+            }
+            try BulkStart(action: action, subject: subject, query: query(options), options: options).run()
+        }
+        return command
+    }
+}
+
+/// Counts, asks, starts an operation and follows it.
+private struct BulkStart {
+    let action: BulkAction
+    let subject: BulkRequest.Subject
+    let query: [(String, String?)]
+    let options: ParsedOptions
+
+    func run() throws {
+        let (client, path) = (APIClient(options), "/v1/bulk/\(subject)/\(action)")
+        var body: [String: JSONValue] = ["all": true]
+        body["reason"] = options.string("reason").map(JSONValue.string)
+        body["rate"] = try options.number("rate", in: 1...Int64(BulkRequest.rateMax)).map(JSONValue.integer)
+        body["signal"] = options.arguments.first.map(JSONValue.string)
+        let value = action == .signal ? ["value": try SharedOptions.input(options, "value")] : [:]
+
+        let count = try client.get(path, query: query)
+        let number = count["count"]?.cell ?? "0"
+        let verb = action == .prune ? "delete" : action.rawValue
+        let what = "\(verb) \(number) \(number == "1" ? String(subject.rawValue.dropLast()) : subject.rawValue)"
+        let unavailable = count.unavailableParts
+        if options.has("dry-run") || number == "0" {
+            if options.has("json") {
+                Terminal.writeJSON(count)
+            } else {
+                Terminal.writeLine(options.has("dry-run") ? "This would \(what)." : "No \(subject) to \(verb).")
+            }
+            return try CommandError.requireComplete(unavailable)
+        }
+        // Nobody can confirm a count that lacks a cluster.
+        try CommandError.requireComplete(unavailable)
+        if !options.has("yes") { try confirm(what) }
+
+        // What has started since the count was not confirmed.
+        body["asOf"] = count["asOf"]
+        let operation = try APIClient.parse(
+            try client.send("POST", path, query: query, body: .object(body, value)).body)
+        let id = operation["id"]?.cell ?? ""
+        if !options.has("json") {
+            Terminal.writeLine("Started operation \(id) to \(what).")
+        } else if options.has("detach") {
+            Terminal.writeJSON(operation)
+        }
+        if !options.has("detach") { try BulkCommands.follow(id, options) }
+    }
+
+    private func confirm(_ what: String) throws {
+        Terminal.write("This will \(what). Continue? [y/N] ", to: .error)
+        guard let answer = readLine() else {
+            Terminal.writeLine("", to: .error)
+            throw CommandError("nothing was changed: there was no answer; use --yes in scripts")
+        }
+        guard ["y", "yes"].contains(answer.lowercased().filter { !$0.isWhitespace }) else {
+            throw CommandError("nothing was changed")
+        }
+    }
+}

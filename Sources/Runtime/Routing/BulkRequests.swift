@@ -1,0 +1,78 @@
+import FlotillaActors
+import FlotillaRaft
+package import FlotillaRuns
+package import FlotillaValues
+package import FlotillaWorkflows
+
+// What a bulk operation asks of the clusters. Sent only from `FeatureLevel.operations` on.
+
+/// Applies a bulk operation's action to one run, if the run is still selected.
+package struct ActOnRun: RunRequest {
+    package static let name = "bulk-act"
+    /// The operation repeats it by itself, and then knows that `alreadyDone` may be its own work.
+    package static let isRepeatable = false
+    package var id: String
+    /// Nil for whichever run has the ID.
+    package var runID: RunID?
+    package var order: BulkOrder
+
+    package enum Reply: String, Codable, Sendable {
+        case changed, alreadyDone, notSelected
+    }
+
+    package init(id: String, runID: RunID?, order: BulkOrder) { (self.id, self.runID, self.order) = (id, runID, order) }
+
+    package var subject: String? { id }
+    package func perform(on engine: WorkflowEngine) async throws -> Reply {
+        switch try await verdict(engine) {
+        case .alreadyDone: return .alreadyDone
+        case .notSelected: return .notSelected
+        case .due: break
+        }
+        switch order.action {
+        case .cancel: try await engine.control(id, .cancel, reason: order.reason)
+        case .terminate: try await engine.control(id, .terminate, reason: order.reason)
+        case .pause: try await engine.control(id, .pause, reason: order.reason)
+        case .resume: try await engine.control(id, .resume, reason: order.reason)
+        case .retry: try await engine.control(id, .retry, reason: order.reason)
+        case .prune: try await engine.prune(id)
+        case .signal:
+            guard let signal = order.signal else { throw WorkflowError(.invalidInput, "the signal is missing") }
+            try await engine.signal(id, name: signal.name, value: signal.value, from: (order.sender, 1))
+        }
+        return .changed
+    }
+
+    /// Apart from `perform`, because a copy of the run that outlived it would make the change copy the run's contents.
+    private func verdict(_ engine: WorkflowEngine) async throws -> BulkOrder.Verdict {
+        let key = RunKey(defaultNamespace, id)
+        let run = try await engine.recordedRun(key)
+        return runID ?? run.runID == run.runID ? order.verdict(on: run, key) : .notSelected
+    }
+}
+
+/// Asks how many runs have ever left a group.
+package struct CountDepartures: RunRequest {
+    package static let name = "departures"
+
+    package struct Reply: Codable, Hashable, Sendable {
+        package var count: UInt64
+        /// Whether a run is on its way now, and therefore in no list.
+        package var isMoving: Bool
+    }
+
+    package init() {}
+
+    package var subject: String? { nil }
+    package var patience: Duration { .seconds(3) }
+    package func perform(on engine: WorkflowEngine) async throws -> Reply {
+        try await engine.namingErrors {
+            try await engine.environment.readMachine { machine in
+                let transfers = machine.state.transfers
+                return Reply(
+                    count: transfers.outgoingCounts.values.reduce(transfers.outgoingBase, &+),
+                    isMoving: !transfers.frozen.isEmpty)
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+package import FlotillaValues
+
+/// What a bulk operation does to each run.
+public enum BulkAction: String, Codable, Sendable, CaseIterable {
+    /// Requests the cancellation of open runs.
+    case cancel
+    /// Terminates open runs.
+    case terminate
+    /// Pauses running and parked runs.
+    case pause
+    /// Resumes paused runs.
+    case resume
+    /// Retries the runs that had failed when the operation began.
+    case retry
+    /// Sends one signal to each open run.
+    case signal
+    /// Deletes finished runs.
+    case prune
+
+    package init(_ action: WorkflowAction) {
+        switch action {
+        case .cancel: self = .cancel
+        case .terminate: self = .terminate
+        case .pause: self = .pause
+        case .resume: self = .resume
+        case .retry: self = .retry
+        }
+    }
+
+    /// The statuses of the runs that it applies to.
+    package var statuses: [WorkflowStatus] {
+        switch self {
+        case .cancel, .terminate, .signal: [.running, .parked, .paused]
+        case .pause: [.running, .parked]
+        case .resume: [.paused]
+        case .retry: [.failed]
+        case .prune: WorkflowStatus.allCases.filter(\.isFinished)
+        }
+    }
+}
+
+/// What a bulk operation does, and to which runs. It is checked again for each run, just before the change.
+package struct BulkOrder: Codable, Sendable {
+    package struct Signal: Codable, Hashable, Sendable {
+        package var name: String
+        @Base64 package var value: [UInt8]
+
+        package init(name: String, value: [UInt8]) { (self.name, self.value) = (name, value) }
+    }
+
+    package enum Verdict: Sendable {
+        case due
+        /// The run is as the action would leave it.
+        case alreadyDone
+        case notSelected
+    }
+
+    package var action: BulkAction
+    /// Its `createdBefore` is when the operation began.
+    package var filter: WorkflowFilter
+    package var reason: String
+    package var signal: Signal?
+    /// The same for the whole operation, so that a run drops a repeated signal.
+    package var sender = ""
+
+    package init(action: BulkAction, filter: WorkflowFilter, reason: String, signal: Signal?) {
+        (self.action, self.filter, self.reason, self.signal) = (action, filter, reason, signal)
+    }
+
+    package func verdict(on run: Run, _ key: RunKey) -> Verdict {
+        let isDone =
+            switch action {
+            case .cancel: run.cancellation != nil
+            case .terminate: run.status == .terminated
+            case .pause: run.status == .paused
+            case .resume: run.status != .paused
+            // A run that has failed again is not retried a second time.
+            case .retry: run.status != .failed || run.finishedAt ?? 0 >= filter.createdBefore ?? .max
+            case .signal: run.messages?.senders[Mailbox(.signal, signal?.name ?? "").sender(sender)] != nil
+            case .prune: false
+            }
+        if isDone { return .alreadyDone }
+        return filter.includes(run, key, status: run.status) ? .due : .notSelected
+    }
+}
