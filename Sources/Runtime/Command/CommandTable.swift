@@ -12,7 +12,7 @@ struct CommandTable {
     /// The first words of the commands under each heading, in the order of the help.
     private static let headings: [(heading: String, nouns: [String])] = [
         ("Getting started", ["dev", "status", "completion"]),
-        ("Workflows", ["workflow", "awakeable", "queue", "schedule", "object"]),
+        ("Workflows", ["workflow", "bulk", "awakeable", "queue", "schedule", "object"]),
         ("Jobs, tasks and services", ["job", "worker", "graph", "service"]),
         ("Nodes and clusters", ["node", "cluster", "policy", "fleet", "proxy"]),
         ("Security", ["certs", "token"]),

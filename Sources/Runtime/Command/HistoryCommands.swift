@@ -1,12 +1,13 @@
 import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
 /// The commands about what has happened: `flotilla workflow history` and `prune`.
 enum HistoryCommands {
-    static let all = [history, follow, prune]
+    static let all = [history, follow, prune.withAll(.prune)]
 
     // MARK: Streams
 
@@ -116,7 +117,9 @@ enum HistoryCommands {
     ) { options in
         let client = APIClient(options)
         guard options.has("finished") else {
-            guard let id = options.arguments.first else { throw options.fail("specify an ID or --finished") }
+            guard let id = options.arguments.first else {
+                throw options.fail("specify an ID or --finished, or --all with a filter")
+            }
             guard !options.has("older-than"), !options.has("keep") else {
                 throw options.fail("--older-than and --keep require --finished")
             }

@@ -26,6 +26,8 @@ package struct KnownRequests: Sendable {
         known.add(ListRuns.self)
         known.add(ListNewestRuns.self)
         known.add(CountRuns.self)
+        known.add(ActOnRun.self)
+        known.add(CountDepartures.self)
         known.add(ReportChildEnd.self)
         known.add(CloseChild.self)
         known.add(ForkRunRequest.self)
