@@ -20,6 +20,9 @@ static const struct cdashboard_file files[] = {
     {"api.js", (const char[]){
 #embed "web/api.js" suffix(, 0)
     }},
+    {"bulk.js", (const char[]){
+#embed "web/bulk.js" suffix(, 0)
+    }},
     {"dialogs.js", (const char[]){
 #embed "web/dialogs.js" suffix(, 0)
     }},

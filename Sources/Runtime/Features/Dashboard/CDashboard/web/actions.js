@@ -3,7 +3,7 @@
 import { ask, get, may, object, path, query } from "./api.js";
 import { offer } from "./dialogs.js";
 import { h } from "./dom.js";
-import { runLink, text } from "./parts.js";
+import { capital, runLink, text } from "./parts.js";
 
 const [isOpen, isOwned] = [(run) => !run.finishedAt, (run) => ["running", "parked"].includes(run.status)];
 
@@ -17,7 +17,6 @@ const controls = {
 };
 
 const button = (verb, onclick) => h("button", { type: "button", onclick, "data-key": verb }, capital(verb));
-const capital = (text) => text[0].toUpperCase() + text.slice(1);
 
 /// Buttons for what this run's status and the role of whoever looks allow.
 export function actions(run) {

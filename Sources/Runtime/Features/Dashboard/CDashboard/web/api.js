@@ -51,6 +51,13 @@ export async function ask(method, address, { body, signal } = {}) {
 
 export const get = (address, signal) => ask("GET", address, { signal });
 
+/// Lists or counts runs. Until all nodes are upgraded they cannot leave out internal runs, so those are shown too.
+export const getRuns = (address, filter, signal) =>
+  get(address + query({ internal: 0, ...filter }), signal).catch((error) => {
+    if (error.status !== 503 || !/nodes are upgraded/.test(error.message)) throw error;
+    return get(address + query({ ...filter, internal: null }), signal);
+  });
+
 export const delay = (milliseconds) => new Promise((resume) => setTimeout(resume, milliseconds));
 
 async function send(method, address, options) {

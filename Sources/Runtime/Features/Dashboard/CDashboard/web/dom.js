@@ -78,6 +78,7 @@ function update(known, next) {
   for (const handler of next.handlers ?? []) known[handler] = next[handler];
   known.handlers = next.handlers;
   show(known, ...next.childNodes);
+  if (known.type === "checkbox") known.checked = next.checked;
   // What somebody types stays until the page means something else.
   if ("value" in known && value !== known.getAttribute("value")) known.value = wanted;
 }

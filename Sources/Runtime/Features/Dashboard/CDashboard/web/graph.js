@@ -7,7 +7,7 @@ import { badge, section } from "./parts.js";
 
 /// The status of a run that a task's status looks like. Newer nodes may send others, which look neutral.
 const looks = new Map([
-  ["done", "completed"], ["running", "running"], ["queued", "parked"], ["retrying", "warning"], ["paused", "paused"],
+  ["done", "completed"], ["running", "running"], ["queued", "queued"], ["retrying", "retrying"], ["paused", "paused"],
   ["failed", "failed"], ["left out", "cancelled"], ["cancelled", "cancelled"],
 ]);
 const look = (word) => looks.get(word) ?? "neutral";
@@ -44,7 +44,7 @@ export function drawGraph({ tasks, problem }) {
     failed.length > failuresMax && h("p.quiet", null, `${failed.length - failuresMax} more tasks failed.`));
 }
 
-/// The API calls a task running as soon as its dependencies are done.
+/// An older node calls a task running as soon as its dependencies are done.
 const status = (task) =>
   task.status === "running" && task.queued > 0 && task.queued >= (task.count ?? 0) - (task.done ?? 0) - (task.failed ?? 0)
     ? "queued" : `${task.status}`;
@@ -57,7 +57,7 @@ function drawTask(task, { x, y }) {
     task.after?.length && `after ${task.after.join(", ")}`,
   ].filter(Boolean).join("\n");
   const style = { left: `${x}em`, top: `${y}em`, width: `${box.width}em`, height: `${box.height}em` };
-  return h("li", { "data-look": look(word), title, style },
+  return h("li", { "data-look": look(word), "data-status": word, title, style },
     h("bdi", null, task.name), h("span", null, badge(look(word), word), progress && h("span.quiet", null, ` ${progress}`)));
 }
 

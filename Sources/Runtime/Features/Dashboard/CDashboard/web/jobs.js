@@ -1,9 +1,10 @@
 // Webhook jobs: what is to be sent, where that fails, and one with its attempts.
 
 import { ask, get, may, object, path, query } from "./api.js";
+import { bulkButtons } from "./bulk.js";
 import { offer } from "./dialogs.js";
 import { h } from "./dom.js";
-import { attributes, badge, duration, facts, json, moment, plural, section, table } from "./parts.js";
+import { attributes, badge, capital, duration, facts, json, moment, plural, section, table } from "./parts.js";
 
 const limit = 50;
 const looks = { open: "running", paused: "paused", delivered: "completed", dead: "failed", cancelled: "cancelled" };
@@ -40,6 +41,7 @@ function list({ jobs, next }, destinations, params) {
       h("li", null, one.destination, `: ${plural(one.waiting, "job")} waiting`, one.triesInSeconds !== undefined && `, retry in ${duration(one.triesInSeconds * 1000)}`)))),
     h("nav.counts", { "aria-label": "Jobs by status" }, links.map(([text, filter]) =>
       h("a", { href: here(filter), "aria-current": here(filter) === here(params) ? "page" : null }, text))),
+    h("div.buttons.bulk", null, !params.recurring && bulkButtons("jobs", { status: params.status }, jobs.map((job) => job.status))),
     table("Jobs", ["Status", "Job", "URL", "Due", "Ended", "Attributes"], jobs.map((job) => ({
       key: job.id,
       cells: [state(job), h("a.id", { href: `#/jobs/${encodeURIComponent(job.id)}` }, job.id), job.url, job.due && moment(job.due),
@@ -67,8 +69,6 @@ function one(job) {
     (job.text ?? job.base64) !== undefined && section("Request body", job.text === undefined ? json(job.base64) : h("pre", { tabindex: 0 }, job.text)),
   ];
 }
-
-const capital = (text) => text[0].toUpperCase() + text.slice(1);
 
 const change = (id, verb, says) => offer({
   title: `${capital(verb)} ${id}`,

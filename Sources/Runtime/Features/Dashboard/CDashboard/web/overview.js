@@ -1,6 +1,6 @@
 // What needs somebody, then what runs, and on which machines.
 
-import { delay, get, path, query } from "./api.js";
+import { delay, get, getRuns, path } from "./api.js";
 import { h } from "./dom.js";
 import { badge, duration, failureText, localized, plural, runLink, runTime, section, statuses, table } from "./parts.js";
 import { problemList } from "./problems.js";
@@ -50,8 +50,8 @@ export default {
 /// One request at a time: a browser opens six connections to a node, and requests that hang must leave one for the status.
 async function loadRuns(visit) {
   const { signal } = visit;
-  const list = async (filter) => (await get(`/v1/workflows${query({ ...filter, limit: few })}`, signal)).workflows;
-  const count = await get("/v1/workflow-count", signal);
+  const list = async (filter) => (await getRuns("/v1/workflows", { ...filter, limit: few }, signal)).workflows;
+  const count = await getRuns("/v1/workflow-count", {}, signal);
   visit.runs = { ...visit.runs, count, error: null };
   const { versions } = await get("/v1/workflow-versions", signal);
   // Objects and schedules are always under way; of the others those are asked for that have the most runs.

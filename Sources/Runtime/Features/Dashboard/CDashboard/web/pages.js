@@ -9,6 +9,7 @@ export const pages = [
   { path: "", title: "Overview", needs: "GET /v1/status", module: () => import("./overview.js") },
   { path: "runs", title: "Runs", needs: "GET /v1/workflows", module: () => import("./runs.js") },
   { path: "run", needs: "GET /v1/workflows/{id}", module: () => import("./run.js") },
+  { path: "bulk", title: "Bulk", needs: "GET /v1/bulk-operations", module: () => import("./bulk.js") },
   { path: "services", title: "Services", needs: "GET /v1/services", module: () => import("./services.js") },
   { path: "workers", title: "Workers", needs: "GET /v1/workers", module: () => import("./workers.js") },
   { path: "jobs", title: "Jobs", needs: "GET /v1/jobs", module: () => import("./jobs.js") },

@@ -13,10 +13,12 @@ const shapes = {
   terminated: "M3 3h6v6H3zM4.5 4.5h3v3h-3z",
   continued: "M1 6h9M6.5 2.5 10 6 6.5 9.5",
   neutral: "M6 2a4 4 0 1 0 0 8 4 4 0 0 0 0-8",
+  queued: "M1.5 2.5h9M1.5 6h9M1.5 9.5h5",
+  retrying: "M2 3.5A4.7 4.7 0 1 1 1.5 7.5M1.5 1v3h3",
   warning: "M6 1 11.5 11H.5zM6 4.5v3M6 9v.5",
 };
 
-export const statuses = Object.keys(shapes).filter((name) => name !== "warning" && name !== "neutral");
+export const statuses = Object.keys(shapes).filter((name) => !["neutral", "queued", "retrying", "warning"].includes(name));
 
 export const icon = (name) =>
   h("svg.icon", { viewBox: "0 0 12 12", "aria-hidden": "true" }, h("path", { d: shapes[name] ?? shapes.parked }));
@@ -29,6 +31,13 @@ export const runLink = (id, text = id) => h("a.id", { href: `#/run/${encodeURICo
 export const runsLink = (filter, text) => h("a", { href: "#/runs?" + new URLSearchParams(filter) }, text);
 
 export const typeName = (run) => [run.type, h("span.quiet", null, ` v${run.version}`)];
+
+export const capital = (text) => text[0].toUpperCase() + text.slice(1);
+
+/// A queued run is running for the API, and its queue says why it waits.
+export const runBadge = (run) => (run.status === "running" && run.queue?.reason ? badge("queued") : badge(run.status));
+
+export const queueName = ({ queue }) => queue && [queue.name, queue.key && h("span.quiet", null, ` key ${queue.key}`)];
 
 // MARK: Times
 

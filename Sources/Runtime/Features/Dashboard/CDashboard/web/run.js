@@ -4,7 +4,7 @@ import { get, path, query } from "./api.js";
 import { actions, forkFrom } from "./actions.js";
 import { h } from "./dom.js";
 import { drawGraph, loadGraph } from "./graph.js";
-import { attributes, badge, facts, failureText, json, localized, moment, runLink, runTime, section, typeName } from "./parts.js";
+import { attributes, facts, failureText, json, localized, moment, queueName, runBadge, runLink, runTime, section, typeName } from "./parts.js";
 import { timeline } from "./timeline.js";
 
 /// Events on a page; a run may have a million.
@@ -24,10 +24,11 @@ export default {
   draw({ run, history, graph }, params) {
     const here = `#/run/${encodeURIComponent(run.id)}`;
     return [
-      h("div.title", null, h("h1", null, run.id), badge(run.status), h("div.buttons", null, actions(run))),
+      h("div.title", null, h("h1", null, run.id), runBadge(run), h("div.buttons", null, actions(run))),
       waits(run),
       facts([
         ["Workflow", typeName(run)],
+        ["Queue", queueName(run)],
         ["Node", run.owner && `${run.owner}`],
         ["Worker", run.worker],
         ["Started", moment(run.startedAt)],
@@ -62,6 +63,7 @@ export default {
 function waits(run) {
   const reasons = [];
   if (run.cancelRequestedAt && !run.finishedAt) reasons.push(["Cancellation requested ", moment(run.cancelRequestedAt), run.reason && `: ${run.reason}`]);
+  if (run.queue?.reason) reasons.push([`queue ${run.queue.name}: `, localized(run.queue.reason)]);
   for (const wait of run.waits) {
     const isChild = wait.reason === "child" || wait.reason === "delivery";
     reasons.push([
@@ -71,7 +73,11 @@ function waits(run) {
       wait.reason === "worker" && [" ", h("a", { href: "#/workers" }, "Show workers")],
     ]);
   }
-  for (const { name, value } of run.progress) reasons.push(value?.workerName ? [`worker ${value.workerName} runs '${name}'`] : [`'${name}' is at `, json(value)]);
+  // The progress of an attempt stays on record after the attempt has failed.
+  const hasFailed = ({ name, occurrence, attempt }) =>
+    run.failedSteps.some((step) => step.name === name && step.occurrence === occurrence && (!step.nextAt || step.attempts >= attempt));
+  const underWay = run.finishedAt ? [] : run.progress.filter((step) => !hasFailed(step));
+  for (const { name, value } of underWay) reasons.push(value?.workerName ? [`worker ${value.workerName} runs '${name}'`] : [`'${name}' is at `, json(value)]);
   if (!reasons.length) return run.finishedAt ? run.reason && h("p.waits.held", null, run.reason) : null;
   return h(run.status === "running" ? "div.waits" : "div.waits.held", null, h("h2", null, "Waiting for"), h("ul", null, reasons.map((reason) => h("li", null, reason))));
 }

@@ -1,24 +1,32 @@
 // Runs by the filters of the API, which stand in the address as well: whoever opens the link sees the same.
 
-import { ask, get, may, object, path, query } from "./api.js";
+import { ask, get, getRuns, may, object, path, query } from "./api.js";
+import { bulkButtons, mayStart } from "./bulk.js";
 import { offer } from "./dialogs.js";
-import { h } from "./dom.js";
-import { attributes, badge, moment, plural, runLink, runTime, statuses, table, text, typeName } from "./parts.js";
+import { h, show } from "./dom.js";
+import { attributes, badge, localized, moment, plural, queueName, runBadge, runLink, runTime, statuses, table, text, typeName } from "./parts.js";
 
-const names = ["status", "type", "attribute", "startedFrom", "startedBefore"];
+const names = ["status", "type", "idPrefix", "attribute", "since", "until", "startedFrom", "startedBefore", "internal"];
+const ages = [["", "any time"], ["15m", "last 15 minutes"], ["1h", "last hour"], ["1d", "last day"], ["7d", "last week"]];
 const limit = 50;
 
-const filter = (params) => Object.fromEntries(names.map((name) => [name, params[name]]));
+const given = (params) => Object.fromEntries(names.map((name) => [name, params[name]]));
 const address = ({ order, after, ...params }) =>
-  `#/runs${query({ ...filter(params), order: order === "newest" ? null : order, after })}`;
+  `#/runs${query({ ...given(params), order: order === "newest" ? null : order, after })}`;
+/// Searching for an internal ID asks for internal runs too.
+const filter = (params) => ({ ...given(params), internal: params.internal === "1" || params.idPrefix?.startsWith("$") ? 1 : 0 });
+
+/// The run IDs that are ticked. Only those on the page count.
+const ticked = new Set();
+addEventListener("hashchange", () => ticked.clear());
 
 export default {
   every: () => 2000,
 
   async load(params, signal) {
     const [page, count, versions] = await Promise.all([
-      get(`/v1/workflows${query({ ...filter(params), order: params.order ?? "newest", after: params.after, limit })}`, signal),
-      get(`/v1/workflow-count${query(filter(params))}`, signal),
+      getRuns("/v1/workflows", { ...filter(params), order: params.order ?? "newest", after: params.after, limit }, signal),
+      getRuns("/v1/workflow-count", filter(params), signal),
       get("/v1/workflow-versions", signal),
     ]);
     return { page, count, types: [...new Set(versions.versions.map((version) => version.type))] };
@@ -26,18 +34,31 @@ export default {
 
   draw({ page, count, types }, params) {
     const isFirst = !params.after;
+    const present = statuses.filter((status) => count.byStatus[status]);
+    const buttons = () => bulkButtons("workflows", filter(params), present, page.workflows.filter((run) => ticked.has(run.run)), () => ticked.clear());
+    const tick = (run) => (event) => {
+      ticked[event.target.checked ? "add" : "delete"](run.run);
+      show(document.querySelector(".bulk"), buttons());
+    };
+    const box = (run) => mayStart("workflows") &&
+      h("input", { type: "checkbox", "aria-label": `Select ${run.id}`, checked: ticked.has(run.run), onchange: tick(run) });
     return [
       h("div.title", null, h("h1", null, "Runs"),
         may("POST /v1/workflows") && h("button", { type: "button", onclick: () => start(types, params.type) }, "Start a run")),
       form(params, types),
-      h("p.counts", { role: "status" }, plural(count.count, "run"), ": ",
-        statuses.filter((status) => count.byStatus[status]).map((status) =>
+      h("div.summary-bar", null,
+        h("p.counts", { role: "status" }, plural(count.count, "run"), ": ", present.map((status) =>
           h("a", { href: address({ ...params, after: null, status }) }, badge(status, `${count.byStatus[status].toLocaleString()} ${status}`)))),
+        h("div.buttons.bulk", null, buttons())),
       page.unavailable && h("p.problem", null, `Incomplete, because these clusters do not respond: ${page.unavailable.join(", ")}`),
-      table("Runs", ["Status", "Run", "Workflow", "Started", "Duration", "Node", "Attributes"],
+      table("Runs", ["Status", "Run", "Workflow", "Queue", "Started", "Duration", "Node", "Attributes"],
         page.workflows.map((run) => ({
           key: run.run,
-          cells: [badge(run.status), runLink(run.id), typeName(run), moment(run.startedAt), runTime(run), run.owner ?? "none", attributes(run.attributes)],
+          cells: [
+            h("label.pick", null, box(run), runBadge(run)), runLink(run.id), typeName(run),
+            run.queue && [queueName(run), run.queue.reason && h("div.quiet", null, localized(run.queue.reason))],
+            moment(run.startedAt), runTime(run), run.owner ?? "none", attributes(run.attributes),
+          ],
         })),
         isFirst ? "No run matches the filter." : "No more runs."),
       h("nav.further", { "aria-label": "More runs" },
@@ -52,7 +73,8 @@ const any = (names) => [["", "any"], ...names.filter(Boolean).map((name) => [nam
 function form(params, types) {
   const apply = (event) => {
     event.preventDefault();
-    const values = Object.fromEntries(new FormData(event.target.form ?? event.target));
+    const data = new FormData(event.target.form ?? event.target);
+    const values = { ...Object.fromEntries(data), status: data.getAll("status").join(), until: params.until };
     for (const name of ["startedFrom", "startedBefore"]) if (values[name]) values[name] = new Date(values[name]).toISOString();
     location.hash = address(values);
   };
@@ -60,12 +82,19 @@ function form(params, types) {
   const date = (name) => h("input", { name, type: "datetime-local", value: local(params[name]), onchange: apply });
   const choice = (name, options) => h("select", { name, value: params[name] ?? options[0][0], onchange: apply },
     options.map(([value, text]) => h("option", { value }, text)));
+  const check = (name, value, label) => h("label", null,
+    h("input", { type: "checkbox", name, value, checked: !!params[name]?.split(",").includes(value), onchange: apply }), label);
+  const isOtherAge = params.since && !ages.some(([age]) => age === params.since);
   return h("form.filters", { onsubmit: apply, role: "search" },
-    field("Status", choice("status", any(statuses))),
+    h("label.search", null, h("span", null, "Search"),
+      h("input", { name: "idPrefix", type: "search", value: params.idPrefix ?? "", placeholder: "An ID, or its beginning", onchange: apply })),
     field("Workflow", choice("type", any([...new Set([...types, params.type ?? types[0]])]))),
-    field("Attribute", h("input", { name: "attribute", value: params.attribute ?? "", placeholder: "name=value", onchange: apply })),
+    field("Attribute", h("input", { name: "attribute", value: params.attribute ?? "", placeholder: "name=value", size: 14, onchange: apply })),
+    field("Started", choice("since", isOtherAge ? [...ages, [params.since, `last ${params.since}`]] : ages)),
+    field("First", choice("order", [["newest", "newest"], ["oldest", "oldest"]])),
     field("Started from", date("startedFrom")), field("before", date("startedBefore")),
-    field("First", choice("order", [["newest", "newest"], ["oldest", "oldest"]])));
+    h("fieldset", { "aria-label": "Statuses" }, statuses.map((status) => check("status", status, badge(status))),
+      check("internal", "1", "internal runs")));
 }
 
 /// As fields for dates write it: local time without a zone.
