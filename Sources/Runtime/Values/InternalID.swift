@@ -9,7 +9,7 @@ package enum InternalID {
     package static func queue(_ name: String) -> String { queuePrefix + name }
 
     /// Whether a workflow type is that of internal runs. Graphs are not internal: users start them and choose their IDs.
-    package static func isInternal(type: String) -> Bool { type == "$job" || type == "$schedule" || type == "$bulk" }
+    package static func isInternal(type: String) -> Bool { type.utf8.first == UInt8(ascii: "$") && type != "$graph" }
 
     package static func isInternal(_ id: String) -> Bool {
         id.utf8.starts(with: schedulePrefix.utf8) || id.utf8.starts(with: jobPrefix.utf8)
