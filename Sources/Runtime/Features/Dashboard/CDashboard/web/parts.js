@@ -37,7 +37,7 @@ export const capital = (text) => text[0].toUpperCase() + text.slice(1);
 /// A queued run is running for the API, and its queue says why it waits.
 export const runBadge = (run) => (run.status === "running" && run.queue?.reason ? badge("queued") : badge(run.status));
 
-export const queueName = ({ queue }) => queue && [queue.name, queue.key && h("span.quiet", null, ` key ${queue.key}`)];
+export const queueName = ({ queue }) => queue?.name && [queue.name, queue.key && h("span.quiet", null, ` key ${queue.key}`)];
 
 // MARK: Times
 

@@ -63,7 +63,7 @@ export default {
 function waits(run) {
   const reasons = [];
   if (run.cancelRequestedAt && !run.finishedAt) reasons.push(["Cancellation requested ", moment(run.cancelRequestedAt), run.reason && `: ${run.reason}`]);
-  if (run.queue?.reason) reasons.push([`queue ${run.queue.name}: `, localized(run.queue.reason)]);
+  if (run.queue?.reason) reasons.push([run.queue.name && `queue ${run.queue.name}: `, localized(run.queue.reason)]);
   for (const wait of run.waits) {
     const isChild = wait.reason === "child" || wait.reason === "delivery";
     reasons.push([

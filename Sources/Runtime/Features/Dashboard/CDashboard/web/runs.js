@@ -87,12 +87,12 @@ function form(params, types) {
   const isOtherAge = params.since && !ages.some(([age]) => age === params.since);
   return h("form.filters", { onsubmit: apply, role: "search" },
     h("label.search", null, h("span", null, "Search"),
-      h("input", { name: "idPrefix", type: "search", value: params.idPrefix ?? "", placeholder: "An ID, or its beginning", onchange: apply })),
+      h("input", { name: "idPrefix", type: "search", value: params.idPrefix ?? "", placeholder: "ID or ID prefix", onchange: apply })),
     field("Workflow", choice("type", any([...new Set([...types, params.type ?? types[0]])]))),
     field("Attribute", h("input", { name: "attribute", value: params.attribute ?? "", placeholder: "name=value", size: 14, onchange: apply })),
     field("Started", choice("since", isOtherAge ? [...ages, [params.since, `last ${params.since}`]] : ages)),
     field("First", choice("order", [["newest", "newest"], ["oldest", "oldest"]])),
-    field("Started from", date("startedFrom")), field("before", date("startedBefore")),
+    field("Started from", date("startedFrom")), field("Started before", date("startedBefore")),
     h("fieldset", { "aria-label": "Statuses" }, statuses.map((status) => check("status", status, badge(status))),
       check("internal", "1", "internal runs")));
 }
