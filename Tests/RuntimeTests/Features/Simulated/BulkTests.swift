@@ -204,6 +204,37 @@ struct BulkTests {
         }
     }
 
+    @Test("an operation says which cluster it waits for, and reaches its runs when it is back")
+    func outage() async throws {
+        try await withSimulations(seeds: 1, nodes: 10, workflows: Self.workflows) { simulation in
+            try await simulation.world.wait(until: "two clusters", within: .seconds(120), every: .seconds(1)) {
+                let clusters = try await simulation.node(1).fleet().clusters
+                return clusters.count == 2 && clusters.allSatisfy { $0.voters.count == 5 && $0.slots == 2_048 }
+            }
+            try await fill(Self.adding, 40, simulation.node(1))
+            try await simulation.node(1).bulk.start(request(.terminate, rate: 2), id: "op")
+            let (fleet, owner) = (
+                try await simulation.node(1).fleet(), try #require(await simulation.owner(of: "$bulk/op"))
+            )
+            let lost = try #require(fleet.clusters.first { !$0.voters.contains(UInt64(owner)) })
+            // The management group keeps its quorum.
+            let managers = fleet.nodes.filter { $0.role == "voter" }.map(\.id)
+            let victims = (lost.voters.filter { !managers.contains($0) } + lost.voters.filter(managers.contains))
+                .prefix(3)
+            for victim in victims { simulation.crash(Int(victim)) }
+            let node = try simulation.node(owner)
+            let waiting = try await node.bulk.wait(for: "op", timeout: .seconds(150))
+            try await simulation.world.wait(until: "the cluster is named", within: .seconds(120), every: .seconds(5)) {
+                try await node.bulk.describe("op").problem?.contains(lost.id) == true
+            }
+            #expect(waiting.status == .running && (1..<40).contains(waiting.done), "\(waiting)")
+            for victim in victims { simulation.restart(Int(victim)) }
+            let operation = try await node.bulk.wait(for: "op", timeout: .seconds(120))
+            #expect(operation.status == .completed && operation.problem == nil, "\(operation)")
+            #expect(try await node.count(.init(type: "adding")).byStatus == [.terminated: 40])
+        }
+    }
+
     @Test("a run that refuses is counted and named, and does not stop the others")
     func refusals() async throws {
         let compensated = Workflow<Int, Int>("compensated", version: 1) { _, context in
