@@ -21,7 +21,7 @@ struct PictureTests {
                     type: "order_processing", id: order.id, input: order.json)
             }
             #expect(answer?.status == 201)
-            try await Task.sleep(for: .milliseconds(25))
+            try await Task.sleep(for: .milliseconds(45))
         }
     }
 
