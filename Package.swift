@@ -133,7 +133,10 @@ let package = Package(
             name: "FlotillaServices", dependencies: belowFeatures, path: "Sources/Runtime/Features/Services",
             swiftSettings: settings),
         .target(
-            name: "FlotillaClients", dependencies: lower + ["FlotillaValues", "FlotillaRuns", "FlotillaWorkflows"],
+            name: "FlotillaClients",
+            dependencies: lower + [
+                "FlotillaValues", "FlotillaRuns", "FlotillaWorkflows", "FlotillaRouting", "FlotillaFeatures",
+            ],
             path: "Sources/Runtime/Client", swiftSettings: settings),
         .target(
             name: "FlotillaNode",

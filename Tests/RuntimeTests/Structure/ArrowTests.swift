@@ -43,7 +43,10 @@ import Testing
         ("Sources/Runtime/Features/Tasks/", belowFeatures),
         ("Sources/Runtime/Features/Services/", belowFeatures),
         ("Sources/Runtime/Features/", below.union(middle).union(["FlotillaRouting", "FlotillaAPI", "CDashboard"])),
-        ("Sources/Runtime/Client/", below.union(["FlotillaValues", "FlotillaRuns", "FlotillaWorkflows"])),
+        (
+            "Sources/Runtime/Client/",
+            below.union(["FlotillaValues", "FlotillaRuns", "FlotillaWorkflows", "FlotillaRouting", "FlotillaFeatures"])
+        ),
         (
             "Sources/Runtime/Node/",
             below.union(middle).union(features).union(["FlotillaClients"])
