@@ -23,31 +23,40 @@ extension WorkflowRouter {
     ) async throws -> Output {
         let bytes = try encodeValue(input, "update '\(update.name)'")
         let outcome = try await self.update(id, name: update.name, input: bytes, updateID: updateID, timeout: timeout)
-        switch outcome {
-        case nil:
-            throw WorkflowError(
-                .timedOut,
-                "timed out waiting for workflow '\(id)' to reply to '\(updateID)'; the update is still pending")
-        case .rejected(let failure)?:
-            throw WorkflowError(.rejected, "workflow '\(id)' rejected '\(updateID)': \(failure)", failure: failure)
-        case .replied(let output)?:
-            return try decoded(output, "the answer of '\(id)' to '\(updateID)'")
-        }
+        return try decodeReply(outcome, of: id, to: updateID)
     }
 
     package func query<Input, Output>(
         _ id: String, _ query: WorkflowQuery<Input, Output>, _ input: Input
     ) async throws -> Output {
         let bytes = try encodeValue(input, "query '\(query.name)'")
-        return try decoded(
-            try await self.query(id, name: query.name, input: bytes), "the answer to query '\(query.name)'")
+        return try decodeAnswer(try await self.query(id, name: query.name, input: bytes), toQuery: query.name)
     }
+}
 
-    private func decoded<Value: Decodable>(_ bytes: [UInt8], _ what: String) throws -> Value {
-        do {
-            return try JSONCoding.decode(Value.self, from: bytes)
-        } catch {
-            throw WorkflowError(.undecodableResult, "\(what) is not a \(Value.self): \(error)")
-        }
+/// - Parameter outcome: nil if the update is still pending.
+package func decodeReply<Output: Decodable>(
+    _ outcome: UpdateOutcome?, of id: String, to updateID: String
+) throws -> Output {
+    switch outcome {
+    case nil:
+        throw WorkflowError(
+            .timedOut, "timed out waiting for workflow '\(id)' to reply to '\(updateID)'; the update is still pending")
+    case .rejected(let failure)?:
+        throw WorkflowError(.rejected, "workflow '\(id)' rejected '\(updateID)': \(failure)", failure: failure)
+    case .replied(let output)?:
+        return try decoded(output, "the answer of '\(id)' to '\(updateID)'")
+    }
+}
+
+package func decodeAnswer<Output: Decodable>(_ bytes: [UInt8], toQuery name: String) throws -> Output {
+    try decoded(bytes, "the answer to query '\(name)'")
+}
+
+private func decoded<Value: Decodable>(_ bytes: [UInt8], _ what: String) throws -> Value {
+    do {
+        return try JSONCoding.decode(Value.self, from: bytes)
+    } catch {
+        throw WorkflowError(.undecodableResult, "\(what) is not a \(Value.self): \(error)")
     }
 }
