@@ -80,6 +80,8 @@ package actor ClientConnection {
             throw WorkflowError(
                 .inputTooLarge, "the request has \(body.count) bytes; the limit is \(ClientFrame.bodyBytesMax)")
         }
+        // The loop could send the request before the wait notices the cancellation.
+        try Task.checkCancellation()
         let item = Item(
             request: ClientRequest(number: 0, name: name, body: body), isRepeatable: isRepeatable,
             deadline: loop.now.advanced(by: timeout), completion: Completion())
@@ -153,12 +155,11 @@ package actor ClientConnection {
     }
 
     private func expire(_ item: Item) {
-        finish(
-            item,
-            .failure(
-                WorkflowError(
-                    .unavailable,
-                    "timed out (\(lastProblem)). The outcome is unknown; it is safe to retry with the same ID")))
+        let message =
+            item.isRepeatable
+            ? "timed out (\(lastProblem)). The outcome is unknown; it is safe to retry with the same ID"
+            : "'\(item.request.name)' got no answer (\(lastProblem)). The outcome is unknown; check it before you retry"
+        finish(item, .failure(WorkflowError(.unavailable, message)))
     }
 
     private func finish(_ item: Item, _ result: Result<[UInt8], any Error>) {
@@ -208,6 +209,7 @@ package actor ClientConnection {
                 return connection.close()
             }
             phase = .ready(connection)
+            lastProblem = "\(connection.remoteAddress) has not answered"
             backoff = Backoff()
             flush()
         }
@@ -219,10 +221,10 @@ package actor ClientConnection {
         switch answer.content {
         case .value(let bytes): finish(item, .success(bytes))
         case .failed(let failure):
-            if item.isRepeatable, failure.code == WorkflowError.Code.stopped.rawValue {
+            if failure.code == WorkflowError.Code.stopped.rawValue {
                 // Another node answers for the fleet as well.
-                waiting.append(item)
                 lastProblem = failure.message
+                if item.isRepeatable { waiting.append(item) } else { expire(item) }
                 return connection.close()
             }
             finish(item, .failure(failure.error))

@@ -3,55 +3,29 @@ package import FlotillaIO
 import FlotillaValues
 public import FlotillaWorkflows
 
-/// A client that starts workflows and waits for their results from a process that is not a node.
+/// A client of a fleet, for a process that is not a node. Its methods are those of ``WorkflowClient``.
 ///
 /// The client multiplexes concurrent requests over one connection to one of the given nodes. Any node can serve
 /// requests for the whole fleet. If that node stops or becomes unreachable, the client connects to the next one and
-/// resends the unanswered requests. Starts and waits are safe to resend.
-public final class FlotillaClient: Sendable {
+/// resends the unanswered requests, without repeating their effects.
+///
+/// Controls, prunes and changes of schedules are never resent. If their answer is lost, they throw `WorkflowError` with
+/// `unavailable`, and may or may not have taken effect. Any request throws `unavailable` if no node answers within
+/// `timeLimit`, and `rejected` if the client's role does not allow it.
+public final class FlotillaClient: WorkflowClient {
     /// The maximum time that a request waits for a node to answer.
     public static let timeLimit: Duration = .seconds(30)
-    /// How long one wait for a run's end is; then the client asks again.
-    private static let waitMax: Duration = .seconds(10)
 
     private let connection: ClientConnection
-    private let loop: any Loop
+    public let channel: WorkflowChannel
 
     fileprivate init(_ addresses: [String], token: String?, loop: any Loop, network: any Network) {
-        self.loop = loop
         connection = ClientConnection(addresses, token: token, loop: loop, network: network)
+        channel = WorkflowChannel(RemoteChannel(connection, loop: loop))
     }
 
     fileprivate func start() async { await connection.start() }
     fileprivate func stop() async { await connection.stop() }
-
-    /// Starts a workflow, or returns the existing run that has the same ID and an equal input.
-    ///
-    /// This method returns after the start is durable on a quorum.
-    /// - Parameters:
-    ///   - id: the workflow ID, which makes the start idempotent. The client resends the start if a node fails before
-    ///     it answers. `StartedRun.existed` can then be true for a run that this call created.
-    ///   - attributes: keys and values by which you can filter lists.
-    /// - Throws: the same `WorkflowError`s as `Node.start`, and `unavailable` if no node answered within `timeLimit`;
-    ///   `CancellationError`.
-    public func start<Input, Output>(
-        _ workflow: Workflow<Input, Output>, id: String, input: Input, attributes: [String: String] = [:]
-    ) async throws -> WorkflowRun<Output> {
-        let started = try await start(
-            type: workflow.type.name, version: workflow.type.version, id: id,
-            input: try encodeValue(input, "the input of \(workflow.type)"), attributes: attributes)
-        return WorkflowRun(started) { [self] timeout in
-            try await result(of: id, as: Output.self, timeout: timeout)
-        }
-    }
-
-    /// Starts a workflow that takes no input.
-    @discardableResult
-    public func start<Output>(
-        _ workflow: Workflow<NoInput, Output>, id: String, attributes: [String: String] = [:]
-    ) async throws -> WorkflowRun<Output> {
-        try await start(workflow, id: id, input: NoInput(), attributes: attributes)
-    }
 
     /// Starts a workflow by name, with a JSON input.
     /// - Parameter version: the workflow version. Nil uses the version of the existing run with this ID, or else the
@@ -59,30 +33,8 @@ public final class FlotillaClient: Sendable {
     public func start(
         type: String, version: UInt32? = nil, id: String, input: [UInt8], attributes: [String: String] = [:]
     ) async throws -> StartedRun {
-        let start = ClientStart(type: type, version: version, id: id, input: input, attributes: attributes)
-        let answer = try await request(ClientStart.name, start.encoded, isRepeatable: true)
-        return try decode { () throws(WireError) in try StartedRun(decodingForClients: answer) }
-    }
-
-    /// Waits for a run to finish, and returns its output. The run can have been started by any client at any time.
-    /// - Parameter timeout: the maximum time to wait. Nil waits forever.
-    /// - Throws: the same `WorkflowError`s as `Node.result`, and `unavailable`; `CancellationError`.
-    public func result<Output: Decodable & Sendable>(
-        of id: String, as type: Output.Type, timeout: Duration? = nil
-    ) async throws -> Output {
-        let deadline = timeout.map { loop.now.advanced(by: $0) }
-        while true {
-            let left = deadline.map { max(.zero, loop.now.duration(to: $0)) }
-            let wait = min(left ?? Self.waitMax, Self.waitMax)
-            let answer = try await request(
-                ClientResult.name, ClientResult(id: id, wait: wait).encoded, isRepeatable: true,
-                timeout: wait + Self.timeLimit)
-            let outcome = try decode { () throws(WireError) in try ClientOutcome(decoding: answer) }.outcome
-            if let outcome { return try outcome.value(of: id, as: type) }
-            if let deadline, loop.now >= deadline {
-                throw WorkflowError(.timedOut, "timed out waiting for workflow '\(id)'; it is still running")
-            }
-        }
+        try await channel.base.start(
+            ClientStart(type: type, version: version, id: id, input: input, attributes: attributes))
     }
 
     /// Asks whatever the node at the other end knows.
@@ -90,14 +42,6 @@ public final class FlotillaClient: Sendable {
         _ name: String, _ body: [UInt8], isRepeatable: Bool, timeout: Duration = timeLimit
     ) async throws -> [UInt8] {
         try await connection.request(name, body, isRepeatable: isRepeatable, timeout: timeout)
-    }
-
-    private func decode<Value>(_ body: () throws(WireError) -> Value) throws -> Value {
-        do throws(WireError) {
-            return try body()
-        } catch {
-            throw WorkflowError(.unexpectedAnswer, "cannot decode a response: \(error)")
-        }
     }
 }
 

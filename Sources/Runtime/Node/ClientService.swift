@@ -59,12 +59,12 @@ final class ClientService: Sendable {
     private static let stopping = WorkflowError(.stopped, "this node is shutting down; use another node")
 
     /// Until the task is cancelled; what has no task by then is refused.
-    func run(_ router: WorkflowRouter, _ access: AccessControl) async {
+    func run(_ node: NodeServices, _ access: AccessControl) async {
         await withDiscardingTaskGroup { group in
             for await _ in bell.rings {
                 for call in takeCalls() {
                     let isTaken = group.addTaskUnlessCancelled {
-                        self.finish(call, await Self.answer(call, router, access))
+                        self.finish(call, await Self.answer(call, node, access))
                     }
                     if !isTaken { finish(call, .failure(Self.stopping)) }
                 }
@@ -83,12 +83,10 @@ final class ClientService: Sendable {
     }
 
     private static func answer(
-        _ call: ClientCall, _ router: WorkflowRouter, _ access: AccessControl
+        _ call: ClientCall, _ node: NodeServices, _ access: AccessControl
     ) async -> Result<[UInt8], any Error> {
         do {
-            let credentials = Credentials(token: call.token, certificate: call.certificate)
-            return .success(
-                try await access.answer(client: call.name, credentials) { try await answer(call, router) })
+            return .success(try await reply(to: call, node, access))
         } catch let problem as Problem {
             // Another node may know more of tokens, and clients go on to one that has not stopped.
             return .failure(WorkflowError(problem.status == 503 ? .stopped : .rejected, problem.detail))
@@ -97,34 +95,42 @@ final class ClientService: Sendable {
         }
     }
 
-    private static func answer(_ call: ClientCall, _ router: WorkflowRouter) async throws -> [UInt8] {
-        switch call.name {
-        case ClientStart.name:
-            let start = try ClientStart(decoding: call.body)
-            // Nil would make an id, and a start that is sent again another run.
-            guard !start.id.isEmpty else {
-                throw WorkflowError(.invalidName, "a client's start request must include a workflow ID")
-            }
-            try InternalID.checkNew(start.id)
-            let wanted = WorkflowStart(
-                start.type, version: start.version, input: try canonical(start.input), attributes: start.attributes)
-            try wanted.checkIsForUsers()
-            return try await router.start(wanted, id: start.id).encodedForClients
-        case ClientResult.name:
-            let result = try ClientResult(decoding: call.body)
-            let outcome = try await router.outcome(of: result.id, timeout: min(result.wait, WorkflowRouter.waitMax))
-            return ClientOutcome(outcome: outcome).encoded
-        default:
-            throw WorkflowError(.unexpectedAnswer, "this node does not know the request '\(call.name)': upgrade it")
-        }
-    }
+    /// The two requests in protobuf are older than the names of the routes.
+    private static let startRoute = RouteTable.all.route(named: Requests.Start.routes[0])
+    private static let resultRoute = RouteTable.all.route(named: Requests.Failure.routes[0])
 
-    /// Equal inputs are equal bytes.
-    private static func canonical(_ input: [UInt8]) throws -> [UInt8] {
-        do throws(JSONError) {
-            return try JSONCoding.canonical(input)
-        } catch {
-            throw WorkflowError(.invalidInput, "the input is not JSON: \(error.message)")
+    private static func reply(to call: ClientCall, _ node: NodeServices, _ access: AccessControl) async throws
+        -> [UInt8]
+    {
+        let (name, credentials) = (call.name, Credentials(token: call.token, certificate: call.certificate))
+        if name == ClientStart.name, let route = startRoute {
+            return try await access.answer(client: name, route, credentials) {
+                var request = Requests.Start(try ClientStart(decoding: call.body))
+                try request.validate()
+                return (request, request.subject)
+            } by: {
+                try await $0.perform(on: node).encodedForClients
+            }
+        }
+        if name == ClientResult.name, let route = resultRoute {
+            return try await access.answer(client: name, route, credentials) {
+                let request = try ClientResult(decoding: call.body)
+                return (request, request.id)
+            } by: {
+                let outcome = try await node.router.outcome(of: $0.id, timeout: min($0.wait, WorkflowRouter.waitMax))
+                return ClientOutcome(outcome: outcome).encoded
+            }
+        }
+        guard let type = Requests.byName[name], let route = RouteTable.all.route(named: name) else {
+            try access.admit(unknown: name, credentials)
+            throw WorkflowError(.unexpectedAnswer, "this node does not know the request '\(name)': upgrade it")
+        }
+        return try await access.answer(client: name, route, credentials) {
+            let request = try type.init(named: name, decoding: call.body)
+            return (request, request.subject)
+        } by: { (request: any WorkflowRequest) in
+            try node.directory.checkMembership()
+            return try await request.encodedReply(on: node)
         }
     }
 }

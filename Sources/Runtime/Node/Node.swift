@@ -12,6 +12,8 @@ public import FlotillaWorkflows
 ///
 /// `run()` owns everything that the node starts, and returns after all of it has stopped, so it fits any service
 /// lifecycle. `withNode` wraps it in a scope. While the node runs, you can call all other methods from any task.
+///
+/// The methods that start, inspect and control workflows are those of ``WorkflowClient``.
 public final class Node: Sendable {
     /// The configuration that the node was created with.
     public let configuration: NodeConfiguration

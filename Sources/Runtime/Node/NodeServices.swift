@@ -174,7 +174,7 @@ final class NodeServices: Sendable {
             if let security {
                 group.addTask { await security.follow(on: self.core.loop, logger: self.logger) }
             }
-            if let clientService { group.addTask { await clientService.run(self.router, self.access.control) } }
+            if let clientService { group.addTask { await clientService.run(self, self.access.control) } }
             group.addTask { await self.access.follow(self) }
         }
     }

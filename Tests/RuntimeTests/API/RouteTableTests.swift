@@ -34,7 +34,11 @@ struct RouteTableTests {
         for route in routes {
             #expect(try RouteTable.all.route(route.method, request(route).segments).name == route.name)
         }
-        #expect(Set(RouteTable.clientRoles.keys) == [ClientStart.name, ClientResult.name])
+        for name in Requests.byName.keys { #expect(RouteTable.all.route(named: name) != nil, "\(name)") }
+        // A new route for workflows, schedules or objects needs a request too.
+        let paths = ["/v1/workflow", "/v1/awakeables", "/v1/schedules", "/v1/objects"]
+        let missing = routes.filter { paths.contains(where: $0.path.hasPrefix) && Requests.byName[$0.name] == nil }
+        #expect(missing.map(\.name) == [])
     }
 
     /// Who may, by what a request is for.

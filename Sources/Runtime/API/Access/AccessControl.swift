@@ -48,22 +48,48 @@ package struct AccessControl: Sendable {
             caller.redact(&response.body)
             return response
         } catch {
-            let problem = Problem(describing: error)
-            if problem.status == 403 { audit?.refused(caller, route.method, request.path, problem) }
-            if route.isAudited { audit?.changed(caller, route.method, request.path, status: problem.status) }
+            record(error, of: caller, route, route.method, request.path)
             throw error
         }
     }
 
-    /// The same for a request of the binary client. An unknown request needs an administrator.
-    /// - Throws: `Problem`, whose detail says why.
-    package func answer(
-        client name: String, _ credentials: Credentials, by handler: () async throws -> [UInt8]
+    /// The same for a request of the binary client, which follows the rules of `route`.
+    /// - Parameter read: decodes the request once its sender is admitted. The subject is the ID or the name that the
+    ///   route's path would hold.
+    /// - Throws: `Problem` if the request is refused; the errors of `read` and `handler`.
+    package func answer<Request>(
+        client name: String, _ route: Route, _ credentials: Credentials,
+        reading read: () throws -> (request: Request, subject: String?), by handler: (Request) async throws -> [UInt8]
     ) async throws -> [UInt8] {
-        let caller = try admit(as: RouteTable.clientRoles[name] ?? .admin, "CLIENT", name) { credentials }
-        var answer = try await caller.run(handler)
-        caller.redact(&answer)
-        return answer
+        guard let role = role(for: route.need) else { return try await handler(read().request) }
+        let caller = try admit(as: role, Self.clientMethod, name) { credentials }
+        let (request, subject) = try read()
+        var path: String { subject.map { "\(name)/\($0)" } ?? name }
+        do {
+            if let subject { try route.checkSubject(subject) }
+            var answer = try await caller.run { try await handler(request) }
+            if route.isAudited { audit?.changed(caller, Self.clientMethod, path, status: 200) }
+            caller.redact(&answer)
+            caller.redactBase64(&answer)
+            return answer
+        } catch {
+            record(error, of: caller, route, Self.clientMethod, path)
+            throw error
+        }
+    }
+
+    /// Admits any role, so that a client learns that its request is unknown rather than that it lacks a role.
+    package func admit(unknown name: String, _ credentials: Credentials) throws(Problem) {
+        _ = try admit(as: nil, Self.clientMethod, name) { credentials }
+    }
+
+    /// What the audit log has in place of an HTTP method.
+    private static let clientMethod = "CLIENT"
+
+    private func record(_ error: any Error, of caller: Caller, _ route: Route, _ method: String, _ path: String) {
+        let problem = Problem(describing: error)
+        if problem.status == 403 { audit?.refused(caller, method, path, problem) }
+        if route.isAudited { audit?.changed(caller, method, path, status: problem.status) }
     }
 
     /// - Returns: nil where nobody has to say who they are.
@@ -76,14 +102,14 @@ package struct AccessControl: Sendable {
     }
 
     private func admit(
-        as role: CertificateRole, _ method: String, _ path: String, _ credentials: () throws(Problem) -> Credentials
+        as role: CertificateRole?, _ method: String, _ path: String, _ credentials: () throws(Problem) -> Credentials
     ) throws(Problem) -> Caller {
         guard directory != nil else { return .anybody }
         var known: Caller?
         do throws(Problem) {
             let caller = try caller(try credentials())
             known = caller
-            guard caller.role.includes(role) else {
+            if let role, !caller.role.includes(role) {
                 throw .forbidden(
                     "\(method) \(path) needs the role \(role.rawValue); \(caller.name) has \(caller.role.rawValue)")
             }
@@ -148,6 +174,28 @@ package struct AccessControl: Sendable {
                     + "with 'flotilla token create' and an admin certificate", isInvalid: true)
         }
         return Caller(name: known.principal, role: known.role, queues: known.queues)
+    }
+}
+
+extension Caller {
+    /// Applies `redact` inside every JSON string that is base64, the encoding of recorded values in replies to clients.
+    ///
+    /// It works on the bytes, so that it also covers members that replies gain later.
+    fileprivate func redactBase64(_ reply: inout [UInt8]) {
+        guard role == .reader else { return }
+        let quote = UInt8(ascii: "\"")
+        var start = 0
+        while let end = reply[start...].firstIndex(of: quote) {
+            defer { start = end + 1 }
+            // Shorter texts cannot hold a token.
+            guard end - start >= 40, let plain = Base64Text.decode(String(decoding: reply[start..<end], as: UTF8.self))
+            else { continue }
+            var masked = plain
+            redact(&masked)
+            let text = masked == plain ? "" : Base64Text.encode(masked)
+            // The length stays, so that any framing stays valid.
+            if text.utf8.count == end - start { reply.replaceSubrange(start..<end, with: text.utf8) }
+        }
     }
 }
 

@@ -1,13 +1,12 @@
-package import FlotillaIO
+import FlotillaIO
+import FlotillaValues
 
 /// All routes of a node.
 package struct RouteTable: Sendable {
-    /// The role that each request of the binary client needs.
-    package static let clientRoles: [String: CertificateRole] = ["start": .writer, "result": .reader]
-
     package let routes: [Route]
     /// Indexes into `routes`, by the number of path segments.
     private let byLength: [Int: [Int]]
+    private let byName: [String: Int]
 
     /// - Parameter features: the routes beside those of workflows, the fleet and the node.
     package init(features: [Route] = []) {
@@ -16,7 +15,11 @@ package struct RouteTable: Sendable {
             + NodeRoutes.all + features
         self.routes = routes
         byLength = Dictionary(grouping: routes.indices) { routes[$0].parts.count }
+        byName = Dictionary(zip(routes.map(\.name), routes.indices)) { first, _ in first }
     }
+
+    /// A request of the binary client has the name of the route whose rules it follows.
+    package func route(named name: String) -> Route? { byName[name].map { routes[$0] } }
 
     /// - Throws: 404 if no route has the path; 405 if none of them has the method.
     package func route(_ method: String, _ segments: [String]) throws(Problem) -> Route {
@@ -42,5 +45,15 @@ package struct RouteTable: Sendable {
             return "| `\(path)` | \(needs.joined(separator: ", ")) |\n"
         }
         return "| path | who may |\n| --- | --- |\n" + rows.joined()
+    }
+}
+
+extension Route {
+    /// Schedules and jobs are runs, and their own routes have their own roles.
+    /// - Parameter subject: the first parameter of the path.
+    /// - Throws: 403 for a message to such a run.
+    func checkSubject(_ subject: String) throws(Problem) {
+        guard shard == .run, need == .writer, InternalID.isInternal(subject) else { return }
+        throw .forbidden("\(subject) is an internal workflow: use /v1/schedules or /v1/jobs")
     }
 }

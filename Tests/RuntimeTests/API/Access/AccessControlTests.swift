@@ -139,7 +139,11 @@ struct AccessControlTests {
                 try await access.answer(HTTPRequest("GET", "/", bearer: token), route) {
                     HTTPResponse(status: 200, body: body)
                 }.body,
-                try await access.answer(client: "result", Credentials(token: token, certificate: nil)) { body },
+                try await access.answer(client: "result", route, Credentials(token: token, certificate: nil)) {
+                    ((), nil)
+                } by: {
+                    body
+                },
             ]
             for text in answers.map({ String(decoding: $0, as: UTF8.self) }) {
                 #expect(text.contains(secret) == (role == .writer))
@@ -160,7 +164,11 @@ struct AccessControlTests {
         _ = try await access.answer(HTTPRequest("GET", "/v1/nodes", bearer: token), route, by: handler)
         _ = try await access.answer(
             HTTPRequest("GET", "/v1/nodes", certificate: .client("alice", .reader)), route, by: handler)
-        _ = try await access.answer(client: "start", Credentials(token: token, certificate: nil)) { handler().body }
+        _ = try await access.answer(client: "start", route, Credentials(token: token, certificate: nil)) {
+            ((), nil)
+        } by: {
+            handler().body
+        }
         _ = try await AccessControl(directory: nil).answer(HTTPRequest("GET", "/v1/nodes"), route, by: handler)
         let deploy = "token:0000000000000001:deploy"
         #expect(seen.withLock { $0 } == [deploy, "certificate:alice", deploy, ""])

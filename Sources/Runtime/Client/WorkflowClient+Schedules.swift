@@ -1,8 +1,6 @@
 public import FlotillaFeatures
 
-// Schedules, by any node.
-
-extension Node {
+extension WorkflowClient {
     /// Creates a schedule, which starts a workflow exactly once per firing.
     ///
     /// The workflow ID of each run is the schedule's name, "@" and the firing time.
@@ -13,15 +11,17 @@ extension Node {
     public func createSchedule(
         _ name: String, _ schedule: Schedule, isPaused: Bool = false
     ) async throws -> ScheduleDescription {
-        try await router.createSchedule(name, schedule, isPaused: isPaused)
+        try await perform(Requests.CreateSchedule(name: name, schedule: schedule, isPaused: isPaused))
     }
 
     /// Returns a schedule and its status.
     /// - Throws: `WorkflowError` with `notFound`.
-    public func schedule(_ name: String) async throws -> ScheduleDescription { try await router.schedule(name) }
+    public func schedule(_ name: String) async throws -> ScheduleDescription {
+        try await perform(Requests.DescribeSchedule(name: name))
+    }
 
     /// Returns all schedules and their status, sorted by name.
-    public func schedules() async throws -> [ScheduleDescription] { try await router.schedules() }
+    public func schedules() async throws -> [ScheduleDescription] { try await perform(Requests.ListSchedules()) }
 
     /// Pauses, resumes, replaces, triggers or backfills a schedule.
     ///
@@ -29,10 +29,12 @@ extension Node {
     /// - Throws: `WorkflowError` with `notFound`, or with `rejected` and the reason.
     @discardableResult
     public func changeSchedule(_ name: String, _ command: ScheduleCommand) async throws -> ScheduleDescription {
-        try await router.changeSchedule(name, command)
+        try await perform(Requests.ChangeSchedule(name: name, command: command))
     }
 
     /// Deletes a schedule. Runs that it has already started continue.
     /// - Throws: `WorkflowError` with `notFound`.
-    public func deleteSchedule(_ name: String) async throws { try await router.deleteSchedule(name) }
+    public func deleteSchedule(_ name: String) async throws {
+        _ = try await perform(Requests.DeleteSchedule(name: name))
+    }
 }

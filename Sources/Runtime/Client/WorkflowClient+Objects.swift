@@ -1,10 +1,7 @@
 public import FlotillaFeatures
-import FlotillaRouting
 import FlotillaValues
 
-// Durable objects, by any node.
-
-extension Node {
+extension WorkflowClient {
     /// Calls a method of a durable object on any node, and returns after the state change is durable.
     /// - Parameters:
     ///   - callID: the idempotency key. Duplicates are detected for one day, and as long as fewer than 20,000 other
@@ -17,13 +14,22 @@ extension Node {
         _ object: DurableObject<State>, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
         callID: String? = nil, timeout: Duration? = nil
     ) async throws -> Output {
-        try await router.call(object, key, method, input, callID: callID, timeout: timeout)
+        let call = ObjectCall(
+            method: method.name, input: try ObjectCall.input(input, "the input of method '\(method.name)'"))
+        let request = Requests.CallObject(
+            object: object.name, version: object.type.version, key: key, call: call, callID: callID, timeout: timeout)
+        guard let answer = try await channel.base.wait(for: request).answer else {
+            throw WorkflowError(
+                .timedOut, "timed out waiting for object '\(object.name)' of key '\(key)'; the call is still running")
+        }
+        return try answer.value(of: method.name, as: Output.self)
     }
 
     /// Returns the state of a durable object, or nil if it was never called. The state reflects all calls that were
     /// answered before.
     public func state<State>(of object: DurableObject<State>, _ key: String) async throws -> State? {
-        try await router.state(of: object, key)
+        let reply = try await perform(Requests.ReadObject(object: object.name, key: key))
+        guard reply.exists else { return nil }
+        return try ObjectCall.decode(State.self, reply.state, "the state of object '\(object.name)'")
     }
-
 }
