@@ -15,10 +15,7 @@ package struct Call: Sendable {
         (self.request, self.api) = (request, api)
         arguments = route.arguments(in: request.segments)
         try route.checkQuery(of: request)
-        // Schedules and jobs are runs, and their own routes have their own roles.
-        if route.shard == .run, route.need == .writer, InternalID.isInternal(arguments[0]) {
-            throw .forbidden("\(arguments[0]) is an internal workflow: use /v1/schedules or /v1/jobs")
-        }
+        if let subject = arguments.first { try route.checkSubject(subject) }
         let isRequired = route.traits.contains(.needsBody) || route.body?.keys.contains { !$0.hasSuffix("?") } == true
         guard route.body != nil, !route.traits.contains(.parsesBody), isRequired || !request.body.isEmpty else {
             body = JSONObject(documents: [:])

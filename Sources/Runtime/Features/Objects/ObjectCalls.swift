@@ -31,29 +31,6 @@ extension WorkflowRouter {
     }
 }
 
-extension WorkflowRouter {
-    package func call<State, Input, Output>(
-        _ object: DurableObject<State>, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
-        callID: String?, timeout: Duration?
-    ) async throws -> Output {
-        let call = ObjectCall(
-            method: method.name, input: try ObjectCall.input(input, "the input of method '\(method.name)'"))
-        let answer = try await self.call(
-            object.name, version: object.type.version, key, call, callID: callID ?? randomName(), timeout: timeout)
-        guard let answer else {
-            throw WorkflowError(
-                .timedOut, "timed out waiting for object '\(object.name)' of key '\(key)'; the call is still running")
-        }
-        return try answer.value(of: method.name, as: Output.self)
-    }
-
-    /// - Returns: nil where it was never called.
-    package func state<State>(of object: DurableObject<State>, _ key: String) async throws -> State? {
-        guard let value = try await objectState(object.name, key) else { return nil }
-        return try ObjectCall.decode(State.self, value, "the state of object '\(object.name)'")
-    }
-}
-
 extension ObjectCall {
     fileprivate var encoded: [UInt8] {
         get throws { try encodeValue(self, "the input of method '\(method)'") }
