@@ -9,9 +9,9 @@ public import FlotillaWorkflows
 /// requests for the whole fleet. If that node stops or becomes unreachable, the client connects to the next one and
 /// resends the unanswered requests, without repeating their effects.
 ///
-/// Controls, prunes and changes of schedules are never resent. If their answer is lost, they throw `WorkflowError` with
-/// `unavailable`, and may or may not have taken effect. Any request throws `unavailable` if no node answers within
-/// `timeLimit`, and `rejected` if the client's role does not allow it.
+/// Controls, prunes, changes of schedules and queues, and starts that may reuse an ID are never resent. If their answer
+/// is lost, they throw `WorkflowError` with `unavailable`, and may or may not have taken effect. Any request throws
+/// `unavailable` if no node answers within `timeLimit`, and `rejected` if the client's role does not allow it.
 public final class FlotillaClient: WorkflowClient {
     /// The maximum time that a request waits for a node to answer.
     public static let timeLimit: Duration = .seconds(30)

@@ -166,10 +166,17 @@ extension WorkflowClient {
         try await perform(Requests.List(filter: filter, after: after, limit: limit))
     }
 
+    /// Returns a page of runs, oldest or newest first.
+    /// - Parameter after: the `next` cursor of the previous page in the same order. Nil starts at the first page.
+    public func list(
+        _ filter: WorkflowFilter = WorkflowFilter(), order: ListOrder, after: String? = nil, limit: Int = 100
+    ) async throws -> WorkflowPage {
+        try await perform(Requests.List(filter: filter, order: order, after: after, limit: limit))
+    }
+
     /// Counts the runs that match a filter, by status. The count is linearizable within each cluster.
     public func count(_ filter: WorkflowFilter = WorkflowFilter()) async throws -> WorkflowCount {
-        let reply = try await perform(Requests.Count(filter: filter))
-        return WorkflowCount(byStatus: reply.byStatus, asOf: reply.asOf, unavailable: reply.unavailable)
+        try await perform(Requests.Count(filter: filter)).count
     }
 
     /// Returns every workflow version that was ever registered, with the live nodes that have it and the number of runs

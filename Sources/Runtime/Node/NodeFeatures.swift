@@ -1,5 +1,5 @@
 package import FlotillaAPI
-public import FlotillaFeatures
+package import FlotillaFeatures
 public import FlotillaJobs
 public import FlotillaServices
 import FlotillaTasks
@@ -20,9 +20,6 @@ extension Node {
 
     /// The API for the services that the fleet runs on this node and on others. See `FleetService`.
     public var services: Services { Services(node: self) }
-
-    /// The API for cancelling, retrying, signalling or deleting many runs at once.
-    public var bulk: Bulk { Bulk(node: self) }
 
     func feature<Operations>(_ type: Operations.Type) async throws -> Operations {
         for case let feature as Operations in try await running().features { return feature }

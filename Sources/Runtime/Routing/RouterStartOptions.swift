@@ -2,8 +2,8 @@ import FlotillaActors
 import FlotillaIO
 package import FlotillaRaft
 import FlotillaRuns
-package import FlotillaValues
-package import FlotillaWorkflows
+import FlotillaValues
+import FlotillaWorkflows
 
 // What a start with options needs before it is placed.
 
@@ -60,19 +60,6 @@ extension WorkflowRouter {
         } catch let error as WorkflowError where error.code == .notFound {
             throw WorkflowError(
                 .invalidInput, "there is no queue '\(name)'; create it with: flotilla queue set \(name)")
-        }
-    }
-
-    package func start<Input, Output>(
-        _ workflow: Workflow<Input, Output>, id: String, input: Input, options: StartOptions, signal: StartSignal?,
-        attributes: [String: String], trace: TraceContext?
-    ) async throws -> WorkflowRun<Output> {
-        var start = WorkflowStart(
-            workflow.type.name, version: workflow.type.version,
-            input: try encodeValue(input, "the input of \(workflow.type)"), attributes: attributes, trace: trace)
-        (start.options, start.signal) = (options.unlessDefault, signal)
-        return WorkflowRun(try await self.start(start, id: id)) { timeout in
-            try await result(of: id, as: Output.self, timeout: timeout)
         }
     }
 }

@@ -251,7 +251,7 @@ package struct ListedRun: Hashable, Codable, Sendable {
 }
 
 /// The order of a list of runs, by their start times.
-public enum ListOrder: String, Sendable, CaseIterable {
+public enum ListOrder: String, Codable, Sendable, CaseIterable {
     /// The run that started first comes first.
     case oldest
     /// The run that started last comes first.

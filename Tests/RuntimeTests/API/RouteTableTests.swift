@@ -36,7 +36,9 @@ struct RouteTableTests {
         }
         for name in Requests.byName.keys { #expect(RouteTable.all.route(named: name) != nil, "\(name)") }
         // A new route for workflows, schedules or objects needs a request too.
-        let paths = ["/v1/workflow", "/v1/awakeables", "/v1/schedules", "/v1/objects"]
+        let paths = [
+            "/v1/workflow", "/v1/awakeables", "/v1/schedules", "/v1/objects", "/v1/bulk/workflows", "/v1/bulk-",
+        ]
         let missing = routes.filter { paths.contains(where: $0.path.hasPrefix) && Requests.byName[$0.name] == nil }
         #expect(missing.map(\.name) == [])
     }

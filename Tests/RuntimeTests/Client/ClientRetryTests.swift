@@ -34,6 +34,12 @@ struct ClientRetryTests {
             try await Self.losingAnswer(address) { try await $0.signal("basket", Shop.item, 0) }
             #expect(try await basket.result() == [5])
 
+            try await Self.losingAnswer(address) {
+                try await $0.signalWithStart(Shop.basket, id: "new", input: NoInput(), signal: Shop.item, 5)
+            }
+            try await node.signal("new", Shop.item, 0)
+            #expect(try await node.result(of: "new", as: [Int].self) == [5])
+
             try await node.start(Shop.till, id: "till")
             try await node.signal("till", Shop.item, 1)
             try await Self.losingAnswer(address) { client async throws in

@@ -97,6 +97,28 @@ struct WorkflowClientTests {
         }
     }
 
+    @Test("options, queues, newest-first lists and bulk operations work", arguments: Kind.allCases)
+    func queuesAndBulk(kind: Kind) async throws {
+        try await with(kind) { fleet in
+            try await fleet.setQueue("q", WorkflowQueueLimits(concurrency: 0))
+            for id in ["a", "b"] { try await fleet.start(Shop.basket, id: id, options: StartOptions(queue: "q")) }
+            #expect(try await fleet.queue("q").queued == 2)
+            #expect(try await fleet.queues().map(\.name) == ["q"])
+            let filter = WorkflowFilter(type: "basket")
+            #expect(try await fleet.list(filter, order: .newest).runs.map(\.workflowID) == ["b", "a"])
+
+            let request = BulkRequest(.terminate, filter)
+            #expect(try await fleet.bulk.count(request).total == 2)
+            let operation = try await fleet.bulk.start(request)
+            #expect(try await fleet.bulk.wait(for: operation.id).done == 2)
+            #expect(try await fleet.bulk.list().operations.map(\.id) == [operation.id])
+            try await fleet.deleteQueue("q", force: true)
+
+            let run = try await fleet.signalWithStart(Shop.basket, id: "c", input: NoInput(), signal: Shop.item, 0)
+            #expect(try await run.result() == [])
+        }
+    }
+
     @Test("schedules and objects work", arguments: Kind.allCases)
     func schedulesAndObjects(kind: Kind) async throws {
         try await with(kind) { fleet in

@@ -10,7 +10,10 @@ extension Requests {
         package var start: WorkflowStart
 
         package var subject: String? { id }
-        package var isRepeatable: Bool { true }
+        /// A second start that may reuse the ID would replace the run of the first, if that has finished.
+        package var isRepeatable: Bool { start.options?.reuseID ?? .never == .never }
+
+        package mutating func identify(by key: String) { start.signal?.sender = RunMessages.Sender.singlePrefix + key }
 
         package mutating func validate() throws {
             // Without an ID, a start that is resent would create another run.
@@ -19,6 +22,10 @@ extension Requests {
             }
             try InternalID.checkNew(id)
             try canonicalize(&start.input)
+            if var signal = start.signal {
+                try canonicalize(&signal.value)
+                start.signal = signal
+            }
             try start.checkIsForUsers()
             guard start.parent == nil else { throw WorkflowError(.invalidInput, "only a workflow can start a child") }
             // Decoding skips the checks of the initializer.
@@ -173,6 +180,7 @@ extension Requests {
     struct List: WorkflowRequest {
         static let routes = ["listRuns"]
         var filter: WorkflowFilter
+        var order: ListOrder?
         var after: String?
         var limit: Int
 
@@ -180,7 +188,7 @@ extension Requests {
         var isRepeatable: Bool { true }
 
         func perform(on node: some ServingNode) async throws -> WorkflowPage {
-            try await node.router.list(filter, after: after, limit: limit)
+            try await node.router.list(filter, order: order ?? .oldest, after: after, limit: limit)
         }
     }
 
@@ -192,14 +200,19 @@ extension Requests {
             var byStatus: [WorkflowStatus: Int]
             var asOf: Int64
             var unavailable: [String]
+
+            init(_ count: WorkflowCount) {
+                (byStatus, asOf, unavailable) = (count.byStatus, count.asOf, count.unavailable)
+            }
+
+            var count: WorkflowCount { WorkflowCount(byStatus: byStatus, asOf: asOf, unavailable: unavailable) }
         }
 
         var subject: String? { nil }
         var isRepeatable: Bool { true }
 
         func perform(on node: some ServingNode) async throws -> Reply {
-            let count = try await node.router.count(filter)
-            return Reply(byStatus: count.byStatus, asOf: count.asOf, unavailable: count.unavailable)
+            Reply(try await node.router.count(filter))
         }
     }
 

@@ -12,11 +12,12 @@ public import FlotillaValues
 ///
 /// An operation is a workflow, so it survives the loss of any node. It never changes a run that started after it began.
 public struct Bulk: Sendable {
-    private let node: any NodeOperations
+    private let findCalls: @Sendable () async throws -> any BulkCalls
 
-    package init(node: any NodeOperations) { self.node = node }
+    package init(node: any NodeOperations) { findCalls = { try await node.feature((any BulkCalls).self) } }
+    package init(calls: any BulkCalls) { findCalls = { calls } }
 
-    private var calls: any BulkCalls { get async throws { try await node.feature((any BulkCalls).self) } }
+    private var calls: any BulkCalls { get async throws { try await findCalls() } }
 
     /// Counts the runs that an operation would act on, and changes nothing.
     /// - Throws: `WorkflowError` with `invalidInput` if a filter value is empty or the action applies to none of the

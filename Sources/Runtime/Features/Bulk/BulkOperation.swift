@@ -2,7 +2,7 @@ public import FlotillaRuns
 import FlotillaValues
 
 /// A bulk operation and its progress. Times are in nanoseconds since 1970.
-public struct BulkOperation: Hashable, Sendable {
+public struct BulkOperation: Hashable, Codable, Sendable {
     /// A run that refused the action.
     public struct Failure: Hashable, Codable, Sendable {
         /// The run's workflow ID.
@@ -62,7 +62,7 @@ public struct BulkOperation: Hashable, Sendable {
 }
 
 /// A page of bulk operations, newest first.
-public struct BulkPage: Hashable, Sendable {
+public struct BulkPage: Hashable, Codable, Sendable {
     /// The operations of this page.
     public var operations: [BulkOperation]
     /// The cursor of the next page, or nil on the last page.

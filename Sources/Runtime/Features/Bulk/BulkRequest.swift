@@ -4,7 +4,7 @@ import FlotillaValues
 public import FlotillaWorkflows
 
 /// An action, and the runs that a bulk operation applies it to.
-public struct BulkRequest: Sendable {
+public struct BulkRequest: Codable, Sendable {
     /// The default of `rate`.
     public static let rateDefault = 200
     package static let rateMax = 10_000

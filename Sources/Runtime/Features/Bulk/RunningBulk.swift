@@ -17,6 +17,10 @@ extension Feature {
         })
 }
 
+extension WorkflowRouter {
+    package var bulk: any BulkCalls { RunningBulk(router: self) }
+}
+
 /// Starts and inspects bulk operations. Their workflow finds the router here.
 struct RunningBulk: RunningFeature, BulkCalls {
     let router: WorkflowRouter

@@ -1,11 +1,9 @@
-import FlotillaFeatures
-import FlotillaRouting
 public import FlotillaValues
 public import FlotillaWorkflows
 
 // Starts with options, and the queues that they name.
 
-extension Node {
+extension WorkflowClient {
     /// Starts a workflow with a queue, a delay, a timeout or a policy for reusing its ID.
     ///
     /// This method returns after the start is durable, although the run may be queued. A start that matches an existing
@@ -17,7 +15,7 @@ extension Node {
         _ workflow: Workflow<Input, Output>, id: String, input: Input, options: StartOptions,
         attributes: [String: String] = [:], trace: TraceContext? = nil
     ) async throws -> WorkflowRun<Output> {
-        try await router.start(
+        try await start(
             workflow, id: id, input: input, options: options, signal: nil, attributes: attributes, trace: trace)
     }
 
@@ -42,7 +40,7 @@ extension Node {
     ) async throws -> WorkflowRun<Output> {
         let signal = StartSignal(
             name: signal.name, value: try encodeValue(value, "signal '\(signal.name)'"), sender: "")
-        return try await router.start(
+        return try await start(
             workflow, id: id, input: input, options: options, signal: signal, attributes: attributes, trace: trace)
     }
 
@@ -50,21 +48,34 @@ extension Node {
     /// - Throws: `WorkflowError` with `invalidName`, `invalidInput` or `unavailable`.
     @discardableResult
     public func setQueue(_ name: String, _ limits: WorkflowQueueLimits) async throws -> WorkflowQueue {
-        try await router.setQueue(name, limits)
+        try await perform(Requests.SetQueue(name: name, limits: limits))
     }
 
     /// Returns a workflow queue's limits and counts.
     /// - Throws: `WorkflowError` with `notFound` or `unavailable`.
-    public func queue(_ name: String) async throws -> WorkflowQueue { try await router.queue(name) }
+    public func queue(_ name: String) async throws -> WorkflowQueue {
+        try await perform(Requests.ReadQueue(name: name))
+    }
 
     /// Returns all workflow queues, sorted by name.
     /// - Throws: `WorkflowError` with `unavailable` if a cluster does not respond.
-    public func queues() async throws -> [WorkflowQueue] { try await router.queues() }
+    public func queues() async throws -> [WorkflowQueue] { try await perform(Requests.ListQueues()) }
 
     /// Deletes a workflow queue.
     /// - Parameter force: whether to delete it although it has open runs. Queued runs then wait until it is set again.
     /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the queue has open runs.
     public func deleteQueue(_ name: String, force: Bool = false) async throws {
-        try await router.deleteQueue(name, isForced: force)
+        _ = try await perform(Requests.DeleteQueue(name: name, isForced: force))
+    }
+
+    private func start<Input, Output>(
+        _ workflow: Workflow<Input, Output>, id: String, input: Input, options: StartOptions, signal: StartSignal?,
+        attributes: [String: String], trace: TraceContext?
+    ) async throws -> WorkflowRun<Output> {
+        var start = WorkflowStart(
+            workflow.type.name, version: workflow.type.version,
+            input: try encodeValue(input, "the input of \(workflow.type)"), attributes: attributes, trace: trace)
+        (start.options, start.signal) = (options.unlessDefault, signal)
+        return handle(of: try await perform(Requests.Start(id: id, start: start)))
     }
 }
