@@ -47,12 +47,17 @@ enum QueuesBenchmark {
         // Connections and buffers are not the runs' memory.
         let warm = min(1_000, count)
         try await start(stride(from: count, to: count + warm, by: 1))
-        let before = try await load.residentPerNode()
+        let before = try await settledMemory(load)
         try await start(stride(from: 0, to: count, by: 1))
-        load.recorder.progress.update("\(load.name): sleeping runs leave memory")
-        try await Task.sleep(for: .seconds(20))
-        let bytes = (try await load.residentPerNode() - before) * 1_048_576 / Double(count)
+        let bytes = (try await settledMemory(load) - before) * 1_048_576 / Double(count)
         load.recorder.add(bytes, "bytes per \(load.name) run and node")
+    }
+
+    /// The resident MiB per node, after sleeping runs have left memory.
+    private static func settledMemory(_ load: EngineLoad) async throws -> Double {
+        load.recorder.progress.update("\(load.name): sleeping runs leave memory")
+        try await Task.sleep(for: .seconds(15))
+        return try await load.residentPerNode()
     }
 
     /// A run's result comes after its start, so this is an upper bound of the start's latency.
