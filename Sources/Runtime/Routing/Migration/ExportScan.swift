@@ -23,6 +23,9 @@ struct ExportScan: Sendable {
     func advanced(
         in state: WorkflowState, of cluster: ExecutionCluster, _ view: ManagementState
     ) -> (exports: [TransferOperation], next: ExportScan?) {
+        // Such an order cannot be met. It would rescan the queues forever, and move every other run that starts here.
+        let bound = state.queues.lines.values.reduce(0) { $0 + $1.bound.count - 1 }
+        guard !cluster.isActive || bound * 2 <= state.unfinishedCount else { return ([], nil) }
         var targets = ExportTargets(of: cluster, state, view)
         var room = Self.frozenMax - state.transfers.outgoing.count
         guard room > 0, !targets.isEmpty else { return ([], nil) }

@@ -169,6 +169,22 @@ struct QueueTests {
         }
     }
 
+    @Test("a backlog of several portions moves, and its queue goes on in order")
+    func movingBacklog() async throws {
+        try await QueueSamples.run(nodes: 4) { simulation, node in
+            try await node.setQueue("q", .init(concurrency: 1))
+            for number in 1...600 { try await node.enqueue("r\(number)") }
+            try await simulation.setPolicy(on: 1) { ($0.singleClusterBelow, $0.targetClusterSize) = (3, 3) }
+            try await simulation.untilFirstClusterIsSealed()
+            for number in 1...3 {
+                try #require(try await node.admitted() == ["r\(number)"])
+                try await node.finish("r\(number)")
+            }
+            let queue = try await node.queue("q")
+            #expect(queue.queued == 596 && queue.moving == 0)
+        }
+    }
+
     @Test("a child that waits for its parent's slot says so, and starts when the limit is raised")
     func parentInSameQueue() async throws {
         try await QueueSamples.run { simulation, node in

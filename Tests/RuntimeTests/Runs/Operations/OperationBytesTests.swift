@@ -246,6 +246,11 @@ struct OperationBytesTests {
             "6 0a016112100000000000000007000000000000000122060a017412016d32070a050a01731003"
         ),
         (.loseExecutor(node: NodeID(1), registration: 2, draining: [3]), "8 080110021a0103"),
+        (.advanceQueues(limit: 7), "110 0807"),
+        (
+            .setQueue(.init(name: "q", runID: run.runID, limits: .init(concurrency: 5, perKey: 2))),
+            "111 0a01711210000000000000000700000000000000011a0408051002"
+        ),
         (.applyRetention(policy, limit: 7), "100 0801100218072003280430053806"),
         (
             .transfer(.handOverIDs(epoch: 2, [RememberedID(fingerprint: .init(RunKey("default", "a")), expiry: 9)])),
@@ -279,7 +284,7 @@ struct OperationBytesTests {
         80: "recordProgress", 85: "forkRun", 90: "heartbeat", 91: "reportTrap", 92: "archiveEnded",
         93: "reportDeath", 94: "lendRun", 95: "releaseRun", 96: "commitCalls", 97: "retryChild",
         98: "suspendRuns", 99: "assignRuns", 100: "applyRetention", 101: "handOverIDs", 105: "replayRunsAhead",
-        108: "reviseRun", 109: "recordLastProgress",
+        108: "reviseRun", 109: "recordLastProgress", 110: "advanceQueues", 111: "setQueue",
     ]
 
     @Test("a number, version or field that this version does not know stops the group, and is named")
@@ -289,7 +294,7 @@ struct OperationBytesTests {
                 try WorkflowOperation(Operation(type: number, version: version, body: body))
             }
         }
-        for number: UInt32 in 0...110 {
+        for number: UInt32 in 0...120 {
             guard let name = Self.names[number] else {
                 let unknown = error(number)
                 #expect(unknown?.code == .unknownCommand && unknown?.message.contains("\(number) is unknown") == true)
