@@ -26,6 +26,8 @@ struct StartWithInfoTests {
         full.start.parent = RunRelations.Parent(workflowID: "p", runID: runID, execution: 2, child: StepKey("c", 1))
         full.start.trace = TraceContext(
             traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", tracestate: "a=b")
+        full.start.options = StartOptions(queue: "q", key: "k", priority: 2, delay: .seconds(1), timeout: .seconds(2))
+        full.start.signal = StartSignal(name: "s", value: [1], sender: "x")
         (full.newest, full.admitBelow) = (3, 20)
         #expect(unsetFields(of: full) == [] && unsetFields(of: full.start) == [])
         for var request in [full, StartRunRequest(WorkflowStart("w", input: []), id: "a", runID: runID)] {
@@ -45,6 +47,7 @@ struct StartWithInfoTests {
         (full.execution, full.finishedAt, full.owner, full.cancelRequestedAt) = (3, 0, NodeID(4), 8)
         (full.worker, full.parkedReason, full.reason, full.parent) = ("worker", "parked", "", "parent")
         full.attributes = ["a": "b"]
+        (full.queue, full.timeoutAt) = (WorkflowInfo.Queue(name: "q", key: "k", priority: -1, reason: "full"), 9)
         #expect(unsetFields(of: full) == [])
         for info in [nil, plain, full] {
             let reply = try travelled(StartWithInfo.Reply(started: started, info: info))

@@ -70,20 +70,31 @@ struct JobTakeoverTests {
         "a job that is cancelled just before it is due is not sent by an owner that was cut off and has not heard of it"
     )
     func cancelledBesideItsOwner() async throws {
-        try await withReceivers(seed: 1, takes: Self.takes) { simulation, receivers in
-            receivers.answer { _, _ in .status(200) }
-            var job = Job(Self.url)
-            job.time = .after(.seconds(10))
-            try await simulation.node(1).jobs.create(job, id: "a")
-            let owner = try #require(try await simulation.owner(of: JobID.workflow("a")))
-            let others = simulation.nodes.filter { $0 != owner }
-            await simulation.advance(by: .milliseconds(9_100))
-            simulation.partition([owner], from: others)
-            _ = try await simulation.node(others[0]).jobs.cancel("a")
-            await simulation.advance(by: .seconds(5))
-            simulation.heal()
-            await simulation.advance(by: .seconds(5))
-            #expect(receivers.arrivals.isEmpty)
+        let inTime = Lock(0)
+        for seed in UInt64(1)...6 {
+            try await withReceivers(seed: seed, takes: Self.takes) { simulation, receivers in
+                receivers.answer { _, _ in .status(200) }
+                var job = Job(Self.url)
+                job.time = .after(.seconds(10))
+                let due = simulation.world.now.advanced(by: .seconds(10))
+                try await simulation.node(1).jobs.create(job, id: "a")
+                let owner = try #require(try await simulation.owner(of: JobID.workflow("a")))
+                let others = simulation.nodes.filter { $0 != owner }
+                await simulation.advance(by: .milliseconds(9_100))
+                simulation.partition([owner], from: others)
+                _ = try await simulation.node(others[0]).jobs.cancel("a")
+                // After a slow election the job is due first, and its next owner may send it.
+                let sent = receivers.arrivals.count
+                if simulation.world.now < due {
+                    #expect(sent == 0, "seed \(seed)")
+                    inTime.withLock { $0 += 1 }
+                }
+                await simulation.advance(by: .seconds(5))
+                simulation.heal()
+                await simulation.advance(by: .seconds(5))
+                #expect(receivers.arrivals.count == sent, "seed \(seed)")
+            }
         }
+        #expect(inTime.withLock { $0 } > 0, "no seed cancels the job before it is due")
     }
 }
