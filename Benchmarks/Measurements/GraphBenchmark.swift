@@ -15,8 +15,8 @@ enum GraphBenchmark {
         let rounds = try options.number("rounds", in: 1...1_000) ?? 3
         let peers = try PeerChoice.peers(options, of: Peer.tasks)
         let conditions = [
-            "3 node processes and two workers in Python; ours finds a killed worker by its silence, the others by the "
-                + "process on its machine that has started it"
+            "3 node processes and two workers in Python; ours finds a killed worker by its connection, the others by "
+                + "the process on its machine that has started it"
         ]
         try await withReport(
             "graph", options, parameters: ["tasks": "\(count)"],
