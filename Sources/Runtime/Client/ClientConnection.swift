@@ -29,10 +29,12 @@ package actor ClientConnection {
     private enum Phase {
         /// Can transition to: greeting, stopped.
         case disconnected
-        /// Connecting, or waiting for the node's hello. Can transition to: ready, disconnected, stopped.
+        /// Connecting, or waiting for the node's hello. Can transition to: ready, closing, disconnected, stopped.
         case greeting(any FrameConnection)
-        /// Can transition to: disconnected, stopped.
+        /// Can transition to: closing, disconnected, stopped.
         case ready(any FrameConnection)
+        /// Nothing more is sent, because its outcome would be unknown. Can transition to: disconnected, stopped.
+        case closing(any FrameConnection)
         case stopped
     }
 
@@ -145,11 +147,11 @@ package actor ClientConnection {
         case .greeting(let connection), .ready(let connection):
             if lastHeard.duration(to: now) > Self.silenceLimit {
                 lastProblem = "\(connection.remoteAddress) does not respond"
-                connection.close()
+                close(connection)
             } else if isReady, lastSaid.duration(to: now) >= ClientFrame.pingInterval {
                 send(ClientFrame().encoded)
             }
-        case .disconnected, .stopped: break
+        case .disconnected, .closing, .stopped: break
         }
         arm()
     }
@@ -173,7 +175,7 @@ package actor ClientConnection {
     private var isReady: Bool { if case .ready = phase { true } else { false } }
     private var connection: (any FrameConnection)? {
         switch phase {
-        case .greeting(let connection), .ready(let connection): connection
+        case .greeting(let connection), .ready(let connection), .closing(let connection): connection
         case .disconnected, .stopped: nil
         }
     }
@@ -185,6 +187,12 @@ package actor ClientConnection {
         lastHeard = loop.now
         unsent = nil
         phase = .greeting(network.connect(to: address, loop: loop, delegate: ClientLinkDelegate(self)))
+    }
+
+    private func close(_ connection: any FrameConnection) {
+        guard self.connection === connection else { return }
+        phase = .closing(connection)
+        connection.close()
     }
 
     fileprivate func didOpen(_ connection: any FrameConnection) {
@@ -201,7 +209,7 @@ package actor ClientConnection {
             frame = try ClientFrame(decoding: payload)
         } catch {
             lastProblem = "\(connection.remoteAddress): \(error)"
-            return connection.close()
+            return close(connection)
         }
         if case .greeting = phase {
             guard let hello = frame.hello, hello.objection == nil else {
@@ -225,7 +233,7 @@ package actor ClientConnection {
                 // Another node answers for the fleet as well.
                 lastProblem = failure.message
                 if item.isRepeatable { waiting.append(item) } else { expire(item) }
-                return connection.close()
+                return close(connection)
             }
             finish(item, .failure(failure.error))
         }
