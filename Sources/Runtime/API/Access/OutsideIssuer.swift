@@ -7,6 +7,8 @@ package final class OutsideIssuer: Sendable {
         var keys: TokenIssuerKeys?
         /// Of the file when it was last read; the outer nil until then.
         var stamp: FileStamp??
+        /// Whether that read failed. The cause may pass without a change of the stamp, as wrong permissions do.
+        var isStale = false
     }
 
     private let keysFile: String
@@ -59,8 +61,9 @@ package final class OutsideIssuer: Sendable {
     private func currentKeys() -> TokenIssuerKeys? {
         state.withLock { state in
             let stamp = FileStamp(keysFile)
-            guard state.stamp != .some(stamp) else { return state.keys }
-            state.stamp = .some(stamp)
+            let isNew = state.stamp != .some(stamp)
+            guard isNew || state.isStale else { return state.keys }
+            (state.stamp, state.isStale) = (.some(stamp), false)
             do {
                 state.keys = try Self.readKeys(keysFile)
             } catch let error as TokenKeysError where error.isEmptySet {
@@ -68,7 +71,8 @@ package final class OutsideIssuer: Sendable {
                 logger.error(
                     "the issuer has no usable keys; refusing its tokens", ["file": keysFile, "reason": "\(error)"])
             } catch {
-                // Perhaps it is being written.
+                state.isStale = true
+                guard isNew else { return state.keys }
                 logger.error(
                     "the issuer's keys cannot be read; keeping the old ones", ["file": keysFile, "reason": "\(error)"])
             }

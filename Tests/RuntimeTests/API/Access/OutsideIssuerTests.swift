@@ -55,6 +55,23 @@ struct OutsideIssuerTests {
         OutsideIssuer(keysFile: path, issuer: "https://id.example.com", audience: "flotilla", roleClaim: claim)
     }
 
+    @Test("a file that could not be used is read again although its size and time are the same")
+    func retry() async throws {
+        try await withFile { path async throws in
+            let issuer = issuer(path)
+            func write(_ text: String) throws {
+                try text.write(toFile: path, atomically: false, encoding: .utf8)
+                try FileManager.default.setAttributes(
+                    [.modificationDate: Date(timeIntervalSince1970: 1)], ofItemAtPath: path)
+            }
+            #expect(try issuer.caller(Self.withRole, now: Self.now).role == .operator)
+            try write(String(repeating: "x", count: Self.otherKeys.utf8.count))
+            #expect(try issuer.caller(Self.withRole, now: Self.now).role == .operator)
+            try write(Self.otherKeys)
+            #expect(throws: Problem.self) { try issuer.caller(Self.withRole, now: Self.now) }
+        }
+    }
+
     @Test("a claim names the role, or several of which the strongest counts")
     func roles() async throws {
         try await withFile { path async throws in
