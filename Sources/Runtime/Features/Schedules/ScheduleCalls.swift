@@ -13,8 +13,9 @@ extension WorkflowRouter {
     ) async throws -> ScheduleDescription {
         let now = Schedule.wholeSeconds(core.loop.wallNow)
         try ScheduleWorkflow.checkName(name)
-        guard !name.hasPrefix(InternalID.jobPrefix) else {
-            throw WorkflowError(.invalidName, "'\(name)' is reserved for the schedule of a job; choose another name")
+        // The IDs of a schedule's runs begin with its name.
+        guard !InternalID.isInternal(name) else {
+            throw WorkflowError(.invalidName, "'\(name)' is reserved for internal workflows; choose another name")
         }
         try schedule.check(at: now)
         try await checkWorkflow(of: schedule)

@@ -32,6 +32,19 @@ struct ScheduleTests {
         try await simulation.node(1).createSchedule(name, schedule)
     }
 
+    @Test("a schedule cannot have a name that gives its runs the IDs of internal workflows")
+    func reservedNames() async throws {
+        let tick = Workflow<Int, Int>("tick", version: 1) { number, _ in number }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [tick]) { simulation in
+            let (node, schedule) = (try simulation.node(1), Schedule("tick", everySeconds: 60, input: .integer(1)))
+            for name in ["$job/a", "$schedule/a", "$queue/a", "$bulk/a"] {
+                let error = await #expect(throws: WorkflowError.self) { try await node.createSchedule(name, schedule) }
+                #expect(error?.code == .invalidName, "\(name)")
+            }
+            #expect(try await node.createSchedule("$5-off", schedule).name == "$5-off")
+        }
+    }
+
     @Test("each firing starts its workflow once, over executions and whenever nodes crash")
     func crashes() async throws {
         for seed in Simulation.seeds(2) {
