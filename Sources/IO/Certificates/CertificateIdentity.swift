@@ -95,7 +95,7 @@ package enum CertificateRole: String, CaseIterable, Sendable {
 
 /// A cluster's id as text: hexadecimal, as `flotilla status` shows it.
 package enum ClusterName {
-    /// What `parse` accepts, for messages.
+    /// The format that `parse` accepts, for messages.
     package static let rule = "1 to 16 lowercase hexadecimal digits without a leading zero"
 
     package static func text(_ cluster: UInt64) -> String { String(cluster, radix: 16) }

@@ -34,7 +34,7 @@ package struct RevocationList: Sendable {
 
     package var issuer: String { CertificateSummary.text(X509_CRL_get_issuer(object.pointer)) }
 
-    /// By when the CA has promised a newer list.
+    /// The time by which the CA has promised a newer list.
     package var nextUpdate: WallTime? { X509_CRL_get0_nextUpdate(object.pointer).map { WallTime(asn1: $0) } }
 
     package var revoked: [CertificateID] {
@@ -59,7 +59,7 @@ package struct RevocationList: Sendable {
     }
 
     /// Signs a list with one more certificate.
-    /// - Parameter former: the CA's list until now, whose entries are kept.
+    /// - Parameter former: the CA's current list, whose entries are kept.
     package init(
         revoking serial: SerialNumber, after former: RevocationList?, by authority: CertificateAuthority, now: WallTime
     ) throws(CertificateError) {

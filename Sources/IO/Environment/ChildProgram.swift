@@ -12,13 +12,13 @@ package enum ChildProgram {
         package var limit: Limit?
     }
 
-    /// What a program and its descendants may use together. A program that exceeds a limit is stopped.
+    /// The joint limits of a program and its descendants. A program that exceeds a limit is stopped.
     package struct Limits: Hashable, Sendable {
         package var time: Duration?
         package var processor: Duration?
         /// In bytes. Shared pages count once.
         package var memory: Int?
-        /// Of standard output, in bytes.
+        /// The size limit of standard output, in bytes.
         package var output = 8 << 20
 
         package init() {}

@@ -113,7 +113,7 @@ final class CurlTransfer: @unchecked Sendable {
     /// The host that libcurl connects to; nil if its address is given.
     var peerName: HostPort? { (proxy?.url ?? url).name }
 
-    /// What must be looked up before the transfer begins: the server behind a tunnel, and the peer.
+    /// The names to resolve before the transfer begins: the server behind a tunnel, and the peer.
     var names: [HostPort] { [proxy?.resolvesNames == false ? url.name : nil, peerName].compactMap(\.self) }
 
     /// Sets what is left of the times allowed, and where the hosts are.

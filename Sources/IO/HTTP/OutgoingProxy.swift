@@ -47,7 +47,7 @@ package struct OutgoingProxy: Hashable, Sendable {
     }
 }
 
-/// Where a sender may connect, how it gets there, and whom it trusts.
+/// A sender's allowed addresses, proxy and trusted CAs.
 package struct OutgoingRoute: Sendable {
     package var addresses: AllowedAddresses
     /// Replaces the system's authorities.

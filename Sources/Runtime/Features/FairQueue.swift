@@ -2,9 +2,9 @@ import FlotillaValues
 
 /// The order in which a `FairQueue` serves its elements.
 package enum FairOrder: Sendable {
-    /// Tenants take turns, and the priority orders each tenant's own elements. Tasks use this.
+    /// Tenants are served round-robin, and the priority orders each tenant's own elements. Tasks use this.
     case tenantFirst
-    /// A higher priority always goes first, and tenants take turns within a priority. Jobs use this.
+    /// A higher priority always goes first, and tenants are served round-robin within a priority. Jobs use this.
     case priorityFirst
 }
 
@@ -24,7 +24,7 @@ package struct FairPlace: Comparable, Sendable {
     }
 }
 
-/// A priority queue in which tenants take turns, so that a busy tenant starves nobody. Each operation is logarithmic.
+/// A priority queue that serves tenants round-robin, so that none starves. Each operation is logarithmic.
 ///
 /// The caller counts the turns, so that several queues can share them.
 package struct FairQueue<Element: Sendable>: Sendable {

@@ -1,4 +1,4 @@
-// Whoever imports this module sees the methods that Node has through the protocol.
+// Importers of this module see the methods that Node has through the protocol.
 @_exported public import FlotillaClients
 import FlotillaRouting
 import FlotillaWorkflows

@@ -25,7 +25,7 @@ extension WorkflowState {
 
     // MARK: One run
 
-    /// Gives a run to a live node that has its type, or parks it if there is none. A queued run goes on waiting.
+    /// Gives a run to a live node that has its type, or parks it if there is none. A queued run stays queued.
     package mutating func assign(_ sequence: UInt64) {
         guard let key = startOrder[sequence], let (type, chosen) = runs.read(key, { placement(of: $0, key) })
         else { preconditionFailure("run \(sequence) is gone") }

@@ -83,7 +83,7 @@ package struct AccessControl: Sendable {
         _ = try admit(as: nil, Self.clientMethod, name) { credentials }
     }
 
-    /// What the audit log has in place of an HTTP method.
+    /// The audit log's substitute for an HTTP method.
     private static let clientMethod = "CLIENT"
 
     private func record(_ error: any Error, of caller: Caller, _ route: Route, _ method: String, _ path: String) {

@@ -1,9 +1,9 @@
 package import FlotillaIO
 import FlotillaValues
 
-/// What a request needs of whoever sends it.
+/// The permission that a route requires.
 package enum AccessNeed: Hashable, Sendable, CustomStringConvertible {
-    /// Whoever reaches the node may ask.
+    /// The route needs no authentication.
     case nothing
     /// The path holds a secret, which is the permission.
     case itsOwnToken

@@ -58,7 +58,7 @@ public struct Bulk: Sendable {
 package protocol BulkCalls: Sendable {
     func count(_ request: BulkRequest) async throws -> WorkflowCount
     func start(_ request: BulkRequest, id: String?) async throws -> (operation: BulkOperation, isNew: Bool)
-    /// - Parameter wait: how long to wait for its end; nil for ever.
+    /// - Parameter wait: how long to wait for its end; nil for no timeout.
     func operation(_ id: String, wait: Duration?) async throws -> BulkOperation
     func operations(after: String?, limit: Int) async throws -> BulkPage
     func control(_ id: String, _ action: WorkflowAction) async throws -> BulkOperation

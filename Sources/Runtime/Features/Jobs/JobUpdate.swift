@@ -89,7 +89,7 @@ extension JobUpdate {
         var job = Job(url ?? order.url, body: order.body)
         job.headers = (order.headers ?? [:]).merging(hidden.headers) { $1 }
             .filter { !replaced.contains($0.key.lowercased()) }
-        // Otherwise, whoever may update a job could have its secrets sent to their own server.
+        // Otherwise, a caller who may update a job could have its secrets sent to their own server.
         if let kept = hidden.headers.keys.filter({ job.headers[$0] != nil }).min(),
             try JobAddress(job.url) != JobAddress(order.url)
         {

@@ -64,7 +64,7 @@ enum ServiceRoutes {
             return .json(
                 .object(["blueprints": .array(blueprints), "services": .array(services), "removed": .array(removed)]))
         },
-        // Whoever writes a blueprint may name programs.
+        // A blueprint can run any program.
         Route(
             "PUT /v1/services", .admin, "applyBlueprint", "Applies a blueprint.", body: file, traits: .parsesBody,
             returns: blueprint, handler: apply),

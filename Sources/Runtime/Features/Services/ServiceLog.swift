@@ -77,7 +77,7 @@ package struct ServiceLogQuery: Sendable {
                     continue
                 }
                 if let positions, reply.evicted > positions[node] ?? 0 { log.hasGap = true }
-                // A gap is reported once, and lines before the newest ones are skipped for good.
+                // A gap is reported once, and lines before the newest ones are never returned.
                 next[node] = max(next[node] ?? 0, reply.evicted, positions == nil ? reply.lines.last?.time ?? 0 : 0)
                 log.lines += reply.lines.map {
                     ServiceLog.Line(time: $0.time, node: node.rawValue, instance: $0.instance, text: $0.text)

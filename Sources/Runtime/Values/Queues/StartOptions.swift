@@ -18,7 +18,7 @@ public struct StartOptions: Codable, Hashable, Sendable {
 
     /// The queue whose limits the run waits for. It must exist.
     public var queue: String?
-    /// The run's key in the queue, such as a customer. Keys take turns, and runs without a key share one.
+    /// The run's key in the queue, such as a customer. Keys are served round-robin. Runs without a key share one.
     public var key: String?
     /// Orders the queued runs of one key, highest first, from -1,000 to 1,000.
     public var priority: Int
