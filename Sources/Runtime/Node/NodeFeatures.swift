@@ -22,10 +22,11 @@ extension Node {
     public var services: Services { Services(node: self) }
 
     func feature<Operations>(_ type: Operations.Type) async throws -> Operations {
-        for case let feature as Operations in try await running().features { return feature }
+        let services = try await running()
         // What needs only workflows extends the router.
-        guard let router = try await router as? Operations else { preconditionFailure("no feature has \(type)") }
-        return router
+        if services.router is Operations, let router = try await router as? Operations { return router }
+        for case let feature as Operations in services.features { return feature }
+        preconditionFailure("no feature has \(type)")
     }
 
     func addFeatureMetrics(to page: inout MetricsPage) async throws {

@@ -179,10 +179,11 @@ enum JobRoutes {
     private static let members = Schema.byName(JobJSON.schema)
 
     private static func create(_ call: Call) async throws -> HTTPResponse {
-        let body = call.body
+        let (body, jobs) = (call.body, try await call.node.jobOperations)
         guard let batch = body.documents["jobs"] else {
             let raw = body.documents["body"] == nil ? nil : RawJSON(call.request.body)
-            let (job, isNew) = try await create(body, raw, call)
+            let (job, isNew) = try await jobs.createJob(
+                JobJSON.job(body, raw: raw), id: body.string("id"), trace: call.request.trace)
             return .json(JobJSON.value(job), status: isNew ? 201 : 200).located("/v1/jobs", job.id)
         }
         guard body.documents.count(where: { $0.value != .null }) == 1 else {
@@ -193,31 +194,41 @@ enum JobRoutes {
         guard (1...batchMax).contains(documents.count) else {
             throw Problem.badRequest("jobs must be a list of 1 to \(batchMax) jobs")
         }
-        return .json(.object(["jobs": .array(await create(documents, call))]))
+        return .json(.object(["jobs": .array(await create(documents, by: jobs, trace: call.request.trace))]))
     }
 
-    private static func create(_ body: JSONObject, _ raw: RawJSON?, _ call: Call) async throws -> (
-        job: JobDescription, isNew: Bool
-    ) {
-        try await call.node.jobOperations.createJob(
-            JobJSON.job(body, raw: raw), id: body.string("id"), trace: call.request.trace)
+    /// A job of a batch, parsed once.
+    private struct Entry {
+        let raw: RawJSON
+        let body: Result<JSONObject, Problem>
+
+        init(_ raw: RawJSON) {
+            self.raw = raw
+            let request = HTTPRequest(method: "POST", path: "/v1/jobs", body: Array(raw.bytes))
+            body = Result { () throws(Problem) in try request.object(members) }
+        }
+
+        subscript(name: String) -> JSONText? { try? body.get().documents[name] }
     }
 
     /// One answer for each, in their order. A job that comes after others, or that repeats an ID, is created
     /// when those before it are.
-    private static func create(_ documents: [RawJSON], _ call: Call) async -> [JSONValue] {
+    private static func create(
+        _ documents: [RawJSON], by jobs: any JobOperations, trace: TraceContext?
+    ) async -> [JSONValue] {
         var answers: [JSONValue] = []
+        var held: Entry?
         while answers.count < documents.count {
-            var portion = documents[answers.count...].prefix(breadth)
-            var ids: Set<ArraySlice<UInt8>> = []
-            let waiting = portion.indices.first { index in
-                let isRepeated = portion[index]["id"].map { !ids.insert($0.bytes).inserted } ?? false
-                return index > portion.startIndex && (isRepeated || portion[index]["after"] != nil)
-            }
-            if let waiting { portion = portion[..<waiting] }
             answers += await withTaskGroup(of: (Int, JSONValue).self) { group in
-                for (index, document) in zip(portion.indices, portion) {
-                    group.addTask { (index, await answer(document, call)) }
+                var ids: Set<JSONText> = []
+                for (index, document) in documents[answers.count...].prefix(breadth).enumerated() {
+                    let entry = held.take() ?? Entry(document)
+                    let isRepeated = entry["id"].map { !ids.insert($0).inserted } ?? false
+                    guard index == 0 || !isRepeated && entry["after"] == nil else {
+                        held = entry
+                        break
+                    }
+                    group.addTask { (index, await answer(entry, by: jobs, trace: trace)) }
                 }
                 var made: [(Int, JSONValue)] = []
                 for await answer in group { made.append(answer) }
@@ -227,16 +238,15 @@ enum JobRoutes {
         return answers
     }
 
-    private static func answer(_ document: RawJSON, _ call: Call) async -> JSONValue {
+    private static func answer(_ entry: Entry, by jobs: any JobOperations, trace: TraceContext?) async -> JSONValue {
         do {
-            let request = HTTPRequest(
-                method: "POST", path: "/v1/jobs", segments: [], query: [], body: Array(document.bytes))
-            let (job, isNew) = try await create(request.object(members), document, call)
+            let body = try entry.body.get()
+            let (job, isNew) = try await jobs.createJob(
+                JobJSON.job(body, raw: entry.raw), id: body.string("id"), trace: trace)
             return .object(["status": .integer(isNew ? 201 : 200), "id": .string(job.id)])
         } catch {
             let problem = Problem(describing: error)
             return .object(["status": .integer(Int64(problem.status)), "detail": .string(problem.detail)])
         }
     }
-
 }

@@ -6,43 +6,58 @@ struct RawJSON: Sendable {
 
     /// Checks only the syntax, so numbers may have any size.
     init?(_ text: [UInt8]) {
-        var scanner = Scanner(rest: text.starts(with: [0xEF, 0xBB, 0xBF]) ? text[3...] : text[...])
+        var scanner = Scanner(text.starts(with: [0xEF, 0xBB, 0xBF]) ? text[3...] : text[...])
         guard let value = scanner.value(depth: 0) else { return nil }
         scanner.skipSpace()
-        guard scanner.rest.isEmpty else { return nil }
-        bytes = value
+        guard scanner.isAtEnd else { return nil }
+        bytes = text[value]
     }
 
     private init(checked bytes: ArraySlice<UInt8>) { self.bytes = bytes }
 
     /// A member of an object.
     subscript(name: String) -> RawJSON? {
-        children.first { key, _ in
-            guard key.contains(UInt8(ascii: "\\")) else { return key.dropFirst().dropLast().elementsEqual(name.utf8) }
-            return (try? JSONValue(parsing: Array(key))) == .string(name)
-        }?.value
+        var (scanner, found) = (Scanner(bytes), Range<Int>?.none)
+        _ = scanner.container(depth: 0) { key, value in
+            if found == nil, Self.key(bytes[key], is: name) { found = value }
+        }
+        return found.map { RawJSON(checked: bytes[$0]) }
+    }
+
+    private static func key(_ quoted: ArraySlice<UInt8>, is name: String) -> Bool {
+        guard quoted.contains(UInt8(ascii: "\\")) else { return quoted.dropFirst().dropLast().elementsEqual(name.utf8) }
+        return (try? JSONValue(parsing: Array(quoted))) == .string(name)
     }
 
     /// The elements of an array.
-    var elements: [RawJSON] { children.map(\.value) }
-
-    private var children: [(key: ArraySlice<UInt8>, value: RawJSON)] {
-        var (scanner, found) = (Scanner(rest: bytes), [(key: ArraySlice<UInt8>, value: RawJSON)]())
-        _ = scanner.container(depth: 0) { found.append(($0, RawJSON(checked: $1))) }
+    var elements: [RawJSON] {
+        var (scanner, found) = (Scanner(bytes), [RawJSON]())
+        _ = scanner.container(depth: 0) { found.append(RawJSON(checked: bytes[$1])) }
         return found
     }
 }
 
+/// Moves an index, because slicing costs a retain and a release for each byte.
 private struct Scanner {
-    var rest: ArraySlice<UInt8>
+    private let bytes: ArraySlice<UInt8>
+    private var position: Int
 
-    mutating func skipSpace() { rest = rest.drop { $0 == 0x20 || $0 == 0x0A || $0 == 0x0D || $0 == 0x09 } }
+    init(_ bytes: ArraySlice<UInt8>) { (self.bytes, position) = (bytes, bytes.startIndex) }
 
-    mutating func value(depth: Int) -> ArraySlice<UInt8>? {
+    var isAtEnd: Bool { position == bytes.endIndex }
+
+    /// 0 at the end, which no valid document contains.
+    private var next: UInt8 { position < bytes.endIndex ? bytes[position] : 0 }
+
+    mutating func skipSpace() {
+        while next == 0x20 || next == 0x0A || next == 0x0D || next == 0x09 { position += 1 }
+    }
+
+    mutating func value(depth: Int) -> Range<Int>? {
         skipSpace()
-        let start = rest
+        let start = position
         let isValid =
-            switch rest.first {
+            switch next {
             case UInt8(ascii: "{"), UInt8(ascii: "["): container(depth: depth) { _, _ in }
             case UInt8(ascii: "\""): string()
             case UInt8(ascii: "t"): word("true")
@@ -50,20 +65,20 @@ private struct Scanner {
             case UInt8(ascii: "n"): word("null")
             default: number()
             }
-        return isValid ? start[..<rest.startIndex] : nil
+        return isValid ? start..<position : nil
     }
 
     /// - Parameter visit: gets each quoted key, which is empty in an array, and its value.
-    mutating func container(depth: Int, _ visit: (ArraySlice<UInt8>, ArraySlice<UInt8>) -> Void) -> Bool {
+    mutating func container(depth: Int, _ visit: (Range<Int>, Range<Int>) -> Void) -> Bool {
         let isObject = take("{")
         guard depth <= JSONValue.depthMax, isObject || take("[") else { return false }
         skipSpace()
         if take(isObject ? "}" : "]") { return true }
         repeat {
             skipSpace()
-            let start = rest
+            let start = position
             guard !isObject || string() else { return false }
-            let key = start[..<rest.startIndex]
+            let key = start..<position
             skipSpace()
             guard !isObject || take(":"), let value = value(depth: depth + 1) else { return false }
             visit(key, value)
@@ -74,10 +89,10 @@ private struct Scanner {
 
     private mutating func string() -> Bool {
         guard take("\"") else { return false }
-        while let byte = rest.popFirst(), byte >= 0x20 {
-            if byte == UInt8(ascii: "\"") { return true }
-            guard byte == UInt8(ascii: "\\") else { continue }
-            guard let escaped = rest.popFirst(), #""\/bfnrtu"#.utf8.contains(escaped) else { return false }
+        while next >= 0x20 {
+            if take("\"") { return true }
+            if take("\\"), !#""\/bfnrtu"#.utf8.contains(next) { return false }
+            position += 1
         }
         return false
     }
@@ -91,16 +106,16 @@ private struct Scanner {
     }
 
     private mutating func digits() -> Bool {
-        let start = rest.startIndex
-        rest = rest.drop { $0 >= UInt8(ascii: "0") && $0 <= UInt8(ascii: "9") }
-        return rest.startIndex > start
+        let start = position
+        while next >= UInt8(ascii: "0") && next <= UInt8(ascii: "9") { position += 1 }
+        return position > start
     }
 
     private mutating func word(_ word: String) -> Bool { word.unicodeScalars.allSatisfy { take($0) } }
 
     private mutating func take(_ character: Unicode.Scalar) -> Bool {
-        guard rest.first == UInt8(ascii: character) else { return false }
-        rest.removeFirst()
+        guard next == UInt8(ascii: character) else { return false }
+        position += 1
         return true
     }
 }
