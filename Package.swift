@@ -50,6 +50,8 @@ let package = Package(
     products: [
         .library(name: "Flotilla", targets: ["Flotilla"]),
         .library(name: "FlotillaSimulation", targets: ["FlotillaSimulation"]),
+        // The C ABI, linked against this machine's libraries. `make library` builds the self-contained libflotilla.so.
+        .library(name: "FlotillaC", type: .dynamic, targets: ["FlotillaHost"]),
         .executable(name: "flotilla", targets: ["FlotillaExecutable"]),
         .executable(name: "flotilla-examples", targets: ["FlotillaExamples"]),
         .executable(name: "flotilla-bench", targets: ["FlotillaBenchmarks"]),
@@ -158,6 +160,9 @@ let package = Package(
             name: "FlotillaSimulation",
             dependencies: all + ["CSimulationHook"],
             path: "Sources/Runtime/Simulation", exclude: ["CSimulationHook"],
+            swiftSettings: lowerSettings),
+        .target(
+            name: "FlotillaHost", dependencies: all + ["FlotillaSimulation"], path: "Sources/Runtime/Host",
             swiftSettings: lowerSettings),
         .executableTarget(
             name: "FlotillaExecutable", dependencies: ["Flotilla", "FlotillaIO"],

@@ -173,6 +173,10 @@ package enum Mutant: String {
     case skipsCancelledCompensation
     /// own: a retry redoes the last failure, even if the code handled it
     case retriesHandledFailure
+
+    // MARK: Other languages
+    /// own: a hosted function is told the next outcome while it still works on the last one
+    case opensGate
 }
 
 #if FLOTILLA_MUTANTS

@@ -81,3 +81,12 @@ struct HTTPTarget {
         }
     }
 }
+
+extension HTTPRequest {
+    /// Makes a request as a server would from its method and its encoded target.
+    /// - Returns: nil if the target is malformed.
+    package init?(method: String, target: String, body: [UInt8]) {
+        guard let target = try? HTTPTarget(Array(target.utf8), method: method) else { return nil }
+        self.init(method: method, path: target.path, segments: target.segments, query: target.query, body: body)
+    }
+}

@@ -4,6 +4,7 @@ import FlotillaPOSIX
 func ignoreBrokenPipes() { _ = brokenPipesAreIgnored }
 
 private let brokenPipesAreIgnored: Bool = {
-    signal(SIGPIPE, SIG_IGN)
+    // In a host, this library's threads block the signal instead.
+    if !Embedding.isEmbedded { signal(SIGPIPE, SIG_IGN) }
     return true
 }()

@@ -94,6 +94,9 @@ public struct PosixFileSystem: FileSystem {
 }
 
 extension FileError {
+    /// Whether `lock` has failed because somebody else has the lock.
+    package var isLockHeld: Bool { errno == EWOULDBLOCK }
+
     /// The same error as the system's for a disk that is full.
     package static func noRoom(_ operation: String, _ path: String) -> FileError {
         FileError(operation: operation, path: path, errno: ENOSPC)
@@ -195,7 +198,10 @@ private final class PosixFileLock: FileLock {
     /// -1 once it was given back.
     private let descriptor: Lock<Int32>
 
-    init(_ descriptor: Int32) { self.descriptor = Lock(descriptor) }
+    init(_ descriptor: Int32) {
+        self.descriptor = Lock(descriptor)
+        Embedding.closeInForks(descriptor)
+    }
 
     deinit { unlock() }
 
@@ -204,6 +210,7 @@ private final class PosixFileLock: FileLock {
             guard descriptor >= 0 else { return }
             // Said, and not left to `close`: a process that is being started has a copy of the descriptor for a moment.
             _ = retryInterrupted { flock(descriptor, LOCK_UN) }
+            Embedding.closeInForks(descriptor, false)
             close(descriptor)
             descriptor = -1
         }

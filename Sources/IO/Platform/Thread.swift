@@ -12,6 +12,7 @@ struct Thread: Sendable {
         let box = Unmanaged.passRetained(
             Body {
                 nameCurrentThread(name)
+                if Embedding.isEmbedded { Embedding.blockBrokenPipes() }
                 body()
             })
         var handle = pthread_t()

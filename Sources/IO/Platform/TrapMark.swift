@@ -75,7 +75,8 @@ package final class TrapFile: Sendable {
     package init?(_ path: String) {
         descriptor = open(path, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { return nil }
-        _ = trapHandlers
+        // The runtimes of Go and Java handle these signals themselves, and survive them.
+        if !Embedding.isEmbedded { _ = trapHandlers }
     }
 
     deinit { close(descriptor) }
@@ -134,7 +135,7 @@ enum SignalStack {
 
     /// Gives the calling thread one, unless it has one.
     static func prepare() {
-        guard let key, pthread_getspecific(key) == nil else { return }
+        guard !Embedding.isEmbedded, let key, pthread_getspecific(key) == nil else { return }
         var known = stack_t()
         guard sigaltstack(nil, &known) == 0, known.ss_flags & CInt(SS_DISABLE) != 0,
             let memory = malloc(bytes)

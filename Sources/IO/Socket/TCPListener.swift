@@ -17,7 +17,10 @@ package final class TCPListener: LoopResource, NetworkListener, @unchecked Senda
     /// Called on the loop when the socket is closed; dropped then.
     var didClose: () -> Void = {}
     /// Nil while there are no descriptors; see `rest()`.
-    private var handle: UnsafeMutablePointer<uv_tcp_t>?
+    private var handle: UnsafeMutablePointer<uv_tcp_t>? {
+        willSet { closeHandleInForks(false) }
+        didSet { closeHandleInForks(true) }
+    }
     /// The same socket once more, so that it stays open while the handle is closed.
     private let spare: CInt
 
@@ -70,12 +73,22 @@ package final class TCPListener: LoopResource, NetworkListener, @unchecked Senda
         self.address = bound?.description ?? address
         handle.pointee.data = Unmanaged.passUnretained(self).toOpaque()
         loop.register(self)
+        Embedding.closeInForks(spare)
+        closeHandleInForks(true)
+    }
+
+    private func closeHandleInForks(_ closes: Bool) {
+        var descriptor: CInt = -1
+        if let handle { _ = asHandle(handle) { uv_fileno($0, &descriptor) } }
+        Embedding.closeInForks(descriptor, closes)
     }
 
     package func close() {
         loop.preconditionOnLoop()
         guard accept != nil else { return }
         accept = nil
+        Embedding.closeInForks(spare, false)
+        closeHandleInForks(false)
         FlotillaPOSIX.close(spare)
         guard let handle else { return loop.executeAlways { self.finish() } }
         closeTCP(handle) { handle in

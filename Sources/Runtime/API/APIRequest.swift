@@ -178,13 +178,14 @@ extension HTTPResponse {
         }
         if let allowed = problem.allowedMethods { headers.append((name: "Allow", value: allowed)) }
         if let challenge = problem.challenge { headers.append((name: "WWW-Authenticate", value: challenge)) }
-        let value = JSONValue.object([
+        var members: [String: JSONText] = [
             "type": .string(problem.type), "title": .string(problem.title),
             "status": .integer(Int64(problem.status)), "detail": .string(problem.detail),
-        ])
+        ]
+        members["code"] = problem.code.map(JSONText.string)
+        members["failure"] = problem.failure.map(WorkflowJSON.value)
         return HTTPResponse(
-            status: problem.status, headers: headers,
-            body: value.canonicalBytes + [UInt8(ascii: "\n")])
+            status: problem.status, headers: headers, body: JSONText.object(members).bytes + [UInt8(ascii: "\n")])
     }
 }
 

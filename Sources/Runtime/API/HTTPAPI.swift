@@ -27,6 +27,9 @@ package struct HTTPAPI: Sendable {
             return try await access.answer(request, route) { try await route.handler(Call(request, route, self)) }
         } catch {
             var problem = Problem(describing: error)
+            if let error = error as? WorkflowError {
+                (problem.code, problem.failure) = (error.code.rawValue, error.code == .rejected ? error.failure : nil)
+            }
             if (error as? WorkflowError)?.code == .notFound,
                 (try? table.route(request.method, request.segments))?.shard == .run
             {

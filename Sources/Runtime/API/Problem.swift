@@ -1,3 +1,5 @@
+package import FlotillaValues
+
 /// An error as HTTP tells it: `application/problem+json` (RFC 9457).
 package struct Problem: Error, Hashable, Sendable {
     /// A name that programs can rely on, such as "urn:flotilla:conflict".
@@ -8,6 +10,10 @@ package struct Problem: Error, Hashable, Sendable {
     /// What was wrong this time, and what to do.
     package var detail: String
 
+    /// The name of the `WorkflowError.Code` behind the problem, if there is one.
+    package var code: String?
+    /// The error that workflow code threw.
+    package var failure: WorkflowFailure?
     /// What 405 answers in `Allow`.
     package var allowedMethods: String?
     /// What 401 answers in `WWW-Authenticate`.

@@ -152,11 +152,16 @@ package enum WorkflowJSON {
         output: [UInt8]?, failure: WorkflowFailure?, to object: inout [String: JSONText]
     ) {
         if let output { object["output"] = document(output) }
-        if let failure {
-            object["failure"] = .object([
-                "type": .string(failure.type), "message": .string(failure.message),
-            ])
+        if let failure { object["failure"] = value(failure) }
+    }
+
+    package static func value(_ failure: WorkflowFailure) -> JSONText {
+        var object: [String: JSONText] = ["type": .string(failure.type), "message": .string(failure.message)]
+        // A cause that is still encrypted is not JSON, and is left out.
+        if let cause = failure.cause, let value = try? JSONText(parsing: cause.value) {
+            object["cause"] = .object(["type": .string(cause.type), "value": value])
         }
+        return .object(object)
     }
 
     package static func members(_ info: WorkflowInfo) -> [String: JSONText] {

@@ -84,7 +84,7 @@ public final class Node: Sendable {
             phase.withLock { $0 = .ended }
         }
         try configuration.validate()
-        if givenEnvironment == nil { OpenFiles.raiseLimit() }
+        if givenEnvironment == nil, !Embedding.isEmbedded { OpenFiles.raiseLimit() }
         let security = try configuration.certificates.map { files throws(NodeError) in
             try NodeSecurity(files, node: id, logger: configuration.logger)
         }
@@ -94,6 +94,7 @@ public final class Node: Sendable {
             ?? .system(
                 network: TCPNetwork(tls: security?.peers), jobsBy: configuration.jobs.route,
                 sendsSpans: configuration.collector != nil)
+        if !configuration.listensForPeers { environment.network = ClosedNetwork(base: environment.network) }
         let exporter = SpanExporter(configuration, environment)
         exporter?.start()
         environment.spans = exporter ?? configuration.spans

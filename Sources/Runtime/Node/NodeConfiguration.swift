@@ -130,6 +130,8 @@ public struct NodeConfiguration: Sendable {
     /// The highest feature level that this node understands. Tests lower or raise it, so that nodes of several versions
     /// meet.
     package var featureLevel = FeatureLevel.newest
+    /// False for a fleet of one node that opens no port for peers.
+    package var listensForPeers = true
 
     /// Creates a configuration with default settings.
     /// - Parameters:

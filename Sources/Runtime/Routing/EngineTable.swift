@@ -88,6 +88,12 @@ package final class EngineTable: Sendable {
         for engine in engines { if isHeld { engine.hold() } else { engine.resumeAfterHold() } }
     }
 
+    /// Gives this node's runs to other nodes while its workflow code does not respond. Repeat the call meanwhile.
+    package func setStalled(_ isStalled: Bool) {
+        context.isStalled.withLock { $0 = isStalled }
+        if isStalled { for engine in engines { engine.stepAside() } }
+    }
+
     package var isHeld: Bool { context.isHeld.withLock { $0 } }
 
     /// How many workflow functions are in memory on this node.

@@ -1,7 +1,7 @@
 /// An error in a workflow, or in a request that concerns a workflow.
 public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The machine-readable kind of a workflow error.
-    public enum Code: String, Sendable {
+    public enum Code: String, Sendable, CaseIterable {
         // In a run: the body may catch these; otherwise the run fails with them.
         /// Two concurrent steps or sleeps have the same name.
         case duplicateStep
@@ -120,6 +120,17 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
         self.code = code
         self.message = message
         self.failure = failure
+    }
+
+    /// Stands for an error of code in another language. A run that does not catch it fails with that error's type.
+    /// - Parameter value: the error as JSON, if its type can be restored from that.
+    package init(foreign type: String, _ message: String, value: [UInt8]?) {
+        let ending = WorkflowFailure(
+            type: type.cut(WorkflowLimits.nameBytesMax), message: message.cut(WorkflowLimits.failureMessageBytesMax))
+        self.init(.stepFailed, "\(ending)", failure: ending)
+        self.ending = ending
+        guard let value, value.count <= WorkflowLimits.failureMessageBytesMax else { return }
+        failure?.cause = WorkflowFailure.Cause(type: ending.type, value: value)
     }
 
     public var description: String { "\(code.rawValue): \(message)" }

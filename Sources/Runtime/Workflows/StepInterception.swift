@@ -11,7 +11,7 @@ package enum StepMoment: Sendable {
 }
 
 extension WorkflowContext {
-    func step<Result: Codable & Sendable>(
+    package func step<Result: Codable & Sendable>(
         _ call: StepCall, _ body: (StepContext) async throws -> Result
     ) async throws -> Result {
         try await execution.step(call) { step in try await intercepting(call.name) { try await body(step) } }

@@ -61,6 +61,7 @@ import Testing
             "Sources/Runtime/Simulation/",
             below.union(middle).union(upper).union(["Flotilla", "CSimulationHook"])
         ),
+        ("Sources/Runtime/Host/", below.union(middle).union(upper).union(["FlotillaSimulation"])),
         ("Sources/Runtime/Executable/", ["Flotilla", "FlotillaIO", "FoundationEssentials", "Glibc"]),
     ]
 

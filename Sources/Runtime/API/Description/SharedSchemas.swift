@@ -3,7 +3,7 @@ import FlotillaRuns
 import FlotillaValues
 
 extension Schema {
-    private static let failure: Schema = ["type": .text, "message": .text]
+    private static let failure: Schema = ["type": .text, "message": .text, "cause?": ["type": .text, "value": .any]]
     private static let status = Schema.choice(WorkflowStatus.allCases.map(\.description))
 
     package static let run = Schema.named(
@@ -99,7 +99,9 @@ extension Schema {
             ],
         ])
 
-    static let problem = Schema.named("Problem", ["type": .text, "title": .text, "status": .whole, "detail": .text])
+    static let problem = Schema.named(
+        "Problem",
+        ["type": .text, "title": .text, "status": .whole, "detail": .text, "code?": .text, "failure?": failure])
 
     static let runPage = Schema.named(
         "RunPage",

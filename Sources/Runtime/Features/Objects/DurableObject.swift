@@ -21,13 +21,13 @@ public import FlotillaWorkflows
 /// An object is a workflow that receives its calls as updates. In this example, its workflow ID is
 /// `object.counter/page-7`.
 public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
-    package typealias Method = @Sendable (_ state: inout State, _ input: JSONValue) throws -> JSONValue
+    package typealias Method = @Sendable (_ state: inout State, _ input: JSONValue) async throws -> JSONValue
 
     /// The object's name.
     public let name: String
     package let type: WorkflowType
     let initial: State
-    private(set) var methods: [String: Method] = [:]
+    package var methods: [String: Method] = [:]
     /// After so many calls the state begins a new execution, with nothing recorded.
     package var callsPerExecution = 500
 
@@ -38,9 +38,7 @@ public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
     ///     live node, so that version must be able to decode the recorded state.
     ///   - initial: the state of an instance before its first call.
     public init(_ name: String, version: Int, initial: State) {
-        precondition(
-            (1...200).contains(name.utf8.count) && !name.contains("/"),
-            "'\(name)' is not a name of 1 to 200 bytes without '/'")
+        if let problem = ObjectID.problem(withName: name) { preconditionFailure(problem) }
         self.name = name
         self.initial = initial
         guard version > 0, let number = UInt32(exactly: version) else {
@@ -139,6 +137,11 @@ package struct ObjectCall: Codable, Sendable {
 
 package enum ObjectID {
     private static let prefix = ObjectNames.typePrefix
+
+    package static func problem(withName name: String) -> String? {
+        guard !(1...200).contains(name.utf8.count) || name.contains("/") else { return nil }
+        return "'\(name)' is not a name of 1 to 200 bytes without '/'"
+    }
 
     package static func type(_ name: String) -> String { prefix + name }
 

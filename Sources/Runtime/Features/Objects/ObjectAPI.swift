@@ -53,7 +53,8 @@ enum ObjectRoutes {
             guard let answer else { return .json(.object(["id": .string(id)]), status: 202) }
             if let failure = answer.failure {
                 throw failure.type == "WorkflowError.unknownMethod"
-                    ? Problem.notFound(failure.message) : Problem.unprocessable("method '\(call[2])' threw: \(failure)")
+                    ? WorkflowError(.unknownMethod, failure.message)
+                    : WorkflowError(.rejected, "method '\(call[2])' threw: \(failure)", failure: failure)
             }
             return .json(.object(["id": .string(id), "output": answer.output ?? .null]))
         },

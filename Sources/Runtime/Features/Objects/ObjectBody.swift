@@ -36,7 +36,8 @@ struct ObjectBody<State: Codable & Sendable> {
                     continue
                 }
                 guard execution.replay == nil else { continue }
-                let reply = try execution.environment.codec.encode(try perform(request.input, on: &state, &json))
+                let answer = try await perform(request.input, on: &state, &json)
+                let reply = try execution.environment.codec.encode(answer)
                 replies.append(.init(message: request.message, value: reply))
                 replyBytes += reply.count
             } while callsLeft > 0 && replyBytes < Self.batchBytesMax && hasWaitingCall
@@ -58,11 +59,10 @@ struct ObjectBody<State: Codable & Sendable> {
     }
 
     /// Runs one call, and returns its reply. The state changes only if the call succeeds and the state can be recorded.
-    private func perform(_ call: ObjectCall, on state: inout State, _ json: inout [UInt8]) throws -> [UInt8] {
+    private func perform(_ call: ObjectCall, on state: inout State, _ json: inout [UInt8]) async throws -> [UInt8] {
         do {
-            let reply = try encodeMessage(
-                ObjectCall.Answer(output: try method(call.method)(&state, call.input)),
-                "the answer of method '\(call.method)'")
+            let output = try await method(call.method)(&state, call.input)
+            let reply = try encodeMessage(ObjectCall.Answer(output: output), "the answer of method '\(call.method)'")
             let changed = try encodeValue(state, "the state of object '\(object.name)'")
             let limits = execution.environment.limits
             let limit = min(
@@ -76,6 +76,8 @@ struct ObjectBody<State: Codable & Sendable> {
             (state, json) = (try JSONCoding.decode(State.self, from: changed), changed)
             return reply
         } catch {
+            // A method in another language may have been interrupted, which is not its answer.
+            try Task.checkCancellation()
             state = try decodeRecorded(json)
             return try JSONCoding.encode(ObjectCall.Answer(failure: WorkflowFailure(withCauseOf: error)))
         }
@@ -127,7 +129,7 @@ extension ObjectBody {
             if isNew, mayUpgrade(before) { break }
             var changed = before
             do {
-                let output = try method(request.input.method)(&changed, request.input.input)
+                let output = try await method(request.input.method)(&changed, request.input.input)
                 state.set(changed)
                 try await request.reply(.init(output: output))
             } catch let error as WorkflowError where error.code == .cancelled || error.code == .contextEnded {

@@ -68,15 +68,23 @@ extension WorkflowContext {
         _ object: DurableObject<State>, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
         name: String? = nil
     ) async throws -> Output {
-        try execution.checkOutsideStep("a call to object '\(object.name)'")
+        try await call(object: object.name, version: object.type.version, key, method, input, name: name)
+    }
+
+    /// - Parameter version: of an instance that this call creates; nil for the newest.
+    package func call<Input, Output>(
+        object: String, version: UInt32?, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
+        name: String?
+    ) async throws -> Output {
+        try execution.checkOutsideStep("a call to object '\(object)'")
         let call = ObjectCall(
             method: method.name, input: try ObjectCall.input(input, "the input of method '\(method.name)'"))
         let (caller, input) = (execution.environment.context.caller, try call.encoded)
-        let shared = ObjectID.workflow(object.name, version: object.type.version, key)
+        let shared = ObjectID.workflow(object, version: version, key)
         // What passes by itself is waited for; all else is the call's outcome.
         var policy = RetryPolicy(attempts: nil)
         (policy.hasGracePeriod, policy.wrapsLastError) = (false, false)
-        let answer = try await step(name ?? "\(object.name).\(method.name)", retry: policy) { step in
+        let answer = try await step(name ?? "\(object).\(method.name)", retry: policy) { step in
             // An operator's retry of a rejected call needs a new ID, or the object would repeat its answer.
             let rejections = try step.lastProgress(as: Int.self) ?? 0
             let id = step.idempotencyKey + (rejections == 0 ? "" : "/\(rejections)")

@@ -9,6 +9,7 @@ struct WorkerConnection: Sendable {
     private let sender: CurlSender
     private let token: CallerToken
     private let current = Lock(0)
+    var warn: @Sendable (String) -> Void = { Terminal.writeLine($0, to: .error) }
 
     /// A request that has lasted so long has reached a node.
     private static let heldTime: Duration = .milliseconds(200)
@@ -62,9 +63,7 @@ struct WorkerConnection: Sendable {
                 if current == place { current += 1 }
                 return current == addresses.count
             }
-            if isFirst {
-                Terminal.writeLine("no node responds at \(addresses.joined(separator: ", ")); retrying", to: .error)
-            }
+            if isFirst { warn("no node responds at \(addresses.joined(separator: ", ")); retrying") }
             try await Task.sleep(for: backoff.next(using: &generator))
         }
     }

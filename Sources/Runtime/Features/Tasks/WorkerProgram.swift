@@ -20,6 +20,8 @@ struct WorkerProgram: Sendable {
     let connection: WorkerConnection
     /// Set where the tasks are bodies.
     var bodies: BodyWorker?
+    /// Set if the worker is part of another program, and leaves signals and the terminal to it.
+    var embedding: WorkerEmbedding?
 
     /// How long a worker that is to end tries to tell of a task.
     private static let farewellTime: Duration = .seconds(5)
@@ -35,8 +37,18 @@ struct WorkerProgram: Sendable {
 
     /// Until the process is told to end, and what has begun is done or given back.
     func run() async throws {
-        _ = try await connection.post("/v1/workers", profile(worker, ["id": .string(worker.id)]))
-        Terminal.writeLine("\(worker.name) runs \(worker.tasks.joined(separator: ", ")) from queue \(worker.queue).")
+        let register: @Sendable () async throws -> Void = {
+            _ = try await connection.post("/v1/workers", profile(worker, ["id": .string(worker.id)]))
+        }
+        let greeting = "\(worker.name) runs \(worker.tasks.joined(separator: ", ")) from queue \(worker.queue)."
+        if let embedding {
+            embedding.didStart()
+            try await embedding.untilStopped(register)
+            embedding.logger.info(greeting)
+        } else {
+            try await register()
+            Terminal.writeLine(greeting)
+        }
         let work = Lock(Work(resources: worker.resources))
         let (tasks, inbox) = AsyncStream.makeStream(of: GivenTask.self)
         let (failure, freed) = (Lock<(any Error)?>(nil), Bell())
@@ -45,7 +57,7 @@ struct WorkerProgram: Sendable {
             if isWatched, bodies == nil { group.addTask { await connection.watch(worker) } }
             group.addTask {
                 do {
-                    try await TerminationSignals.cancelling { try await takeTasks(work, freed) { inbox.yield($0) } }
+                    try await untilStopped { try await takeTasks(work, freed) { inbox.yield($0) } }
                 } catch {
                     if !(error is CancellationError) { failure.withLock { $0 = error } }
                 }
@@ -67,6 +79,11 @@ struct WorkerProgram: Sendable {
             group.cancelAll()
         }
         if let failure = failure.withLock({ $0 }) { throw failure }
+    }
+
+    private func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {
+        guard let embedding else { return try await TerminationSignals.cancelling(body) }
+        try await embedding.untilStopped(body)
     }
 
     private func takeTasks(
@@ -152,7 +169,7 @@ struct WorkerProgram: Sendable {
             } catch is CancellationError {
                 return
             } catch {
-                Terminal.writeLine("a heartbeat failed: \(error)", to: .error)
+                connection.warn("a heartbeat failed: \(error)")
             }
         }
     }

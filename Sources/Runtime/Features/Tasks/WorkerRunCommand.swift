@@ -47,12 +47,18 @@ package enum WorkerRunCommand {
         ])
 
     /// - Parameter bodies: set with --workflows.
-    package static func run(_ options: ParsedOptions, bodies: BodyWorker?) async throws {
+    package static func run(_ options: ParsedOptions, bodies: BodyWorker?, embedding: WorkerEmbedding? = nil)
+        async throws
+    {
         let given = options.string("join") ?? Terminal.environment(APIClient.environmentName)
         let hosts = (given ?? APIClient.defaultAddress).split(separator: ",").map(String.init)
-        let connection = try WorkerConnection(hosts, options)
+        guard !hosts.isEmpty else { throw options.fail("--join names no node") }
+        var connection = try WorkerConnection(hosts, options)
+        if let logger = embedding?.logger { connection.warn = { logger.warning($0) } }
         do {
-            try await program(options, connection, bodies).run()
+            var program = try await program(options, connection, bodies)
+            program.embedding = embedding
+            try await program.run()
         } catch {
             await connection.close()
             throw error

@@ -77,6 +77,9 @@ public final class SimulatedCluster: @unchecked Sendable {
     /// The numbers of the running nodes.
     public var runningNodes: [Int] { lives.keys.sorted() }
 
+    /// The wall clock of the first running node.
+    package var wallNow: WallTime? { runningNodes.first.flatMap { lives[$0] }?.process.loop.wallNow }
+
     /// Returns a running node, which you can use like a real one to start workflows, await results and read its status.
     ///
     /// The node belongs to one process. After a crash, its calls throw, and `restart` creates a new node.

@@ -44,6 +44,11 @@ public final class SimulationWorld: @unchecked Sendable {
     /// Nothing runs any more; what still arrives is dropped.
     private(set) var hasEnded = false
 
+    /// Lets a program outside the simulation take part. It is called when nothing can run, before time passes.
+    /// - Parameter gap: the time until the next timer; nil if there is none.
+    /// - Returns: whether it has done something, in which case time does not pass yet.
+    package var whenIdle: ((_ gap: Duration?) -> Bool)?
+
     var processes: [NodeID: SimulatedProcess] = [:]
     /// All of them, dead ones too, in the order of their starts.
     var processHistory: [SimulatedProcess] = []
@@ -250,6 +255,7 @@ public final class SimulationWorld: @unchecked Sendable {
         while !isDone() {
             if stopsAtFailure, let failure { return failure }
             while ready.isEmpty {
+                if let whenIdle, whenIdle(timers.nextDeadline().map(now.duration)) { continue }
                 guard let next = timers.nextDeadline() else {
                     return error(.deadlock, "nothing can run and no timer is pending\(pausedNodes)")
                 }
@@ -365,7 +371,7 @@ public final class SimulationWorld: @unchecked Sendable {
 
     /// Lets go of everything, so that no cycle outlives the run. Jobs that never ran are lost with their tasks.
     func tearDown() {
-        hasEnded = true
+        (hasEnded, whenIdle) = (true, nil)
         for process in processHistory { process.forget() }
         links.forget()
         processes = [:]

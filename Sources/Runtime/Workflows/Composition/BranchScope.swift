@@ -33,7 +33,7 @@ package struct BranchScope: Sendable {
     private static let keyBytesMax = 64
 
     /// Returns the text that identifies a key in a recorded name. Equal keys have equal texts in every process.
-    static func text(ofKey key: some Encodable) throws -> String {
+    package static func text(ofKey key: some Encodable) throws -> String {
         var bytes = try (key as? String).map { Array($0.utf8) } ?? encodeValue(key, "the key")
         if !(key is String), bytes.first == UInt8(ascii: "\"") { bytes = Array(bytes.dropFirst().dropLast()) }
         // The name is part of the idempotency key, which users send in HTTP headers.

@@ -1,4 +1,4 @@
-import FlotillaValues
+package import FlotillaValues
 
 /// The results of branches that ran concurrently.
 public struct BranchResults<Value: Sendable>: Sendable {
@@ -94,6 +94,19 @@ extension WorkflowContext {
     ) async throws -> BranchResults<Value> {
         let fanOut = try FanOut(execution, name, concurrency: concurrency, failures: failures, successes: successes)
         return try await fanOut.run(try FanOut.sorted(items) { $0.key }, body)
+    }
+
+    /// The same for a function in another language, which keeps the items and the results itself.
+    /// - Parameters:
+    ///   - labels: identify the branches.
+    ///   - items: compared in every replay; nil if the branches have keys.
+    package func map(
+        labels: [String], items: JSONText?, name: String, concurrency: Int?, failures: Int?, successes: Int?,
+        _ body: @escaping @Sendable (_ index: Int) async throws -> Void
+    ) async throws -> BranchResults<Void> {
+        let fanOut = try FanOut(execution, name, concurrency: concurrency, failures: failures, successes: successes)
+        if let items { try await fanOut.check(items) }
+        return try await fanOut.run(labels.enumerated().map { ($1, $0) }, body)
     }
 
     /// Runs different closures as concurrent branches, and waits for them. The parameters are the same as for `map`.

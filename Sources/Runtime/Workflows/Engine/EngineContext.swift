@@ -40,6 +40,8 @@ package final class EngineContext: Sendable {
     package let tokenOffset: UInt64
     /// Set while the fleet is on hold: no workflow function runs.
     package let isHeld = Lock(false)
+    /// Set while this node's workflow code does not respond: the node takes no runs that other nodes can execute.
+    package let isStalled = Lock(false)
     /// What the tasks of runs that rest have left: some 20 KiB each.
     package let freed = FreedMemory(few: 100, many: 4_096)
 

@@ -78,7 +78,9 @@ extension RunExecution {
         mark?.enter()
         let outcome = await TrapMark.$part.withValue(step.name.text) {
             await BranchScope.$current.withValue(inner) {
-                await self.outcome(of: body, context, policy, until: deadline, hearsOfEnd: hearsOfEnd)
+                call.staysOnExecutor
+                    ? await self.outcomeInPlace(of: body, context, policy, until: deadline, hearsOfEnd: hearsOfEnd)
+                    : await self.outcome(of: body, context, policy, until: deadline, hearsOfEnd: hearsOfEnd)
             }
         }
         mark?.leave()

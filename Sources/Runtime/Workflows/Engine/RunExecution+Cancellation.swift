@@ -16,7 +16,7 @@ extension RunExecution {
     }
 
     /// From here on, the calls of the current task are cleanup.
-    func noteHearing() {
+    package func noteHearing() {
         guard semantics == .v2 else { return }
         progress.withLock { $0.hasThrownCancellation = true }
         executor.trackHearings()

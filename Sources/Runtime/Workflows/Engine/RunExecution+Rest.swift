@@ -42,6 +42,7 @@ extension RunExecution {
         let (now, wallNow) = (environment.loop.now, environment.loop.wallNow.nanoseconds)
         return progress.withLock { progress -> Int64?? in
             guard !progress.isOver, progress.openReceipts == 0, progress.activity.openCommands == 0 else { return nil }
+            guard !progress.isTelling, progress.gate?.isOpen != false else { return nil }
             let records = Int64(clamping: recordedCount + progress.activity.recordCount)
             let pause = min(max(pause, Self.restPerRecord * records), Self.restPauses.upperBound)
             guard progress.activity.last.advanced(by: pause) <= now else { return nil }

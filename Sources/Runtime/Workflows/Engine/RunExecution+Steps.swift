@@ -15,8 +15,17 @@ package struct StepCall {
     package var runs = StepRuns.atLeastOnce
     /// Whether another step of the name may be running.
     package var mayOverlap = false
+    /// The closure only waits for another thread, so it need not leave the run's executor.
+    package var staysOnExecutor = false
 
     var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
+}
+
+extension StepCall {
+    /// A step of a function in another language.
+    package init(hosted name: String, key: String?, policy: RetryPolicy?, runs: StepRuns) {
+        self.init(name: name, key: key, policy: policy, runs: runs, staysOnExecutor: true)
+    }
 }
 
 extension RunExecution {
@@ -32,7 +41,9 @@ extension RunExecution {
             do {
                 let bytes = try encode(result, "the result of step \(step)")
                 // Other types may come out of JSON otherwise than they went in, and have to be the same in each life.
-                let isPlain = Result.self == Int.self || Result.self == String.self || Result.self == Bool.self
+                let isPlain =
+                    Result.self == Int.self || Result.self == String.self || Result.self == Bool.self
+                    || Result.self == JSONText.self
                 made = .some(isPlain ? result : try decode(bytes, "step \(step)") as Result)
                 return bytes
             } catch let error as WorkflowError {

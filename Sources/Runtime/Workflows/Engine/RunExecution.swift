@@ -99,6 +99,10 @@ package final class RunExecution: Sendable {
         var isWatched = false
         /// The owner releases the run when the execution has stopped.
         var isDraining = false
+        /// Set if the function is written in another language.
+        var gate: (any ExecutionGate)?
+        /// With a gate: the function may have been told something that has not reached the gate yet.
+        var isTelling = false
     }
 
     package let key: RunKey
@@ -178,8 +182,8 @@ package final class RunExecution: Sendable {
         let (waiters, handlers) = progress.withLock { progress in
             progress.isOver = true
             progress.isTerminated = progress.isTerminated || isTerminated
-            // Both may hold closures that hold the execution.
-            progress.writers = [:]
+            // These may hold the execution.
+            (progress.writers, progress.gate) = ([:], nil)
             defer { progress.stopHandlers = [:] }
             return (progress.journal.removeAll(), progress.stopHandlers)
         }
@@ -191,7 +195,7 @@ package final class RunExecution: Sendable {
 
     /// Calls `handler` when the execution stops, unless it is removed first.
     /// - Returns: nil if the execution has stopped already, in which case `handler` has been called.
-    func onStop(_ handler: @escaping @Sendable () -> Void) -> UInt64? {
+    package func onStop(_ handler: @escaping @Sendable () -> Void) -> UInt64? {
         let number = progress.withLock { progress -> UInt64? in
             guard !progress.isOver else { return nil }
             progress.lastStopHandler += 1
@@ -256,7 +260,11 @@ package final class RunExecution: Sendable {
         _ kind: String, _ name: String, counter: Counter,
         countedAs key: ByteText? = nil
     ) throws -> StepKey {
-        let isFirst = progress.withLock { $0.running.insert(Call(kind: kind, name: name)).inserted }
+        let isFirst = progress.withLock { progress in
+            // Other languages name a step after its function, and a gate starts calls in the order of their making.
+            progress.running.insert(Call(kind: kind, name: name)).inserted
+                || progress.gate != nil && counter != .asks && counter != .checkpoints
+        }
         guard isFirst else {
             throw WorkflowError(
                 .duplicateStep,

@@ -87,6 +87,10 @@ extension RunExecution {
         do {
             return try JSONCoding.decode(ThrownError.self, from: bytes).error
         } catch {
+            // A Swift node has recorded it, and another language has its own type of that name.
+            if isGated, let value = try? JSONText(parsing: bytes).members["value"] {
+                return WorkflowError(foreign: failed.failure.type, failed.failure.message, value: value.bytes)
+            }
             throw mismatch(
                 "the recorded error of step \(step) is not a \(failed.failure.type): \(error)",
                 at: RecordKey(.step, step))
@@ -144,10 +148,15 @@ private struct RecordedWorkflowError: Codable {
     private var code: String
     private var message: String
     private var failure: WorkflowFailure?
+    private var ending: WorkflowFailure?
 
-    init(_ error: WorkflowError) { (code, message, failure) = (error.code.rawValue, error.message, error.failure) }
+    init(_ error: WorkflowError) {
+        (code, message, failure, ending) = (error.code.rawValue, error.message, error.failure, error.ending)
+    }
 
     var error: WorkflowError {
-        WorkflowError(WorkflowError.Code(rawValue: code) ?? .unexpectedAnswer, message, failure: failure)
+        var error = WorkflowError(WorkflowError.Code(rawValue: code) ?? .unexpectedAnswer, message, failure: failure)
+        error.ending = ending
+        return error
     }
 }

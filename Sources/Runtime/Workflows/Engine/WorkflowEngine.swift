@@ -180,7 +180,9 @@ extension WorkflowEngine {
     private func waitUntilFit() async throws {
         let loop = environment.loop
         let end = loop.now.advanced(by: state.withLock { $0.registration.backoff(at: loop.now) })
-        while loop.now < end, try await environment.withMachine({ [self] in areOthersServing($0.state) }) {
+        while loop.now < end || environment.context.isStalled.withLock({ $0 }),
+            try await environment.withMachine({ [self] in areOthersServing($0.state) })
+        {
             try await loop.sleep(for: .milliseconds(100))
         }
         var backoff = Backoff()
@@ -192,6 +194,17 @@ extension WorkflowEngine {
                 var generator = ClosureGenerator(draw: environment.random)
                 try await loop.sleep(for: backoff.next(using: &generator))
             }
+        }
+    }
+
+    /// Gives this node's runs away if other nodes can execute them, after `EngineContext.isStalled` was set.
+    package func stepAside() {
+        environment.client.inspect { [self] machine in
+            guard let group = (machine as? WorkflowStateMachine)?.state, areOthersServing(group),
+                let executor = group.executors[node], executor.isAlive
+            else { return }
+            // The caller tries again for as long as the stall lasts.
+            environment.submit(.loseExecutor(node: node, registration: executor.registration), ownerEpoch: 0) { _ in }
         }
     }
 

@@ -8,6 +8,19 @@
 /// socket(2) with close-on-exec set atomically.
 int flotilla_socket(int family, int type, int protocol);
 
+/// accept(2) with close-on-exec set atomically.
+int flotilla_accept(int listener);
+
+/// Declares that this process belongs to a program in another language. See `Embedding`.
+void flotilla_platform_embed(void);
+int flotilla_platform_is_embedded(void);
+
+/// Whether this process was forked from one that had called `flotilla_platform_embed`.
+int flotilla_platform_is_fork(void);
+
+/// Sets whether such a fork closes a descriptor. Clear it before the descriptor is closed.
+void flotilla_platform_close_in_forks(int descriptor, int closes);
+
 /// Lists `root` and its descendants, parents first. The caller frees `*list`.
 /// - Returns: the length of the list, which is 0 if /proc is unusable.
 int flotilla_process_tree(int root, int **list);

@@ -101,8 +101,8 @@ package struct BodyWorker: Sendable {
 
     private func answer(_ terms: BodyTerms, by replay: QueryReplay) async -> BodyNews.Answer {
         do {
-            let answer = try await replay.answer(to: terms.query ?? "")
-            return .init(value: LinkBytes(try WorkflowEngine.ask(answer, terms.queryInput?.wrappedValue ?? [])))
+            let answer = try await replay.answer(terms.query ?? "", input: terms.queryInput?.wrappedValue ?? [])
+            return .init(value: LinkBytes(answer))
         } catch {
             return .init(error: LinkBytes(error: error))
         }

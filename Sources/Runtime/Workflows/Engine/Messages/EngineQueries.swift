@@ -5,7 +5,7 @@ package import FlotillaValues
 
 // Questions that a workflow's code answers.
 
-package typealias QueryAnswer = @Sendable (_ input: [UInt8]) throws -> [UInt8]
+package typealias QueryAnswer = @Sendable (_ input: [UInt8]) async throws -> [UInt8]
 
 extension WorkflowEngine {
     /// Queries a run. The answer reflects everything that was recorded before the call (a read-index read).
@@ -47,7 +47,7 @@ extension WorkflowEngine {
         if let here, here.epoch == run.epoch, !run.status.isFinished, !here.isOver, here.hasCaughtUp,
             let answer = here.query(name)
         {
-            let result = Result { try Self.ask(answer, input) }
+            let result = await Self.ask(answer, input)
             // The answer may show records that are not committed yet. If they are lost, a replay answers instead.
             let areCommitted = Promise<Bool>()
             here.afterWrites { areCommitted.fulfill($0) }
@@ -59,7 +59,7 @@ extension WorkflowEngine {
                 "\(node) has not registered \(run.type), so it cannot run the query; use a node that has")
         }
         let replay = QueryReplay(key: key, run: run, definition: definition, environment: environment)
-        return try Self.ask(try await replay.answer(to: name), input)
+        return try await replay.answer(name, input: input)
     }
 
     /// An object moves to newer code at its next call, and its state can be read before that.
@@ -69,14 +69,14 @@ extension WorkflowEngine {
         return newest.flatMap { definitions[$0] }
     }
 
-    package static func ask(_ answer: QueryAnswer, _ input: [UInt8]) throws -> [UInt8] {
+    fileprivate static func ask(_ answer: QueryAnswer, _ input: [UInt8]) async -> Result<[UInt8], WorkflowError> {
         do {
-            return try answer(input)
-        } catch let error as WorkflowError {
-            throw error
+            return .success(try await answer(input))
+        } catch let error as WorkflowError where error.ending == nil {
+            return .failure(error)
         } catch {
-            let failure = WorkflowFailure(error)
-            throw WorkflowError(.rejected, "the query was not answered: \(failure)", failure: failure)
+            let failure = WorkflowFailure(withCauseOf: error)
+            return .failure(WorkflowError(.rejected, "the query was not answered: \(failure)", failure: failure))
         }
     }
 }
@@ -102,9 +102,15 @@ package struct QueryReplay {
             replay: ReplayNotes())
     }
 
-    package func answer(to name: String) async throws -> QueryAnswer {
-        let input = try await execution.input()
-        let replayed = await execution.replayBody(definition, input: input, within: Self.timeLimit)
+    package func answer(_ name: String, input: [UInt8]) async throws -> [UInt8] {
+        var answer: Result<[UInt8], WorkflowError>?
+        // Before the function is unwound, since its cleanup may change what the handler reads.
+        let replayed = await execution.replayBody(
+            definition, input: try await execution.input(), within: Self.timeLimit
+        ) { [execution] in
+            guard !Task.isCancelled, let handler = execution.query(name) else { return }
+            answer = await WorkflowEngine.ask(handler, input)
+        }
         try Task.checkCancellation()
         if let error = execution.unreadable { throw error }
         guard execution.mismatch == nil, replayed.result != nil || execution.hasCaughtUp else {
@@ -113,7 +119,7 @@ package struct QueryReplay {
                 "the history of '\(execution.key.workflowID)' does not match this node's code for "
                     + "\(definition.type)")
         }
-        if let found = execution.query(name) { return found }
+        if let answer { return try answer.get() }
         throw WorkflowError(
             .unknownQuery, "'\(execution.key.workflowID)' (\(definition.type)) has no handler for the query '\(name)'")
     }

@@ -28,7 +28,8 @@ extension RunExecution {
         }
         switch reply {
         case .outcome(.receipt(let receipt)):
-            let received: Received<Value> = try accept(receipt, for: ask, in: box)
+            let verdict = try await verdict(on: receipt)
+            let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }
             return received
         case .cancelled: throw Self.cancelled
@@ -37,7 +38,7 @@ extension RunExecution {
     }
 
     private func accept<Value: Decodable>(
-        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox
+        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox, _ verdict: WrongType?
     ) throws -> Received<Value> {
         // After a rejection, so that a receipt without one proves that the code accepted the message.
         defer { recordReceipt(receipt, for: ask) }
@@ -45,7 +46,7 @@ extension RunExecution {
         case .timedOut: return .timedOut
         case .message(_, .failure(let failure), _): return .failure(failure)
         case .message(let number, .value(let bytes), let sender):
-            return try decodeMessage(bytes, StepKey(box.text.text, number), in: box, from: sender)
+            return try decodeMessage(bytes, StepKey(box.text.text, number), in: box, from: sender, verdict)
         }
     }
 

@@ -36,27 +36,44 @@ package final class WaitLimit: Sendable {
     }
 }
 
+/// Why a function in another language cannot decode a message.
+struct WrongType: Error, CustomStringConvertible {
+    var expected: String
+    var description: String
+}
+
 extension RunExecution {
+    /// Asks a function in another language whether it can decode a message.
+    /// - Returns: nil if it can, and for a Swift function.
+    func verdict(on receipt: MessageReceipt) async throws -> WrongType? {
+        guard isGated, let check = MessageCheck.current,
+            case .message(_, .value(let bytes), _) = try readable(receipt)
+        else { return nil }
+        return try await check.problem(bytes).map { WrongType(expected: check.type, description: $0) }
+    }
+
     func decodeMessage<Value: Decodable>(
-        _ bytes: [UInt8], _ message: StepKey, in box: Mailbox, from sender: String
+        _ bytes: [UInt8], _ message: StepKey, in box: Mailbox, from sender: String, _ verdict: WrongType?
     ) throws -> Received<Value> {
         let rejection = recordedRejection(of: message, in: box)
         if let rejection, semantics == .v2 { return .rejected(message: message, problem: rejection) }
         do {
+            if let verdict { throw verdict }
             return .value(try JSONCoding.decode(Value.self, from: bytes), message: message, sender: sender)
         } catch {
+            let type = verdict?.expected ?? "\(Value.self)"
             let what = "\(box.kind) \(message.occurrence) '\(box.name)' of '\(sender)'"
             if semantics == .v2, recorded.messages?.messages[message]?.takenAt != nil, !mutated(.dropsReceivedMessages)
             {
                 throw mismatch(
-                    "\(what) was received, and is not a \(Value.self): \(error)", at: RecordKey(.message, message))
+                    "\(what) was received, and is not a \(type): \(error)", at: RecordKey(.message, message))
             }
             // Lists show the beginning.
             let problem =
                 switch box.kind {
-                case .signal: "not a \(Value.self), so it is dropped: \(what): \(error)"
-                case .update: "update '\(box.name)' takes a \(Value.self): \(error)"
-                case .awakeable: "the value of awakeable '\(box.name)' is not a \(Value.self): \(error)"
+                case .signal: "not a \(type), so it is dropped: \(what): \(error)"
+                case .update: "update '\(box.name)' takes a \(type): \(error)"
+                case .awakeable: "the value of awakeable '\(box.name)' is not a \(type): \(error)"
                 }
             let failure = WorkflowFailure(WorkflowError(.undecodableInput, problem))
             // Under `v1` only signals are rejected here.

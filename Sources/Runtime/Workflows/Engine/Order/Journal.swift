@@ -41,6 +41,8 @@ package struct Journal {
     package var isFrozen = false
     /// The time of the latest outcome that the body was told.
     package private(set) var toldUntil = Int64.min
+    /// The same for steps and waits alone. Other records may be written behind, before their time is known.
+    package private(set) var waitedUntil = Int64.min
 
     package init(_ recorded: Run, end: EndRequest, isReplay: Bool) {
         mail = Mail(recorded.messages)
@@ -68,7 +70,7 @@ extension Journal {
         if isLast, lookUps == 0, end.isSilent, !isFrozen {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
                 if case .receipt(let receipt) = known.outcome { mail.take(receipt, for: key.key) }
-                noteTold(known.place)
+                noteTold(known.place, manner)
                 return .outcome(known.outcome)
             }
             if known == nil, manner == .step, ready.first == nil, !isReplay {
@@ -86,8 +88,10 @@ extension Journal {
     /// The body has continued past a new record, whose place is not known yet.
     mutating func noteTold(after time: Int64) { toldUntil = max(toldUntil, time == .max ? time : time + 1) }
 
-    private mutating func noteTold(_ place: EventPosition) {
-        if place.time != .max { toldUntil = max(toldUntil, place.time) }
+    private mutating func noteTold(_ place: EventPosition, _ manner: Manner = .wait) {
+        guard place.time != .max else { return }
+        toldUntil = max(toldUntil, place.time)
+        if manner != .record { waitedUntil = max(waitedUntil, place.time) }
     }
 
     private mutating func add(
@@ -329,7 +333,7 @@ extension Journal {
             guard let ask = remove(key), let outcome = ask.outcome else {
                 preconditionFailure("\(key) has no outcome to tell")
             }
-            noteTold(outcome.place)
+            noteTold(outcome.place, ask.manner)
             return .tell(ask.waiters.map(\.waiter), .outcome(outcome.outcome))
         }
         guard !isReplay else { return .settled }

@@ -24,9 +24,12 @@ package struct ReplayedBody: Sendable {
 
 extension RunExecution {
     /// Runs the body until it ends, or the record has nothing to tell it any more.
-    /// - Parameter limit: nil where there is no clock.
+    /// - Parameters:
+    ///   - limit: nil where there is no clock.
+    ///   - inspect: called at that point, before the body is stopped.
     package func replayBody(
-        _ definition: WorkflowDefinition, input: [UInt8], within limit: Duration? = nil
+        _ definition: WorkflowDefinition, input: [UInt8], within limit: Duration? = nil,
+        inspect: () async -> Void = {}
     ) async -> ReplayedBody {
         guard let replay else { preconditionFailure("run \(key) is not replayed") }
         // Left behind where it waits for what is not recorded, or goes on after every error.
@@ -43,6 +46,7 @@ extension RunExecution {
         defer { timer?.cancel() }
         let result = (try? await replay.end.wait()) ?? nil
         let unanswered = progress.withLock { $0.journal.unanswered }
+        await inspect()
         end(isTerminated: false)
         body.cancel()
         return ReplayedBody(result: result, unanswered: unanswered)

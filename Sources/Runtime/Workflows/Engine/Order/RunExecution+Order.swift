@@ -54,6 +54,7 @@ extension RunExecution {
             traits.isInDoubt = traits.isInDoubt && progress.journal.toldUntil <= recorded.interruptedAt
             let isToBeWatched = manner == .step && known == nil && !progress.isWatched
             if isToBeWatched { progress.isWatched = true }
+            let isLast = isLast && progress.gate?.allowsShortcut != false
             let reply = progress.journal.ask(record, manner, known, isLast: isLast, work, look: look, traits: traits)
             return (reply, isToBeWatched)
         }
@@ -134,7 +135,7 @@ extension RunExecution {
     package func learn(_ record: RecordKey, _ known: RecordedOutcome) {
         if let loan { return loan.tell(.recorded(record, known)) }
         let now = environment.loop.now
-        progress.withLock { progress in
+        let gate = progress.withLock { progress in
             progress.activity.last = now
             if record.key == StepKey.endRequest, case .value(let value) = known.outcome {
                 progress.journal.end.record(try? environment.codec.decode(value), at: known.place.time)
@@ -143,7 +144,9 @@ extension RunExecution {
             } else {
                 progress.journal.learn(record, known)
             }
+            return progress.gate
         }
+        gate?.didRecord()
         executor.ring()
     }
 
@@ -185,7 +188,11 @@ extension RunExecution {
     /// The run was asked to end.
     package func requestEnd() {
         if let loan { return loan.tell(.endRequested) }
-        progress.withLock { $0.journal.end.request() }
+        let gate = progress.withLock { progress in
+            progress.journal.end.request()
+            return progress.gate
+        }
+        gate?.didCancelRun()
         executor.ring()
     }
 
@@ -205,10 +212,27 @@ extension RunExecution {
 
 extension RunExecution: RunExecutorHost {
     package func bodyRests() -> Bool {
-        let turn = progress.withLock { progress -> Journal.Turn in
+        let (turn, gate) = progress.withLock { progress -> (Journal.Turn?, (any ExecutionGate)?) in
+            guard progress.gate == nil else { return (nil, progress.gate) }
             progress.looksSinceRest = nil
-            return progress.isOver ? .none : progress.journal.next()
+            return (progress.isOver ? Journal.Turn.none : progress.journal.next(), nil)
         }
+        guard let gate else { return take(turn ?? .none) }
+        let state = gate.advance()
+        guard state == .open || state == .closed && mutated(.opensGate) else { return state == .advanced }
+        let next = progress.withLock { progress in
+            progress.looksSinceRest = nil
+            let next = progress.isOver ? .none : progress.journal.next()
+            if case .none = next { progress.isTelling = false } else { progress.isTelling = true }
+            return next
+        }
+        if take(next) { return true }
+        gate.didSettle()
+        return false
+    }
+
+    /// - Returns: whether the body goes on.
+    private func take(_ turn: Journal.Turn) -> Bool {
         switch turn {
         case .tell(let waiters, let reply):
             if case .cancelled = reply {

@@ -15,7 +15,9 @@ extension RunExecution {
         guard semantics == .v2, replay == nil, environment.owner == nil, !isRecorded(record), executor.isLastJob else {
             return false
         }
-        return progress.withLock { !$0.isOver && $0.journal.isIdle && $0.writeBehind.hasRoom }
+        return progress.withLock {
+            !$0.isOver && $0.journal.isIdle && $0.writeBehind.hasRoom && $0.gate?.allowsShortcut != false
+        }
     }
 
     private func isRecorded(_ record: RecordKey) -> Bool {

@@ -21,6 +21,8 @@ package final class RunExecutor: TaskExecutor {
         var current: UnownedJob?
         /// Nil until the body has been told of a cancellation.
         var hearings: CancellationHearings?
+        /// Finds a thread for a turn; nil leaves that to the pool.
+        var scheduler: Scheduler?
 
         /// The job that runs on the calling thread.
         var callingJob: UnownedJob? { turn != 0 && thread == ThreadID() ? current : nil }
@@ -33,6 +35,8 @@ package final class RunExecutor: TaskExecutor {
             return turn
         }
     }
+
+    package typealias Scheduler = @Sendable (_ turn: @escaping @Sendable () -> Void) -> Void
 
     private enum Next {
         case job(UnownedJob)
@@ -94,7 +98,15 @@ package final class RunExecutor: TaskExecutor {
     /// So many jobs run before others on the pool have their turn.
     private static let jobsPerTurn = 256
 
-    private func take(_ turn: UInt64) { loop.executeOnPool { [self] in run(turn) } }
+    /// Has later turns run on a thread of the caller's choice, or again on the pool.
+    package func setScheduler(_ scheduler: Scheduler?) { state.withLock { $0.scheduler = scheduler } }
+
+    private func take(_ turn: UInt64) {
+        guard let scheduler = state.withLock({ $0.scheduler }) else {
+            return loop.executeOnPool { [self] in run(turn) }
+        }
+        scheduler { [self] in run(turn) }
+    }
 
     private func run(_ turn: UInt64) {
         let me = ThreadID()

@@ -1,0 +1,27 @@
+package import FlotillaIO
+
+/// What a worker inside another program has in place of signals and a terminal.
+package struct WorkerEmbedding: Sendable {
+    let stop: Promise<Void>
+    let logger: FlotillaLogger
+    /// Called once the options are known to be valid.
+    let didStart: @Sendable () -> Void
+
+    /// - Parameter stop: stops the worker gracefully, as SIGTERM does. Nobody else may wait for it.
+    package init(stop: Promise<Void>, logger: FlotillaLogger, didStart: @escaping @Sendable () -> Void) {
+        (self.stop, self.logger, self.didStart) = (stop, logger, didStart)
+    }
+
+    /// Runs `body`, and cancels it when the worker is to stop.
+    func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await body() }
+            group.addTask {
+                try await stop.wait()
+                throw CancellationError()
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
+}

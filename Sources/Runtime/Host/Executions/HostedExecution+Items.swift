@@ -1,0 +1,197 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+// How the frames of a turn become tasks, cancellations and the ends of scopes.
+
+extension HostedExecution {
+    /// On the run's executor, between jobs.
+    func start(_ item: Frame) {
+        do {
+            switch item.kind {
+            case .cancel: cancel(state.withLock { $0.tree.cancel([item.call]) })
+            case .exit: try exit(item.call, .success(item))
+            case .throw: try exit(item.call, .failure(thrown(item)))
+            case .mismatch: pause(String(decoding: item.payload, as: UTF8.self))
+            case .found: try find(item)
+            case .checked:
+                let problem = item.payload.isEmpty ? nil : String(decoding: item.payload, as: UTF8.self).cut(1_000)
+                state.withLock { $0.handles.checks.removeValue(forKey: item.call) }?.resume(returning: problem)
+            case .undo: try registerUndo(item)
+            case .answers:
+                try execution.checkName(item.name)
+                execution.setQuery(item.name) { [weak self, name = item.name] input in
+                    guard let self else { throw WorkflowError(.unavailable, "the run has stopped on this node") }
+                    return try await query(name, input)
+                }
+            default: try startCall(item)
+            }
+        } catch {
+            // These frames have no reply that could carry the error. A pause loses nothing.
+            pause("its \(item.kind) frame is invalid: \(error)")
+        }
+    }
+
+    private func pause(_ reason: String) {
+        let error = execution.mismatch(reason.cut(1_000))
+        // The run began under semantics that do not pause.
+        if !execution.isOver { try? exit(CallTree.root, .failure(error)) }
+    }
+
+    private func cancel(_ tasks: [Task<Void, Never>]) {
+        for task in tasks { task.cancel() }
+    }
+
+    private func find(_ item: Frame) throws {
+        let value = try item.value
+        state.withLock { state in
+            guard state.tree.calls[item.call] != nil else { return }
+            state.handles.found[item.call] = state.handles.found[item.call] ?? value
+        }
+        execution.watchers.tell()
+    }
+
+    // MARK: Calls
+
+    private func startCall(_ item: Frame) throws {
+        let cancelled = try state.withLock { state -> [Task<Void, Never>] in
+            guard !state.hasReturned else { return [] }
+            // Not the whole scope: a second reference to its set of calls would copy that on the insertion below.
+            guard let (branch, isCancelled) = state.tree.scopes[item.scope].map({ ($0.branch, $0.isCancelled) }) else {
+                throw ProtocolError("its scope is not open")
+            }
+            guard item.call != CallTree.root, state.tree.calls[item.call] == nil else {
+                throw ProtocolError("its number is in use")
+            }
+            // It cannot run before this method has returned, because both need the executor.
+            let task = Task(executorPreference: execution.executor) {
+                await BranchScope.$current.withValue(branch) { await self.call(item) }
+            }
+            state.tree.calls[item.call] = CallTree.Call(scope: item.scope, task: task)
+            state.tree.scopes[item.scope]?.calls.insert(item.call)
+            return isCancelled ? state.tree.cancel([item.call]) : []
+        }
+        cancel(cancelled)
+    }
+
+    private func call(_ item: Frame) async {
+        // Each call has a new task, so the host keeps what its branch has heard.
+        if item.flags.contains(.heard), execution.isCancelled { execution.noteHearing() }
+        var (reply, failure) = (Frame(kind: .value, call: item.call), (any Error)?.none)
+        do {
+            guard !execution.isOver else { throw CancellationError() }
+            try await perform(item, &reply)
+        } catch {
+            (reply, failure) = (Frame(kind: .failure, call: item.call, payload: ErrorJSON.bytes(error)), error)
+        }
+        if let hearing = execution.executor.hearing, hearing != .owed { reply.flags = .heard }
+        let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
+            let call = state.tree.remove(item.call)
+            if let failure {
+                if let thrown = call?.thrown, Self.isSame(thrown, failure) { reply.kind = .rethrow }
+                if !(failure is CancellationError) { state.handles.failures[item.call] = failure }
+            }
+            state.post(reply)
+            return state.tree.calls.isEmpty ? state.tree.finishing.take() : nil
+        }
+        finishing?.resume()
+    }
+
+    /// An `any Error` is a reference to a box, which rethrowing keeps.
+    private static func isSame(_ one: any Error, _ other: any Error) -> Bool {
+        unsafeBitCast(one as any Error, to: UInt.self) == unsafeBitCast(other as any Error, to: UInt.self)
+    }
+
+    /// Cancels the calls that are open when the function returns, and waits for them, as a task group does.
+    func finishCalls() async {
+        abandonCalls()
+        await withUnsafeContinuation { (waiter: UnsafeContinuation<Void, Never>) in
+            state.withLock { if $0.tree.calls.isEmpty { waiter.resume() } else { $0.tree.finishing = waiter } }
+        }
+    }
+
+    /// Ends all that waits for another turn.
+    func abandonCalls() {
+        let (tasks, scopes, checks) = state.withLock { state in
+            (state.hasReturned, state.outbox, state.items, state.startedItems) = (true, [], [], 0)
+            return (
+                state.tree.cancel(state.tree.calls.keys), exchange(&state.tree.scopes, with: [:]),
+                exchange(&state.handles, with: Handles()).checks
+            )
+        }
+        cancel(tasks)
+        for (_, scope) in scopes.sorted(by: { $0.key < $1.key }) { scope.exit.resume(throwing: CancellationError()) }
+        for (_, check) in checks.sorted(by: { $0.key < $1.key }) { check.resume(throwing: CancellationError()) }
+    }
+
+    // MARK: Scopes
+
+    /// Has the host run a part of the function in the current task's scope.
+    /// - Returns: the host's `exit` frame.
+    /// - Throws: what the host has thrown.
+    @discardableResult
+    func serve(
+        scope number: UInt32, of owner: UInt32, compensation: CompensationScope? = nil, announcedBy begin: Frame? = nil
+    ) async throws -> Frame {
+        try await withTaskCancellationHandler {
+            try await withUnsafeThrowingContinuation { exit in
+                let scope = CallTree.Scope(owner: owner, branch: .current, compensation: compensation, exit: exit)
+                let isEntered = state.withLock { state in
+                    guard !state.hasReturned, state.tree.scopes[number] == nil else { return false }
+                    state.tree.scopes[number] = scope
+                    state.post(begin ?? Frame(kind: .enter, call: number, scope: owner))
+                    return true
+                }
+                guard isEntered else { return exit.resume(throwing: CancellationError()) }
+                if Task.isCancelled { cancel(scope: number) }
+            }
+        } onCancel: {
+            cancel(scope: number)
+        }
+    }
+
+    private func cancel(scope number: UInt32) {
+        let tasks = state.withLock { state -> [Task<Void, Never>] in
+            guard let scope = state.tree.scopes[number], !scope.isCancelled else { return [] }
+            state.tree.scopes[number]?.isCancelled = true
+            state.post(Frame(kind: .abandon, call: number))
+            return state.tree.cancel(scope.calls)
+        }
+        cancel(tasks)
+    }
+
+    private func exit(_ number: UInt32, _ result: Result<Frame, any Error>) throws {
+        let closed = state.withLock { state in
+            let closed = state.tree.close(number)
+            if case .failure(let error) = result { state.tree.calls[number]?.thrown = error }
+            return closed
+        }
+        guard let closed else { throw ProtocolError("its scope is not open") }
+        cancel(closed.cancelled)
+        closed.scope.exit.resume(with: result)
+    }
+
+    /// An error keeps its identity where it can, because the engine tells from that what an operator's retry redoes.
+    private func thrown(_ item: Frame) -> any Error {
+        guard let origin = state.withLock({ $0.handles.failures[item.scope] }) else {
+            return ErrorJSON.error(item.payload)
+        }
+        if item.flags.contains(.unchanged) { return origin }
+        return execution.joinFailures([origin], as: ErrorJSON.error(item.payload))
+    }
+
+    private func registerUndo(_ item: Frame) throws {
+        guard let scope = state.withLock({ $0.tree.scopes[item.scope]?.compensation }) else {
+            throw ProtocolError("its scope is not an open compensating scope")
+        }
+        let options = try item.options("key", "retry")
+        let policy = try options.retry() ?? RetryPolicy(attempts: nil)
+        let body: @Sendable (StepContext) async throws -> Void = { _ = try await self.attempt($0, of: item.call) }
+        switch options["key"] {
+        case nil: scope.undo(item.name, retry: policy, body)
+        case .string(let key)?: scope.undo(item.name, key: key, retry: policy, body)
+        case let key?: scope.undo(item.name, key: key, retry: policy, body)
+        }
+    }
+}

@@ -1,0 +1,186 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+/// One execution of a workflow function that runs in the host. It stands in for that function: it makes the calls of
+/// `WorkflowContext` that the host asks for, so every rule of the engine exists once.
+///
+/// The function runs in turns. A turn carries replies to the host, which runs until all its branches wait, and then sends
+/// its new calls. They start one at a time, in their order. Meanwhile the gate keeps the journal from telling the next
+/// outcome, so each replay has the same turns.
+final class HostedExecution: Sendable {
+    struct State {
+        /// The host is running the function.
+        var isInTurn = false
+        /// What the host has sent in this turn or the last, and how much of it has been started.
+        var items: [Frame] = []
+        var startedItems = 0
+        var allowsShortcut = false
+        /// The frames of the next turn.
+        var outbox: [Frame] = []
+        /// Queries that wait until the function has seen all that is recorded.
+        var settling: [Promise<Void>] = []
+        var tree = CallTree()
+        var handles = Handles()
+        /// The function has returned or the execution has stopped, so there are no more turns.
+        var hasReturned = false
+        var isOver = false
+
+        var isOpen: Bool { !isInTurn && startedItems == items.count && outbox.isEmpty }
+
+        mutating func post(_ frame: Frame) { if !hasReturned { outbox.append(frame) } }
+    }
+
+    /// What later frames refer to by the number of its call.
+    struct Handles {
+        var failures: [UInt32: any Error] = [:]
+        var awaitables: [UInt32: @Sendable (Duration?) async throws -> JSONText?] = [:]
+        var updates: [UInt32: UpdateRequest<JSONText, JSONText>] = [:]
+        var found: [UInt32: JSONText] = [:]
+        var checks: [UInt32: UnsafeContinuation<String?, any Error>] = [:]
+    }
+
+    let number: UInt64
+    let link: HostLink
+    let context: WorkflowContext
+    let state = Lock(State())
+    private let replaysAlways: Bool
+
+    var execution: RunExecution { context.execution }
+    var isInTurn: Bool { state.withLock { $0.isInTurn } }
+
+    private init(_ number: UInt64, _ link: HostLink, _ context: WorkflowContext, replaysAlways: Bool) {
+        (self.number, self.link, self.context, self.replaysAlways) = (number, link, context, replaysAlways)
+    }
+
+    /// - Parameters:
+    ///   - usesHostThread: false in a simulation, which has a thread of its own.
+    ///   - replaysAlways: stops the execution after each record, so that tests find nondeterminism.
+    static func definition(
+        _ type: WorkflowType, on link: HostLink, usesHostThread: Bool, replaysAlways: Bool
+    ) -> WorkflowDefinition {
+        WorkflowDefinition(type: type) { input, context in
+            guard let hosted = link.add({ HostedExecution($0, link, context, replaysAlways: replaysAlways) }) else {
+                throw context.execution.halt(.lost)
+            }
+            if usesHostThread { context.execution.executor.setScheduler { [pipe = link.pipe] in pipe.execute($0) } }
+            return try await hosted.run(type, input)
+        }
+    }
+
+    private func run(_ type: WorkflowType, _ input: [UInt8]) async throws -> [UInt8] {
+        execution.attach(self)
+        guard execution.onStop({ [self] in stop() }) != nil else { throw CancellationError() }
+        let facts = JSONValue.object([
+            "version": .integer(Int64(type.version)), "workflowId": .string(context.workflowID),
+            "runId": .string(context.runID.description), "execution": .integer(Int64(context.executionNumber)),
+        ])
+        let begin = Frame(kind: .begin, name: type.name, options: facts.canonicalBytes, payload: input)
+        do {
+            let exit = try await serve(scope: CallTree.root, of: CallTree.root, announcedBy: begin)
+            await finishCalls()
+            return try exit.value.bytes
+        } catch {
+            await finishCalls()
+            throw error
+        }
+    }
+
+    /// The execution has stopped on this node. Any thread.
+    private func stop() {
+        execution.executor.setScheduler(nil)
+        let (wasInTurn, settling) = state.withLock { state in
+            state.isOver = true
+            link.pipe.send(Frame(kind: .over, execution: number))
+            return (exchange(&state.isInTurn, with: false), exchange(&state.settling, with: []))
+        }
+        if wasInTurn { execution.mark?.leave() }
+        link.remove(number)
+        abandonCalls()
+        for query in settling { query.fulfill(()) }
+    }
+
+    /// Takes a frame of the host's turn.
+    func receive(_ frame: Frame) throws(ProtocolError) {
+        let isValid = state.withLock { state in
+            guard state.isInTurn else { return state.isOver }
+            guard frame.kind == .idle else {
+                state.items.append(frame)
+                return true
+            }
+            (state.isInTurn, state.allowsShortcut) = (false, state.items.count == 1)
+            execution.mark?.leave()
+            return true
+        }
+        guard isValid else { throw ProtocolError("a \(frame.kind) frame came outside a turn of its execution") }
+        if frame.kind == .idle { execution.executor.ring() }
+    }
+
+    /// Has the host answer a query, once the function has seen everything that is recorded.
+    func query(_ name: String, _ input: [UInt8]) async throws -> [UInt8] {
+        let settled = Promise<Void>()
+        state.withLock { if $0.isOver { settled.fulfill(()) } else { $0.settling.append(settled) } }
+        execution.executor.ring()
+        try await settled.wait()
+        guard !execution.isOver else { throw WorkflowError(.unavailable, "the run has stopped on this node") }
+        let answer = try await link.perform(
+            Frame(kind: .query, execution: number, name: name, payload: input), for: .handler)
+        return try encodeMessage(try answer.value, "the answer to query '\(name)'")
+    }
+}
+
+extension HostedExecution: ExecutionGate {
+    var isOpen: Bool { state.withLock { $0.isOpen } }
+    var allowsShortcut: Bool { state.withLock { $0.isOpen && $0.allowsShortcut } }
+
+    func advance() -> GateState {
+        let (gate, item) = state.withLock { state -> (GateState, Frame?) in
+            guard !state.isInTurn else { return (.closed, nil) }
+            guard state.startedItems < state.items.count else { return (state.outbox.isEmpty ? .open : .advanced, nil) }
+            state.startedItems += 1
+            let item = state.items[state.startedItems - 1]
+            if state.startedItems == state.items.count { (state.items, state.startedItems) = ([], 0) }
+            return (.advanced, item)
+        }
+        guard gate == .advanced else { return gate }
+        guard let item else {
+            openTurn()
+            return .closed
+        }
+        start(item)
+        return .advanced
+    }
+
+    private func openTurn() {
+        let isReplaying = execution.replay != nil || !execution.hasCaughtUp
+        // Exported histories have microseconds.
+        let time = withUnsafeBytes(of: (execution.toldTime / 1_000 * 1_000).littleEndian) { Array($0) }
+        state.withLock { state in
+            guard !state.hasReturned, !state.isOver else {
+                state.outbox = []
+                return
+            }
+            state.isInTurn = true
+            execution.mark?.enter()
+            for var frame in state.outbox {
+                frame.execution = number
+                link.pipe.send(frame)
+            }
+            state.outbox.removeAll(keepingCapacity: true)
+            link.pipe.send(Frame(kind: .turn, flags: isReplaying ? .replaying : [], execution: number, payload: time))
+        }
+    }
+
+    func didSettle() {
+        for query in state.withLock({ exchange(&$0.settling, with: []) }) { query.fulfill(()) }
+    }
+
+    func didRecord() {
+        if replaysAlways, !state.withLock({ $0.hasReturned }) { execution.drain() }
+    }
+
+    func didCancelRun() {
+        state.withLock { if !$0.isOver { link.pipe.send(Frame(kind: .cancelling, execution: number)) } }
+    }
+}

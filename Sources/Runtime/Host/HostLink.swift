@@ -1,0 +1,127 @@
+import FlotillaIO
+import FlotillaValues
+import FlotillaWorkflows
+
+/// The library's end of a conversation with its host: the executions that run there, and the work that it owes.
+final class HostLink: Sendable {
+    /// Where the host's work may call back to.
+    enum Origin: Sendable {
+        case step(WorkflowContext, StepContext, BranchScope)
+        case instance(HostedInstance)
+        /// A query or an object's method, which is short and makes no calls.
+        case handler
+    }
+
+    private struct Work {
+        let origin: Origin
+        let waiter: UnsafeContinuation<Frame, any Error>
+        var isAborted = false
+    }
+
+    private struct State {
+        var executions: [UInt64: HostedExecution] = [:]
+        var lastExecution: UInt64 = 0
+        var works: [UInt32: Work] = [:]
+        var lastWork: UInt32 = 0
+        var isClosed = false
+    }
+
+    let pipe: HostPipe
+    private let state = Lock(State())
+
+    init(_ pipe: HostPipe) { self.pipe = pipe }
+
+    // MARK: Executions
+
+    /// - Returns: nil if the host is gone.
+    func add(_ make: (_ number: UInt64) -> HostedExecution) -> HostedExecution? {
+        state.withLock { state in
+            guard !state.isClosed else { return nil }
+            state.lastExecution += 1
+            let hosted = make(state.lastExecution)
+            state.executions[state.lastExecution] = hosted
+            return hosted
+        }
+    }
+
+    func remove(_ number: UInt64) { _ = state.withLock { $0.executions.removeValue(forKey: number) } }
+
+    subscript(execution number: UInt64) -> HostedExecution? { state.withLock { $0.executions[number] } }
+
+    /// The host is gone. Its executions stop as if the node had crashed, and nothing waits for its answers once it is
+    /// cancelled. Work does not fail before that, since the failure would be recorded.
+    func close() {
+        let (executions, aborted) = state.withLock { state in
+            state.isClosed = true
+            let aborted = state.works.filter(\.value.isAborted).sorted { $0.key < $1.key }
+            for (number, _) in aborted { state.works[number] = nil }
+            return (state.executions.sorted { $0.key < $1.key }, aborted)
+        }
+        pipe.abandon()
+        for (_, hosted) in executions { _ = hosted.execution.halt(.lost) }
+        for (_, work) in aborted { work.waiter.resume(throwing: CancellationError()) }
+    }
+
+    // MARK: Work
+
+    /// Has the host do something, and waits for its answer. Cancellation sends `abort`, and the wait goes on, as it does
+    /// for a Swift closure.
+    /// - Returns: the `done` frame.
+    func perform(
+        _ frame: Frame, for origin: Origin, abortFlags: @Sendable () -> Frame.Flags = { [] }
+    ) async throws -> Frame {
+        let number = state.withLock { state in
+            repeat { state.lastWork &+= 1 } while state.lastWork == 0 || state.works[state.lastWork] != nil
+            return state.lastWork
+        }
+        var frame = frame
+        frame.call = number
+        let answer = try await withTaskCancellationHandler {
+            try await withUnsafeThrowingContinuation { waiter in
+                state.withLock { state in
+                    state.works[number] = Work(origin: origin, waiter: waiter)
+                    // Under the lock, so that its `abort` cannot overtake it.
+                    if !state.isClosed { pipe.send(frame) }
+                }
+                if Task.isCancelled { abort(number, abortFlags()) }
+            }
+        } onCancel: {
+            abort(number, abortFlags())
+        }
+        guard answer.kind == .failed else { return answer }
+        let error = ErrorJSON.error(answer.payload)
+        throw answer.flags.contains(.permanent) ? (error as? WorkflowError)?.permanent ?? error : error
+    }
+
+    private func abort(_ number: UInt32, _ flags: Frame.Flags) {
+        let abandoned = state.withLock { state -> Work? in
+            guard !state.isClosed else { return state.works.removeValue(forKey: number) }
+            guard state.works[number]?.isAborted == false else { return nil }
+            state.works[number]?.isAborted = true
+            pipe.send(Frame(kind: .abort, flags: flags, call: number))
+            return nil
+        }
+        abandoned?.waiter.resume(throwing: CancellationError())
+    }
+
+    /// Takes a `done` or `failed` frame.
+    func answer(_ frame: Frame) {
+        state.withLock { $0.isClosed ? nil : $0.works.removeValue(forKey: frame.call) }?.waiter.resume(returning: frame)
+    }
+
+    func origin(of work: UInt32) -> Origin? { state.withLock { $0.works[work]?.origin } }
+
+    /// What the host is busy with. It takes time in proportion to that, so it is for simulations.
+    var activity: (isInTurn: Bool, isWorking: Bool) {
+        let (executions, works) = state.withLock { ($0.executions.values, $0.works.values) }
+        var activity = (isInTurn: executions.contains(where: \.isInTurn), isWorking: false)
+        for work in works {
+            switch work.origin {
+            case .handler: activity.isInTurn = true
+            case .step: activity.isWorking = true
+            case .instance(let instance): activity.isWorking = activity.isWorking || work.isAborted || !instance.isReady
+            }
+        }
+        return activity
+    }
+}

@@ -1,0 +1,143 @@
+import FlotillaAPI
+import FlotillaIO
+import FlotillaNode
+import FlotillaValues
+
+/// A request of the HTTP API, as a `request` frame carries it.
+struct HostRequest: Sendable {
+    var method: String
+    /// The path and the query, percent-encoded.
+    var target: String
+    var body: [UInt8] = []
+    var traceparent: String?
+
+    init(_ method: String, _ target: String) { (self.method, self.target) = (method, target) }
+
+    init(_ frame: Frame) throws {
+        let parts = frame.name.split(separator: " ", maxSplits: 1)
+        guard parts.count == 2, parts[1].hasPrefix("/") else {
+            throw FrameOptions.invalid("a request is named like 'GET /v1/status', not '\(frame.name.cut(100))'")
+        }
+        self.init(String(parts[0]), String(parts[1]))
+        (body, traceparent) = (frame.payload, try frame.options("traceparent").text("traceparent"))
+    }
+
+    var frame: Frame {
+        let options = traceparent.map { JSONValue.object(["traceparent": .string($0)]).canonicalBytes }
+        return Frame(kind: .request, name: "\(method) \(target)", options: options ?? [], payload: body)
+    }
+
+    var http: HTTPRequest {
+        get throws {
+            guard var request = HTTPRequest(method: method, target: target, body: body) else {
+                throw FrameOptions.invalid("\(target.cut(100)) is not percent-encoded UTF-8 without NUL")
+            }
+            if let traceparent { request.headers = [("traceparent", traceparent)] }
+            return request
+        }
+    }
+}
+
+/// No node has seen a request, so it can be sent again whatever it does.
+struct NotSent: Error {
+    var reason: String
+}
+
+protocol RequestTarget: Sendable {
+    func respond(to request: HostRequest) async throws -> HTTPResponse
+    /// The time since a moment of the target's choice.
+    var elapsed: Duration { get }
+    func sleep(for duration: Duration) async throws
+}
+
+private let origin = ContinuousClock.now
+
+extension RequestTarget {
+    var elapsed: Duration { origin.duration(to: .now) }
+    func sleep(for duration: Duration) async throws { try await Task.sleep(for: duration) }
+}
+
+extension Node: RequestTarget {
+    func respond(to request: HostRequest) async throws -> HTTPResponse {
+        switch request.target {
+        case "/host/payloads": .json(try JSONCoding.encode(try await store(request.body)))
+        case "/host/payloads/load": HTTPResponse(status: 200, body: try await load(StoredPayload(json: request.body)))
+        default: await ownAPI.respond(to: try request.http)
+        }
+    }
+}
+
+/// Serves a host's requests, and retries those that may be repeated, so that no SDK has to.
+struct RequestDesk: Sendable {
+    /// How long a request is retried while no node serves it.
+    private static let retryTime: Duration = .seconds(30)
+    private static let historyPath = "/host/history/"
+
+    let tasks = NumberedTasks()
+    private let pipe: HostPipe
+
+    init(_ pipe: HostPipe) { self.pipe = pipe }
+
+    func serve(_ frame: Frame, by target: any RequestTarget) throws(ProtocolError) {
+        try tasks.start(frame.call) {
+            do {
+                let response = try await Self.respond(
+                    to: HostRequest(frame), by: target, isIdempotent: frame.flags.contains(.idempotent))
+                let isRefused = response.status >= 400
+                return Frame(
+                    kind: isRefused ? .refusal : .response, call: frame.call, scope: UInt32(clamping: response.status),
+                    payload: isRefused ? ErrorJSON.bytes(of: response) : response.body)
+            } catch is CancellationError {
+                let error = WorkflowError(.stopped, "the request was withdrawn, or the node is stopping")
+                return Frame(kind: .refusal, call: frame.call, payload: ErrorJSON.bytes(error))
+            } catch {
+                return Frame(kind: .refusal, call: frame.call, payload: ErrorJSON.bytes(error))
+            }
+        } then: { [pipe] in
+            pipe.send($0)
+        }
+    }
+
+    private static func respond(
+        to request: HostRequest, by target: any RequestTarget, isIdempotent: Bool
+    ) async throws -> HTTPResponse {
+        guard !request.target.hasPrefix(historyPath) else {
+            return try await wholeHistory(of: request.target.dropFirst(historyPath.count), by: target)
+        }
+        var deadline: Duration?
+        for count in 0... {
+            let outcome: Result<HTTPResponse, WorkflowError>
+            do {
+                let response = try await target.respond(to: request)
+                let isTransient =
+                    response.status >= 500 && ["unavailable", "stopped"].contains(ErrorJSON.code(of: response))
+                guard isTransient, isIdempotent || request.method == "GET" else { return response }
+                outcome = .success(response)
+            } catch let error as NotSent {
+                outcome = .failure(WorkflowError(.unavailable, error.reason))
+            }
+            deadline = deadline ?? target.elapsed + retryTime
+            guard let deadline, target.elapsed < deadline else { return try outcome.get() }
+            try await target.sleep(for: Backoff.delay(from: .milliseconds(20), after: count, upTo: .milliseconds(500)))
+        }
+        preconditionFailure("retries are counted without an end")
+    }
+
+    /// All pages of a history with their values, which is what a replay needs.
+    private static func wholeHistory(of id: Substring, by target: any RequestTarget) async throws -> HTTPResponse {
+        var (events, after) = ([JSONText](), "")
+        while true {
+            let request = HostRequest("GET", "/v1/workflows/\(id)/history?values=1&limit=1000\(after)")
+            let response = try await respond(to: request, by: target, isIdempotent: true)
+            guard response.status == 200, var page = (try? JSONText(parsing: response.body))?.members else {
+                return response
+            }
+            events += page["events"]?.elements ?? []
+            guard let next = (try? page["next"]?.value)?.text else {
+                page["events"] = .array(events)
+                return .json(JSONText.object(page).bytes)
+            }
+            after = "&after=" + PercentEncoding.encode(next)
+        }
+    }
+}

@@ -1,0 +1,107 @@
+import FlotillaCommands
+import FlotillaIO
+import FlotillaNode
+import FlotillaRaft
+import FlotillaServices
+import FlotillaValues
+import FlotillaWorkflows
+
+/// The host is a node of a fleet.
+final class NodeRole: HostRole, RequestTarget {
+    private let configuration: NodeConfiguration
+    private let workflows: [WorkflowDefinition]
+    private let services: [FleetService]
+    private let shared: SharedDirectory?
+    private let stallTimeout: Duration
+    /// The node, or the way to the process that runs it.
+    private let current = Lock<(any RequestTarget)?>(nil)
+
+    var target: any RequestTarget { self }
+
+    init(_ hello: Hello) throws {
+        var (configuration, queue) = try EmbeddedCommands.node(hello.words)
+        configuration.logger = hello.logger
+        if let pause = try hello.options.duration("evictAfter") { configuration.limits.restsAfter = pause }
+        self.configuration = configuration
+        workflows = queue.map { queue in hello.workflows.map { $0.onWorkers(queue: queue) } } ?? hello.workflows
+        services = hello.services
+        let isExclusive = try hello.options.flag("exclusive") ?? false
+        shared = isExclusive ? nil : configuration.dataDirectory.map(SharedDirectory.init)
+        stallTimeout = max(try hello.options.duration("stallTimeout") ?? .seconds(30), .milliseconds(100))
+    }
+
+    func respond(to request: HostRequest) async throws -> HTTPResponse {
+        guard let target = current.withLock({ $0 }) else { throw NotSent(reason: "the node is not ready") }
+        return try await target.respond(to: request)
+    }
+
+    func run(_ session: HostSession) async throws {
+        defer { current.withLock { $0 = nil } }
+        guard let shared else { return try await runNode(session) }
+        while true {
+            try Task.checkCancellation()
+            if let lock = try shared.lock() {
+                defer { lock.unlock() }
+                return try await runNode(session)
+            }
+            if let forwarder = shared.connect() {
+                await forwarder.run { [self] ready in
+                    current.withLock { $0 = forwarder }
+                    configuration.logger.info("another process runs the node of \(shared.path); requests go to it")
+                    session.pipe.send(ready)
+                }
+            }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    private func runNode(_ session: HostSession) async throws {
+        while true {
+            let node = Node(configuration, workflows: workflows, services: services)
+            do {
+                return try await withThrowingTaskGroup(of: Void.self) { group in
+                    group.addTask { await self.serve(node, session) }
+                    group.addTask { await self.watchForStalls(node, session.pipe) }
+                    defer { group.cancelAll() }
+                    try await node.run()
+                }
+            } catch let error as NodeError where error.needsRestart {}
+        }
+    }
+
+    private func serve(_ node: Node, _ session: HostSession) async {
+        // What keeps the node from starting is thrown by its own task.
+        guard (try? await node.untilReady()) != nil, let addresses = try? await node.addresses() else { return }
+        func ready(isNode: Bool) -> Frame {
+            let facts = JSONValue.object([
+                "version": .string(FlotillaVersion.current), "node": .unsigned(node.id.rawValue),
+                "listen": configuration.listensForPeers ? .string(addresses.peers) : .null,
+                "http": addresses.http.map(JSONValue.string) ?? .null, "isNode": .bool(isNode),
+            ])
+            return Frame(kind: .ready, options: facts.canonicalBytes)
+        }
+        current.withLock { $0 = node }
+        session.pipe.send(ready(isNode: true))
+        do {
+            try await shared?.serve(node, ready: ready(isNode: false))
+        } catch {
+            configuration.logger.warning("other processes cannot share this node", ["error": "\(error)"])
+        }
+    }
+
+    /// Raft has its own threads, so a node whose host is stuck stays a healthy member, and would keep its runs forever.
+    private func watchForStalls(_ node: Node, _ pipe: HostPipe) async {
+        // Counted in looks, so that a pause of the whole process is no stall.
+        let looksOfStall = 30
+        var (ignored, looks) = (UInt64?.none, 0)
+        while (try? await Task.sleep(for: stallTimeout / looksOfStall)) != nil {
+            let now = pipe.ignoredExchange
+            (ignored, looks) = (now, now != nil && now == ignored ? looks + 1 : 0)
+            if looks == looksOfStall {
+                configuration.logger.warning(
+                    "the program has not served its node for \(stallTimeout), so other nodes take over its runs")
+            }
+            node.setStalled(looks >= looksOfStall)
+        }
+    }
+}

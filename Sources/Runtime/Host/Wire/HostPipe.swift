@@ -1,0 +1,139 @@
+import FlotillaIO
+
+/// What waits for the host's next exchange: bytes to take, and the turns of executors, which run on its thread.
+///
+/// A step then needs one wake-up of the host instead of five changes of thread.
+final class HostPipe: Sendable {
+    private struct Job {
+        let work: @Sendable () -> Void
+    }
+
+    private struct State {
+        var output: [UInt8] = []
+        /// How much of `output` the host has taken.
+        var taken = 0
+        var jobs: [Job] = []
+        var isExchanging = false
+        var isSignalled = false
+        /// The host runs no more jobs.
+        var isAbandoned = false
+        /// The last frame has been written.
+        var isFinished = false
+        var exchanges: UInt64 = 0
+
+        var hasWork: Bool { taken < output.count || !jobs.isEmpty || isFinished }
+
+        /// - Returns: whether the caller must wake the host.
+        mutating func claimSignal() -> Bool {
+            guard !isExchanging, !isSignalled, hasWork else { return false }
+            isSignalled = true
+            return true
+        }
+    }
+
+    /// How long one exchange runs jobs, so that the host's own work has its turn.
+    private static let slice: Duration = .milliseconds(1)
+    /// Log lines are dropped while the host has this much to take.
+    private static let backlogMax = 8 << 20
+
+    let signal: WakeSignal
+    private let state = Lock(State())
+
+    init() throws(LoopError) { signal = try WakeSignal() }
+
+    private func change(_ body: (inout State) -> Void) {
+        let wakes = state.withLock { state in
+            body(&state)
+            return state.claimSignal()
+        }
+        if wakes { signal.send() }
+    }
+
+    // MARK: The library's side
+
+    func send(_ frame: Frame) {
+        change { state in
+            guard !state.isFinished, frame.kind != .log || state.output.count - state.taken < Self.backlogMax else {
+                return
+            }
+            frame.append(to: &state.output)
+            state.isFinished = frame.kind == .closed
+        }
+    }
+
+    func execute(_ work: @escaping @Sendable () -> Void) {
+        var isAbandoned = false
+        change { state in
+            isAbandoned = state.isAbandoned
+            if !isAbandoned { state.jobs.append(Job(work: work)) }
+        }
+        if isAbandoned { Pool.execute(work) }
+    }
+
+    /// Leaves all jobs to the pool from now on.
+    func abandon() {
+        let jobs = state.withLock { state in
+            state.isAbandoned = true
+            return exchange(&state.jobs, with: [])
+        }
+        for job in jobs { Pool.execute(job.work) }
+    }
+
+    /// A number that stays the same for as long as the host ignores its work; nil if it has none.
+    var ignoredExchange: UInt64? { state.withLock { $0.hasWork ? $0.exchanges : nil } }
+
+    // MARK: The host's side
+
+    /// - Returns: false if another exchange is under way.
+    func beginExchange() -> Bool {
+        state.withLock { state in
+            guard !state.isExchanging else { return false }
+            (state.isExchanging, state.exchanges) = (true, state.exchanges &+ 1)
+            return true
+        }
+    }
+
+    /// Runs the jobs that are due, and hands over as many bytes as fit.
+    /// - Returns: their number; nil if there will be no more.
+    func endExchange(into buffer: UnsafeMutableRawBufferPointer) -> Int? {
+        runJobs()
+        var count: Int?
+        change { state in
+            let size = min(buffer.count, state.output.count - state.taken)
+            if size > 0 || !state.isFinished || state.taken < state.output.count { count = size }
+            if size > 0 { buffer.copyBytes(from: state.output[state.taken..<state.taken + size]) }
+            state.taken += size
+            if state.taken == state.output.count {
+                state.output.removeAll(keepingCapacity: state.output.capacity <= 1 << 20)
+                state.taken = 0
+            } else if state.taken > Self.backlogMax, state.taken > state.output.count / 2 {
+                (state.output, state.taken) = (Array(state.output[state.taken...]), 0)
+            }
+            state.isExchanging = false
+        }
+        return count
+    }
+
+    /// Resets the descriptor. Only during an exchange, in which nobody claims the signal.
+    func takeSignal() {
+        // A sender may have claimed the signal and not sent it yet. The next exchange then takes it.
+        guard state.withLock({ $0.isSignalled }), signal.take() else { return }
+        state.withLock { $0.isSignalled = false }
+    }
+
+    private func runJobs() {
+        var end: ContinuousClock.Instant?
+        while case let jobs = state.withLock({ exchange(&$0.jobs, with: []) }), !jobs.isEmpty {
+            let deadline = end ?? .now + Self.slice
+            end = deadline
+            for (index, job) in jobs.enumerated() {
+                job.work()
+                guard ContinuousClock.now >= deadline else { continue }
+                state.withLock { $0.jobs.insert(contentsOf: jobs[(index + 1)...], at: 0) }
+                // `abandon` may have missed them.
+                if state.withLock({ $0.isAbandoned }) { abandon() }
+                return
+            }
+        }
+    }
+}
