@@ -1,0 +1,16 @@
+import Flotilla
+
+/// The reference program of the conformance suite. See README.md in the folder above.
+@main
+enum Main {
+    static func main() async {
+        await FlotillaCommand.main(
+            workflows: [
+                values, steps, attempts, errors, stepTimeouts, atMostOnce, recordedValues, records, payloads, repair,
+                patch, mismatch,
+                parallel, race, timeouts, cancellation, cancelledStep, saga, maps, branches, countdown,
+                sum, account, awakeables, double, children, parent, onlySwift, counter, objects, tasks,
+                orderProcessing, benchmarkSteps,
+            ], services: [beacon])
+    }
+}
