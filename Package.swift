@@ -56,6 +56,7 @@ let package = Package(
         .executable(name: "flotilla-examples", targets: ["FlotillaExamples"]),
         .executable(name: "flotilla-bench", targets: ["FlotillaBenchmarks"]),
         .executable(name: "flotilla-simulate", targets: ["FlotillaExplorer"]),
+        .executable(name: "flotilla-conformance", targets: ["FlotillaConformance"]),
     ],
     targets: [
         // MARK: IO: everything that touches a C library or a file descriptor
@@ -198,6 +199,11 @@ let package = Package(
         .executableTarget(
             name: "FlotillaExplorer", dependencies: ["FlotillaIO", "FlotillaScenarios", "FlotillaSimulation"],
             path: "Tests/Explorer", swiftSettings: settings),
+        .executableTarget(
+            name: "FlotillaConformance", dependencies: ["Flotilla"], path: "Tests/Conformance/Swift",
+            // The SDKs of other languages match the public API.
+            packageAccess: false,
+            swiftSettings: settings),
 
         // MARK: Tests mirror the sources
         .target(name: "FlotillaTestSupport", path: "Tests/Support", swiftSettings: settings),
@@ -255,6 +261,7 @@ for module in [
 // Set by `make check`. All tests link into one bundle, so only leaving the slow ones out of the package saves their build.
 if Context.environment["FLOTILLA_QUICK_TESTS"] == "1" {
     let slow = [
+        "FlotillaConformance",
         "FlotillaExecutable", "FlotillaExamples", "FlotillaBenchmarks", "CAllocations", "FlotillaScenarios",
         "FlotillaExplorer", "ScenarioTests", "SimulationTests", "ExampleTests", "BenchmarkTests", "IntegrationTests",
     ]
