@@ -33,8 +33,15 @@ package enum HistoryJSON {
     private static func value(_ event: WorkflowEvent) -> JSONText {
         var object: [String: JSONText] = [
             "kind": .string(event.kind), "name": .string(event.name),
-            "occurrence": WorkflowJSON.number(event.occurrence), "time": WorkflowJSON.time(event.recordedAt),
+            "occurrence": WorkflowJSON.number(event.occurrence),
         ]
+        // Times order the outcomes of a replay, and those of one batch are a nanosecond apart. Timestamps keep their
+        // released format, so the rest has a member of its own.
+        func addTime(_ name: String, _ time: Int64) {
+            object[name] = WorkflowJSON.time(time)
+            if time % 1_000 > 0 { object[name + "Nanoseconds"] = .integer(time % 1_000) }
+        }
+        addTime("time", event.recordedAt)
         switch event.detail {
         case .step(let owner, let epoch, let attempt, let duration):
             object["owner"] = WorkflowJSON.number(owner.rawValue)
@@ -47,10 +54,12 @@ package enum HistoryJSON {
             object["attempt"] = .integer(Int64(attempt))
             object["durationNanoseconds"] = .integer(duration.clampedNanoseconds)
             WorkflowJSON.addEnd(output: nil, failure: failure, to: &object)
+            // The error itself, without which a replay would throw another one.
+            if let value = event.value { object["value"] = WorkflowJSON.document(value) }
             return .object(object)
         case .sleep(let deadline, let firedAt):
             object["deadline"] = WorkflowJSON.time(deadline)
-            if let firedAt { object["firedAt"] = WorkflowJSON.time(firedAt) }
+            if let firedAt { addTime("firedAt", firedAt) }
             return .object(object)
         case .checkpoint: break
         case .message(_, let sender, let failure):
@@ -70,7 +79,7 @@ package enum HistoryJSON {
 }
 
 extension WorkflowHistory {
-    /// Parses the output of `flotilla workflow history ID --json`. Times in that format have microsecond precision.
+    /// Parses the output of `flotilla workflow history ID --json`.
     /// - Throws: `WorkflowError` with `invalidInput` and a message that names the missing field.
     public init(json bytes: [UInt8]) throws {
         let document: [String: JSONText]
@@ -204,6 +213,7 @@ private struct HistoryField {
         guard let time = WallTime(rfc3339: try text(member)) else {
             throw Self.error("has no time '\(member)' in \(name)")
         }
-        return time.nanoseconds
+        let rest = has(member + "Nanoseconds") ? try number(member + "Nanoseconds") : 0
+        return time.nanoseconds &+ Int64(rest % 1_000)
     }
 }

@@ -44,6 +44,7 @@ extension Schema {
     private static let event: Schema = [
         "kind": .text, "name": .text, "occurrence": .whole, "time": .moment, "owner?": .whole, "epoch?": .whole,
         "attempt?": .whole, "durationNanoseconds?": .whole, "deadline?": .moment, "firedAt?": .moment,
+        "timeNanoseconds?": .whole, "firedAtNanoseconds?": .whole,
         "sender?": .text, "principal?": .text, "message?": .whole, "bytes?": .whole, "value?": .any,
         "failure?": failure,
     ]

@@ -80,7 +80,7 @@ struct WorkflowHistoryTests {
         }
     }
 
-    @Test("a history in JSON is read back as it was, to a microsecond")
+    @Test("a history in JSON is read back as it was, with the exact times of its events")
     func json() async throws {
         try await withCluster { cluster in
             let node = try cluster.start(1, [Self.mixed])
@@ -91,6 +91,7 @@ struct WorkflowHistoryTests {
             let read = try WorkflowHistory(json: bytes)
             #expect(HistoryJSON.value(read).bytes == bytes)
             #expect(read.info.runID == history.info.runID && read.events.map(\.value) == history.events.map(\.value))
+            #expect(read.events.map(\.recordedAt) == history.events.map(\.recordedAt))
             for text in ["", "{}", #"{"workflow":{},"events":[]}"#] {
                 let error = #expect(throws: WorkflowError.self) { try WorkflowHistory(json: Array(text.utf8)) }
                 #expect(error?.code == .invalidInput)
