@@ -258,12 +258,18 @@ for module in [
             path: "Tests/RuntimeTests/" + module, swiftSettings: settings))
 }
 
+package.targets.append(
+    .testTarget(
+        name: "HostTests", dependencies: all + ["FlotillaSimulation", "FlotillaHost"], path: "Tests/RuntimeTests/Host",
+        swiftSettings: settings))
+
 // Set by `make check`. All tests link into one bundle, so only leaving the slow ones out of the package saves their build.
 if Context.environment["FLOTILLA_QUICK_TESTS"] == "1" {
     let slow = [
         "FlotillaConformance",
         "FlotillaExecutable", "FlotillaExamples", "FlotillaBenchmarks", "CAllocations", "FlotillaScenarios",
         "FlotillaExplorer", "ScenarioTests", "SimulationTests", "ExampleTests", "BenchmarkTests", "IntegrationTests",
+        "HostTests",
     ]
     package.products.removeAll { $0 is Product.Executable }
     package.targets.removeAll { slow.contains($0.name) }

@@ -9,6 +9,8 @@ import FlotillaWorkflows
 /// The requests of a test: the HTTP API of the first running node, and faults under /host/simulation/.
 struct SimulationRequests: RequestTarget {
     private static let prefix = "/host/simulation/"
+    /// Of every request, so that time also passes for a test that polls.
+    private static let latency: Duration = .milliseconds(10)
     /// How long a wait for a result simulates every moment before it looks for a deadline to skip to.
     private static let round: Duration = .seconds(2)
     /// After so much virtual time without a deadline, the run is taken to wait for something that the test never does.
@@ -43,6 +45,7 @@ struct SimulationRequests: RequestTarget {
             return .json(try await perform(String(request.target.dropFirst(Self.prefix.count)), request.body))
         }
         let http = try request.http
+        try await sleep(for: Self.latency)
         guard skipsTime, http.segments.count == 4, http.segments[1] == "workflows", http.segments[3] == "result",
             http.text("wait") != nil
         else { return try await node.respond(to: request) }
