@@ -83,6 +83,9 @@ struct RequestDesk: Sendable {
             do {
                 let response = try await Self.respond(
                     to: HostRequest(frame), by: target, isIdempotent: frame.flags.contains(.idempotent))
+                guard response.body.count <= Frame.sizeMax - Frame.headerSize else {
+                    throw WorkflowError(.resultTooLarge, "the response takes \(response.body.count) bytes")
+                }
                 let isRefused = response.status >= 400
                 return Frame(
                     kind: isRefused ? .refusal : .response, call: frame.call, scope: UInt32(clamping: response.status),
