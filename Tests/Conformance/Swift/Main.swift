@@ -9,7 +9,7 @@ enum Main {
                 values, steps, attempts, errors, stepTimeouts, atMostOnce, recordedValues, records, payloads, repair,
                 patch, mismatch,
                 parallel, race, timeouts, cancellation, cancelledStep, saga, maps, branches, countdown,
-                sum, account, awakeables, double, children, parent, onlySwift, counter, objects, tasks,
+                sum, account, awakeables, double, children, parent, parentSwift, onlySwift, counter, objects, tasks,
                 orderProcessing, benchmarkSteps,
             ], services: [beacon])
     }

@@ -83,8 +83,12 @@ let children = Workflow("children", version: 1) { (context: WorkflowContext) -> 
     return results
 }
 
+let parent = Workflow("parent", version: 1, body: startChild)
+/// Only this program has this type, so its runs stay in this language.
+let parentSwift = Workflow("parent_swift", version: 1, body: startChild)
+
 /// Starts a child of the given type, which this program need not have. The child gets `null` and returns text.
-let parent = Workflow("parent", version: 1) { (type: String, context: WorkflowContext) -> String in
+@Sendable func startChild(type: String, context: WorkflowContext) async throws -> String {
     let declaration = Workflow(type, version: 1) { (_: WorkflowContext) -> String in "" }
     return try await outcome { try await context.child(declaration, id: "\(context.workflowID)-child").result() }
 }

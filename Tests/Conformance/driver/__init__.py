@@ -1,0 +1,1 @@
+"""The driver of the conformance suite. See README.md in the folder above."""
