@@ -140,7 +140,9 @@ def main() -> int:
     parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"{', '.join(TARGETS)} (default: all)")
     parser.add_argument("--mode", action="append", choices=modes.MODES, help="only this mode; repeatable")
     parser.add_argument("--only", action="append", metavar="TEXT", help="only scenarios whose name contains TEXT")
-    parser.add_argument("--jobs", type=int, default=3, choices=range(1, 8), metavar="N", help="concurrent modes (3)")
+    parser.add_argument(
+        "--jobs", type=int, default=3, choices=range(1, len(modes.MODES) + 1), metavar="N", help="concurrent modes (3)"
+    )
     arguments = parser.parse_args()
     if unknown := [target for target in arguments.targets if target not in TARGETS]:
         parser.error(f"unknown target '{unknown[0]}'; choose from {', '.join(TARGETS)}")

@@ -33,10 +33,7 @@ class Fleet:
         listen, http = self._ports[node]
         settings = [f"--id={node + 1}", f"--listen=127.0.0.1:{listen}", f"--http=127.0.0.1:{http}"]
         settings.append(f"--data={self.folder / str(node + 1)}")
-        if node == 0:
-            settings += ["--bootstrap", f"--cluster-size={len(self.programs)}"]
-        else:
-            settings.append(f"--join=127.0.0.1:{self._ports[0][0]}")
+        settings.append(f"--join=127.0.0.1:{self._ports[0][0]}" if node else "--bootstrap")
         process = self.running[node] = Process(self.programs[node], "node", settings, self.folder)
         self.nodes[process.pid] = node
         process.wait_until_ready(http)
@@ -85,7 +82,7 @@ class Fleet:
 
 
 def _is_redundant(status: Any) -> bool:
-    return not status["problems"] and all(len(group["voters"]) >= 3 for group in status["groups"])
+    return not status["fleet"]["problems"] and all(len(group["voters"]) >= 3 for group in status["groups"])
 
 
 def _run_wave(fleet: Fleet, orders: list[Any], victim: int) -> None:

@@ -11,7 +11,7 @@ from .programs import Program
 from .scenarios import Scenario
 from .stage import Stage
 
-MODES = ("straight", "worker", "socket", "evict", "kill", "from-swift", "to-swift")
+MODES = ("straight", "worker", "socket", "evict", "kill", "stop", "from-swift", "to-swift")
 
 
 class Play:
@@ -127,14 +127,16 @@ def run_mode(mode: str, stage: Stage, program: Program, swift: Program, scenario
     if mode == "to-swift":
         return hand_over(stage, program, swift, scenarios)
     plays = [Play(stage, scenario) for scenario in scenarios if not scenario.needs_restart]
-    if mode == "kill":
+    if mode in ("kill", "stop"):
+        end_node = stage.kill if mode == "kill" else stage.stop
         for count in range(1, max((len(play.scenario.moves) for play in plays), default=0) + 1):
             if count > 1:
-                stage.kill()
+                end_node()
             stage.start_node(program)
             _each(plays, lambda play: play.advance(play.played + 1))
     elif mode == "evict":
-        stage.start_node(program, REPLAY_ALWAYS="1")
+        # A step that has passed its gate must finish within the grace period, or its effect is repeated.
+        stage.start_node(program, grace="2s", REPLAY_ALWAYS="1")
         _each(plays, _evict_by_pause if program.language == "swift" else _to_end)
         _check_evictions(plays, program.language)
     elif mode == "worker":

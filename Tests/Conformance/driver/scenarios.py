@@ -159,6 +159,7 @@ BRANCHES = [
     Scenario("parallel", "parallel", steps("right", "left", "middle", "end"), returns(["right", "left", "middle"])),
     Scenario("race_step_wins", "race", [Recorded("sleep", "slow"), *steps("work", "end")], returns("work")),
     Scenario("race_signal_wins", "race", [Recorded("sleep", "slow"), Signal("word", "hi"), Step("end")], returns("hi")),
+    Scenario("race_cancelled", "race", [Recorded("sleep", "slow"), CANCEL], CANCELLED),
     Scenario(
         "timeouts",
         "timeouts",
@@ -214,6 +215,7 @@ BRANCHES = [
         steps("item-2", "item-3", "item-1", "b-2", "a-1", "quote", "end"),
         returns(["completed:item-1,item-3:1", "completed:a-1,b-2:0", "enoughSucceeded:quote:0", "tooManyFailed::1"]),
     ),
+    Scenario("map_cancelled", "maps", [Step("item-2"), Together(Step("item-3"), CANCEL), Step("item-1")], CANCELLED),
     Scenario("branches", "branches", steps("south", "north"), returns(["north", "south"])),
     Scenario(
         "continue_as_new",

@@ -23,11 +23,11 @@ class Stage:
         """The process that runs workflow functions."""
         return self._processes[-1]
 
-    def start_node(self, program: Program, *settings: str, **variables: str) -> None:
+    def start_node(self, program: Program, *settings: str, grace: str = "100ms", **variables: str) -> None:
         """Starts the node, and waits until it is ready."""
         own = ["--id=1", f"--listen=127.0.0.1:{self._listen}", f"--http=127.0.0.1:{self._http}", "--bootstrap"]
-        # A step that waits at its gate delays an eviction by the grace period.
-        own += [f"--data={self.folder / 'data'}", "--max-payload=65536", "--step-grace-period=1s"]
+        # A step that waits at its gate delays a stop or an eviction by the grace period.
+        own += [f"--data={self.folder / 'data'}", "--max-payload=65536", f"--step-grace-period={grace}"]
         self._start(program, "node", [*own, *settings], variables)
         self.executor.wait_until_ready(self._http)
 
@@ -46,8 +46,9 @@ class Stage:
 
     def stop(self) -> None:
         """Stops the worker and the node gracefully."""
-        for process in reversed(self._processes):
-            process.stop()
+        while self._processes:
+            self.executor.stop()
+            self._processes.pop().close()
 
     def close(self) -> None:
         """Ends whatever is still running."""
