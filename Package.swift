@@ -184,7 +184,7 @@ let package = Package(
             exclude: [
                 "orders.jsonl", "CAllocations", "Thresholds/swift-6.3.txt", "Thresholds/swift-6.3-debug.txt",
                 "Peers/setup", "Peers/Programs",
-                "Goals/measure", "Results",
+                "Goals/measure", "Languages", "Results",
                 "README.md",
             ],
             swiftSettings: settings + (optimizesLowerModules ? [.define("FLOTILLA_OPTIMIZED_TESTS")] : []),
