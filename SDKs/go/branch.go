@@ -1,0 +1,244 @@
+package flotilla
+
+import (
+	"context"
+	"runtime"
+
+	"flotilla.example/flotilla/internal/goroutine"
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// branch is a goroutine that runs while it has its execution's baton.
+type branch struct {
+	execution *execution
+	number    int
+	// scope is the innermost open scope. It is nil for a chore, which may not make workflow calls.
+	scope *scope
+	// hasHeard says that the branch has been given the run's cancellation.
+	hasHeard    bool
+	isScheduled bool
+	code        func(*branch)
+	// wake is nil until the goroutine has started.
+	wake chan struct{}
+}
+
+// scope is a part of the function that the library cancels as a whole.
+type scope struct {
+	number                uint32
+	parent                *scope
+	isCancelled, isClosed bool
+	// waiter waits for a future, which the library cannot interrupt.
+	waiter *branch
+}
+
+// call is a frame that waits for its reply.
+type call struct {
+	number uint32
+	scope  *scope
+	// branch is scheduled by the reply.
+	branch *branch
+	enter  func(*scope)
+	check  func([]byte) error
+	reply  wire.Frame
+	isDone bool
+}
+
+// spawn schedules a new branch.
+func (e *execution) spawn(s *scope, hasHeard bool, code func(*branch)) {
+	e.lastBranch++
+	(&branch{execution: e, number: e.lastBranch, scope: s, hasHeard: hasHeard, code: code}).schedule()
+}
+
+// chore schedules user code that must not overlap with the branches, such as a query's handler.
+func (e *execution) chore(code func()) { e.spawn(nil, false, func(*branch) { code() }) }
+
+func (b *branch) schedule() {
+	if b != nil && !b.isScheduled {
+		b.isScheduled = true
+		b.execution.runnable = append(b.execution.runnable, b)
+	}
+}
+
+// resume hands the baton to b.
+func (b *branch) resume() {
+	e := b.execution
+	b.isScheduled, e.current = false, b
+	e.hasRun = e.hasRun || b.scope != nil
+	if b.wake != nil {
+		b.wake <- struct{}{}
+		return
+	}
+	b.wake = make(chan struct{}, 1)
+	e.branches[b] = struct{}{}
+	go b.run()
+}
+
+func (b *branch) run() {
+	e := b.execution
+	defer func() {
+		delete(e.branches, b)
+		// A late reply must not schedule it.
+		b.isScheduled = true
+		e.pass()
+		e.session.conn.Flush()
+	}()
+	if b.scope != nil {
+		e.holder.Store(goroutine.ID())
+	}
+	b.code(b)
+}
+
+// park gives up the baton until b is scheduled. It does not return if the execution ends.
+func (b *branch) park() {
+	e := b.execution
+	// A branch that is being unwound keeps the baton until its goroutine ends.
+	e.exitIfOver()
+	e.pass()
+	e.session.conn.Flush()
+	<-b.wake
+	e.holder.Store(goroutine.ID())
+	e.exitIfOver()
+}
+
+func (e *execution) exitIfOver() {
+	if e.isOver.Load() {
+		runtime.Goexit()
+	}
+}
+
+// caller returns the branch that is making a workflow call.
+func (w *Context) caller() (*branch, error) {
+	if w == nil || w.execution == nil {
+		return nil, newError(ErrWrongState, "this Context does not belong to a run")
+	}
+	e := w.execution
+	if e.holder.Load() == goroutine.ID() {
+		e.exitIfOver()
+		return e.current, nil
+	}
+	if e.isOver.Load() {
+		return nil, newError(ErrContextEnded, "the Context was used after its execution had ended")
+	}
+	return nil, newError(ErrWrongState, "a workflow call was made from a plain goroutine, a step, a query handler or "+
+		"a condition, where it cannot be replayed in order; make it in the workflow function, and start concurrent "+
+		"branches with flotilla.Go instead of the go statement")
+}
+
+// start makes a call without waiting for its reply.
+func (b *branch) start(f wire.Frame, o *options) (*call, error) {
+	var err error
+	if f.Options, err = o.encode(); err != nil {
+		return nil, err
+	}
+	if err := checkFrame(&f, ErrResultTooLarge); err != nil {
+		return nil, err
+	}
+	e := b.execution
+	e.lastCall++
+	c := &call{number: e.lastCall, scope: b.scope, branch: b}
+	e.calls[c.number] = c
+	f.Call, f.Scope = c.number, b.scope.number
+	if b.hasHeard {
+		f.Flags |= wire.Heard
+	}
+	e.write(f)
+	return c, nil
+}
+
+// wait returns the value or the error of a call.
+func (b *branch) wait(c *call) ([]byte, error) {
+	for !c.isDone {
+		b.park()
+	}
+	b.hasHeard = b.hasHeard || c.reply.Flags&wire.Heard != 0
+	if c.reply.Kind == wire.Value {
+		return c.reply.Payload, nil
+	}
+	err := parseError(c.reply.Payload)
+	b.execution.noteOrigin(err, c.number)
+	return nil, err
+}
+
+// perform makes a call from the current branch, and waits for it. prepare may be nil.
+func (w *Context) perform(f wire.Frame, o *options, prepare func(*call)) ([]byte, error) {
+	b, err := w.caller()
+	if err != nil {
+		return nil, err
+	}
+	c, err := b.start(f, o)
+	if err != nil {
+		return nil, err
+	}
+	if prepare != nil {
+		prepare(c)
+	}
+	return b.wait(c)
+}
+
+// performWith is perform for a call that carries a value.
+func (w *Context) performWith(kind wire.Kind, name string, value any, o *options) ([]byte, error) {
+	payload, err := encode(value, "the value for '"+cut(name, 100)+"'")
+	if err != nil {
+		return nil, err
+	}
+	return w.perform(wire.Frame{Kind: kind, Name: name, Payload: payload}, o, nil)
+}
+
+// recorded decodes the result of a successful call. If it does not fit, the code differs from the code that recorded
+// it. The run is then paused, and recorded does not return.
+func recorded[T any](w *Context, name string, payload []byte, err error) (value T, _ error) {
+	if err != nil {
+		return value, err
+	}
+	if value, err = decode[T](payload); err == nil {
+		return value, nil
+	}
+	text := "the recorded value of '" + name + "' cannot be decoded as " + typeName[T]() + ": " + err.Error()
+	b := w.execution.current
+	w.execution.write(wire.Frame{Kind: wire.Mismatch, Payload: []byte(cut(text, messageSizeMax))})
+	for {
+		b.park()
+	}
+}
+
+// exit closes a scope, with its output or its error.
+func (e *execution) exit(s *scope, output []byte, err error) {
+	s.isClosed = true
+	delete(e.scopes, s.number)
+	f := wire.Frame{Kind: wire.Exit, Call: s.number, Payload: output}
+	if err == nil {
+		err = checkFrame(&f, ErrResultTooLarge)
+	}
+	if err != nil {
+		f.Kind, f.Payload = wire.Throw, report(err, true).bytes()
+		f.Scope, f.Flags = e.origin(err)
+	}
+	e.write(f)
+}
+
+func (e *execution) noteOrigin(err error, call uint32) {
+	// An error that cannot be compared cannot be a key.
+	if !isSame(err, err) || err == context.Canceled {
+		return
+	}
+	if e.origins == nil {
+		e.origins = map[error]uint32{}
+	}
+	e.origins[err] = call
+}
+
+// origin returns the call whose failure caused err. An operator's retry redoes that call.
+func (e *execution) origin(err error) (call uint32, flags wire.Flags) {
+	defer func() { _ = recover() }()
+	flags = wire.Unchanged
+	findError(err, func(err error) bool {
+		if isSame(err, err) {
+			call = e.origins[err]
+		}
+		if call == 0 {
+			flags = 0
+		}
+		return call != 0
+	})
+	return call, flags
+}

@@ -1,0 +1,253 @@
+package flotilla
+
+import (
+	"encoding/json"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// execution is one pass of a workflow function from its start.
+//
+// Its branches are goroutines, of which only the one with the baton runs. A branch that waits passes the baton on,
+// first in, first out. If no branch can go on, it ends the turn and puts the baton down. The dispatcher picks it up
+// for the next turn, for a query, or to unwind the branches.
+type execution struct {
+	session *session
+	number  uint64
+	begin   wire.Frame
+	context Context
+
+	parseIdentity sync.Once
+	parsed        identity
+
+	// holder is the goroutine that may make workflow calls, or 0.
+	holder              atomic.Uintptr
+	isOver, isReplaying atomic.Bool
+	// passes counts the moves of the baton. The supervisor alone uses the two fields after it.
+	passes                  atomic.Uint64
+	seenPasses, blockedPass uint64
+
+	// The dispatcher shares these fields with the baton's holder.
+	mutex        sync.Mutex
+	isHeld       bool
+	events       []wire.Frame
+	hasTurn      bool
+	queries      []wire.Frame
+	steps        map[uint32]step
+	runCancelled chan struct{}
+
+	// The baton guards the rest.
+	current  *branch
+	runnable []*branch
+	// branches holds those whose goroutines are alive.
+	branches   map[*branch]struct{}
+	lastBranch int
+	unwinding  []*branch
+	isInTurn   bool
+	hasRun     bool
+	out        []byte
+	lastCall   uint32
+	calls      map[uint32]*call
+	scopes     map[uint32]*scope
+	futures    map[*future]struct{}
+	lastFuture int
+	panicked   []*future
+	conditions []*condition
+	handlers   map[string]func([]byte) ([]byte, error)
+	// origins holds the call that returned each error.
+	origins map[error]uint32
+}
+
+type identity struct {
+	Version    int
+	WorkflowID string
+	RunID      string
+	Execution  int
+}
+
+func newExecution(s *session, begin wire.Frame) *execution {
+	e := &execution{
+		session: s, number: begin.Execution, begin: begin,
+		steps: map[uint32]step{}, runCancelled: make(chan struct{}), branches: map[*branch]struct{}{},
+		calls: map[uint32]*call{}, scopes: map[uint32]*scope{}, futures: map[*future]struct{}{},
+	}
+	e.context.execution = e
+	s.running.Add(1)
+	return e
+}
+
+func (e *execution) identity() *identity {
+	e.parseIdentity.Do(func() { _ = json.Unmarshal(e.begin.Options, &e.parsed) })
+	return &e.parsed
+}
+
+// deliver takes a frame from the dispatcher.
+func (e *execution) deliver(f wire.Frame) {
+	if f.Kind == wire.Attempt {
+		e.attempt(f)
+		return
+	}
+	e.mutex.Lock()
+	needsBaton := true
+	switch f.Kind {
+	case wire.Over:
+		e.isOver.Store(true)
+	case wire.Query:
+		e.queries = append(e.queries, f)
+	case wire.Cancelling:
+		e.noteRunCancelled()
+		needsBaton = false
+	default:
+		e.events = append(e.events, f)
+		needsBaton = f.Kind == wire.Turn
+		e.hasTurn = e.hasTurn || needsBaton
+	}
+	takesBaton := needsBaton && !e.isHeld
+	e.isHeld = e.isHeld || takesBaton
+	e.mutex.Unlock()
+	if takesBaton {
+		e.pass()
+	}
+}
+
+// noteRunCancelled needs the mutex.
+func (e *execution) noteRunCancelled() {
+	select {
+	case <-e.runCancelled:
+	default:
+		close(e.runCancelled)
+	}
+}
+
+// pass gives the baton to the next branch, or puts it down. It runs no user code. Unless the caller is the
+// dispatcher, it must flush afterwards.
+func (e *execution) pass() {
+	e.holder.Store(0)
+	e.passes.Add(1)
+	for {
+		switch {
+		case e.isOver.Load():
+			e.unwindNext()
+			return
+		case len(e.runnable) > 0:
+			b := e.runnable[0]
+			e.runnable[0] = nil
+			e.runnable = e.runnable[1:]
+			b.resume()
+			return
+		case e.hasRun && len(e.conditions) > 0:
+			e.hasRun = false
+			e.chore(e.evaluateConditions)
+		case e.isInTurn:
+			e.write(wire.Frame{Kind: wire.Idle})
+			e.session.conn.QueueBytes(e.out)
+			if e.out, e.isInTurn = e.out[:0], false; cap(e.out) > 4096 {
+				e.out = nil
+			}
+		case !e.takeInput():
+			return
+		}
+	}
+}
+
+// takeInput starts a query or a turn. If there is none, it puts the baton down and returns false.
+func (e *execution) takeInput() bool {
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	switch {
+	case e.isOver.Load():
+	case len(e.queries) > 0:
+		query := e.queries[0]
+		e.queries = e.queries[1:]
+		e.chore(func() { e.answerQuery(query) })
+	case e.hasTurn:
+		for i := range e.events {
+			e.apply(e.events[i])
+			e.events[i] = wire.Frame{}
+		}
+		e.events, e.hasTurn = e.events[:0], false
+	default:
+		e.isHeld = false
+	}
+	return e.isHeld
+}
+
+// apply needs the baton and the mutex.
+func (e *execution) apply(f wire.Frame) {
+	switch f.Kind {
+	case wire.Begin:
+		e.spawn(&scope{}, false, runRoot)
+	case wire.Turn:
+		e.isInTurn = true
+		e.isReplaying.Store(f.Flags&wire.Replaying != 0)
+	case wire.Value, wire.Failure, wire.Rethrow:
+		if c := e.calls[f.Call]; c != nil {
+			delete(e.calls, f.Call)
+			delete(e.steps, f.Call)
+			c.reply, c.isDone = f, true
+			c.branch.schedule()
+		}
+	case wire.Enter:
+		if c := e.calls[f.Scope]; c != nil {
+			s := &scope{number: f.Call, parent: c.scope}
+			e.scopes[f.Call] = s
+			c.enter(s)
+		}
+	case wire.Abandon:
+		if s := e.scopes[f.Call]; s != nil {
+			s.isCancelled = true
+			s.waiter.schedule()
+		}
+	case wire.Check:
+		if c := e.calls[f.Call]; c != nil {
+			e.chore(func() { e.checkMessage(c, f.Payload) })
+		}
+	}
+}
+
+// write adds a frame to the turn.
+func (e *execution) write(f wire.Frame) {
+	f.Execution = e.number
+	e.out = f.Append(e.out)
+}
+
+// unwindNext wakes the youngest branch, which exits and passes the baton back here. One branch unwinds at a time, so
+// deferred functions do not race. The baton is never put down again.
+func (e *execution) unwindNext() {
+	if e.unwinding == nil {
+		for b := range e.branches {
+			e.unwinding = append(e.unwinding, b)
+		}
+		sort.Slice(e.unwinding, func(i, j int) bool { return e.unwinding[i].number > e.unwinding[j].number })
+	}
+	if len(e.unwinding) > 0 {
+		b := e.unwinding[0]
+		e.unwinding = e.unwinding[1:]
+		b.resume()
+		return
+	}
+	e.mutex.Lock()
+	queries := e.queries
+	e.queries, e.steps = nil, nil
+	e.mutex.Unlock()
+	for _, query := range queries {
+		e.session.refuseWork(query)
+	}
+	e.session.running.Done()
+}
+
+// reportIfBlocked warns once if the baton has not moved since the last call.
+func (e *execution) reportIfBlocked() {
+	e.mutex.Lock()
+	isHeld, passes := e.isHeld, e.passes.Load()
+	e.mutex.Unlock()
+	if isHeld && passes == e.seenPasses && passes != e.blockedPass {
+		e.blockedPass = passes
+		e.log(LevelWarning, "workflow code is blocked; it may wait only in workflow calls, "+
+			"so move channels, locks and I/O into a step")
+	}
+	e.seenPasses = passes
+}

@@ -1,0 +1,3 @@
+module flotilla.example/flotilla
+
+go 1.19

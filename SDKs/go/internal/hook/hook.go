@@ -1,0 +1,11 @@
+// Package hook gives the test kit what package flotilla does not export.
+package hook
+
+import "context"
+
+var (
+	// Open opens a *flotilla.Client with a flotilla.Config, further options of HELLO and a []flotilla.Definition.
+	Open func(ctx context.Context, config any, hello map[string]any, definitions any) (any, error)
+	// DescribeError returns an error as the library takes it.
+	DescribeError func(error) []byte
+)

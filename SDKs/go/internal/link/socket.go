@@ -1,0 +1,80 @@
+package link
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// exitTimeout is how long the child may take to exit after its socket has closed.
+const exitTimeout = 10 * time.Second
+
+// socket is the transport to a `flotilla host` process. That process exits when the socket closes, so it does not
+// outlive a parent that is killed.
+type socket struct {
+	conn    *Conn
+	file    *os.File
+	command *exec.Cmd
+	exited  chan struct{}
+}
+
+func openSocket(conn *Conn, library string) (transport, error) {
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, os.NewSyscallError("socketpair", err)
+	}
+	theirs := os.NewFile(uintptr(pair[1]), "flotilla host")
+	defer theirs.Close()
+	if err := syscall.SetNonblock(pair[0], true); err != nil {
+		syscall.Close(pair[0])
+		return nil, os.NewSyscallError("fcntl", err)
+	}
+	s := &socket{conn: conn, file: os.NewFile(uintptr(pair[0]), "flotilla host"), exited: make(chan struct{})}
+	s.command = exec.Command(filepath.Join(filepath.Dir(library), "flotilla"), "host")
+	s.command.ExtraFiles, s.command.Stderr = []*os.File{theirs}, os.Stderr
+	// Ctrl-C must reach only the parent, which needs the child to hand its runs over.
+	s.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := s.command.Start(); err != nil {
+		s.file.Close()
+		return nil, fmt.Errorf("cannot start the flotilla command from the library's folder: %w", err)
+	}
+	go func() {
+		_ = s.command.Wait() // serve reports the status.
+		close(s.exited)
+	}()
+	return s, nil
+}
+
+func (s *socket) write(out []byte) error {
+	// If the child has gone, serve reads its last frames and reports why.
+	_, _ = s.file.Write(out)
+	return nil
+}
+
+func (s *socket) serve() error {
+	in := make([]byte, readSize)
+	for {
+		n, err := s.file.Read(in)
+		if err != nil {
+			s.close()
+			return fmt.Errorf("the flotilla host process has ended (%v)", s.command.ProcessState)
+		}
+		if err := s.conn.deliver(in[:n]); err != nil {
+			return err
+		}
+		// Writing here could block while the child is blocked in a write too.
+		if s.conn.claim(false) {
+			go s.conn.drain()
+		}
+	}
+}
+
+func (s *socket) close() {
+	s.file.Close()
+	timer := time.AfterFunc(exitTimeout, func() { _ = s.command.Process.Kill() })
+	defer timer.Stop()
+	<-s.exited
+}

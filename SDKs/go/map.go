@@ -1,0 +1,124 @@
+package flotilla
+
+import (
+	"sort"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// Outcome is how one branch of a map ended.
+type Outcome[T any] struct {
+	// IsFinished is false if the branch was cancelled or never started, because the map had ended.
+	IsFinished bool
+	Value      T
+	Err        error
+}
+
+// MapResult holds the outcomes of a map's branches.
+type MapResult[T any] struct {
+	// Outcomes are in the order of the items.
+	Outcomes []Outcome[T]
+	// End is "completed", "enoughSucceeded" or "tooManyFailed".
+	End string
+}
+
+// Values returns the values of the successful branches, in the order of the items.
+func (r MapResult[T]) Values() []T {
+	values := make([]T, 0, len(r.Outcomes))
+	for _, outcome := range r.Outcomes {
+		if outcome.IsFinished && outcome.Err == nil {
+			values = append(values, outcome.Value)
+		}
+	}
+	return values
+}
+
+// Map runs code for each item in concurrent branches, and waits for them. Each branch has its own names, so each can
+// have a step named "resize". If the items can be encoded, a replay with other items pauses the run.
+//
+// If more branches fail than are tolerated, the others are cancelled. Map then returns the first error together with
+// the outcomes.
+//
+// Options: Concurrency, Tolerate, Until, Named (default: "map").
+func Map[I, O any](w *Context, items []I, code func(w *Context, item I) (O, error), opts ...Option) (MapResult[O], error) {
+	// The branches start later, and the caller's other branches may change the slice meanwhile.
+	items = append([]I{}, items...)
+	payload, _ := encode(items, "the items")
+	return fanOut(w, len(items), "count", len(items), payload, opts, func(i int) (O, error) { return code(w, items[i]) })
+}
+
+// MapKey is the type of a key that MapEntries can sort.
+type MapKey interface {
+	~string | ~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64
+}
+
+// MapEntries is Map for the entries of a Go map, whose own order differs in each replay. Branches are identified by
+// their keys, and the outcomes are in ascending order of keys.
+func MapEntries[K MapKey, V, O any](
+	w *Context, entries map[K]V, code func(w *Context, key K, value V) (O, error), opts ...Option,
+) (MapResult[O], error) {
+	keys := make([]K, 0, len(entries))
+	for key := range entries {
+		keys = append(keys, key)
+	}
+	sort.Slice(keys, func(i, j int) bool { return keys[i] < keys[j] })
+	// A slice of bytes would be encoded as one string.
+	labels, values := make([]any, len(keys)), make([]V, len(keys))
+	for i, key := range keys {
+		labels[i], values[i] = key, entries[key]
+	}
+	return fanOut(w, len(keys), "keys", labels, nil, opts, func(i int) (O, error) { return code(w, keys[i], values[i]) })
+}
+
+// Branches is Map for different functions. Its default name is "branches".
+func Branches[O any](w *Context, codes []func(w *Context) (O, error), opts ...Option) (MapResult[O], error) {
+	return Map(w, codes, func(w *Context, code func(*Context) (O, error)) (O, error) { return code(w) },
+		append([]Option{Named("branches")}, opts...)...)
+}
+
+func fanOut[O any](
+	w *Context, count int, member string, labels any, items []byte, opts []Option, code func(int) (O, error),
+) (result MapResult[O], err error) {
+	o, err := collect("Map", "Concurrency, Tolerate, Until, Named", opts)
+	if err != nil {
+		return result, err
+	}
+	o.set(member, labels)
+	outcomes, heard := make([]Outcome[O], count), make([]bool, count)
+	payload, err := w.perform(wire.Frame{Kind: wire.Map, Name: o.nameOr("map"), Payload: items}, &o, func(c *call) {
+		e, hasHeard := w.execution, c.branch.hasHeard
+		e.lastCall += uint32(count)
+		c.enter = func(s *scope) {
+			i := int(s.number - c.number - 1)
+			e.spawn(s, hasHeard, func(b *branch) {
+				b.runScope(
+					func() (err error) { outcomes[i].Value, err = code(i); return err },
+					func(err error) { outcomes[i].IsFinished, outcomes[i].Err, heard[i] = true, err, b.hasHeard })
+			})
+		}
+	})
+	verdict, err := recorded[struct {
+		End     string
+		Results []*bool
+	}](w, "map", payload, err)
+	if err != nil {
+		return result, err
+	}
+	caller := w.execution.current
+	for i, counts := range verdict.Results {
+		if counts == nil {
+			outcomes[i] = Outcome[O]{}
+			continue
+		}
+		caller.hasHeard = caller.hasHeard || heard[i]
+		if err == nil {
+			err = outcomes[i].Err
+		}
+	}
+	if verdict.End != "tooManyFailed" {
+		err = nil
+	} else if err == nil {
+		err = newError(ErrInvalidInput, "Until asks for more successes than the %d branches", count)
+	}
+	return MapResult[O]{outcomes, verdict.End}, err
+}

@@ -1,0 +1,104 @@
+package flotilla
+
+import (
+	"context"
+	"encoding/json"
+	"sort"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// method takes and returns the JSON of an INVOKE frame and its answer.
+type method func([]byte) ([]byte, error)
+
+// Object is a kind of durable object. Each key has a state of type S, and its calls run one at a time.
+type Object[S any] struct {
+	typeKey
+	initial S
+	methods map[string]method
+}
+
+// NewObject defines a durable object. Add its methods with NewMethod before you open a node.
+func NewObject[S any](name string, version int, initial S) *Object[S] {
+	return &Object[S]{typeKey{name, version}, initial, map[string]method{}}
+}
+
+func (o *Object[S]) addTo(c *catalog) error {
+	names, methods := []string{}, map[string]method{}
+	for name, code := range o.methods {
+		names, methods[name] = append(names, name), code
+	}
+	sort.Strings(names)
+	description := o.json()
+	description["initial"], description["methods"] = o.initial, names
+	c.lists["objects"] = append(c.lists["objects"], description)
+	c.objects[o.typeKey] = methods
+	return nil
+}
+
+// State returns the state of the object with that key.
+func (o *Object[S]) State(ctx context.Context, c Caller, key string) (state S, err error) {
+	reply, err := get[struct{ State json.RawMessage }](ctx, c, path("objects", o.name, key))
+	if err != nil {
+		return state, err
+	}
+	return decodeAs[S](reply.State, ErrUndecodableResult, "the state of '"+o.name+"'")
+}
+
+// Method is a method of a durable object.
+type Method[I, O any] struct {
+	object typeKey
+	name   string
+}
+
+// NewMethod adds a method to an object. The code may change the state, and must have no other effect. If it returns
+// an error, the state stays as it was and the caller gets ErrRejected. Pass nil for a method of another program.
+func NewMethod[S, I, O any](o *Object[S], name string, code func(state *S, input I) (O, error)) Method[I, O] {
+	if code != nil {
+		o.methods[name] = func(payload []byte) ([]byte, error) { return invoke(payload, code) }
+	}
+	return Method[I, O]{o.typeKey, name}
+}
+
+func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, error) {
+	parts, err := decode[struct{ State, Input json.RawMessage }](payload)
+	if err != nil {
+		return nil, err
+	}
+	state, err := decodeAs[S](parts.State, ErrUndecodableResult, "the object's state")
+	if err != nil {
+		return nil, err
+	}
+	input, err := decodeAs[I](parts.Input, ErrUndecodableInput, "the method's input")
+	if err != nil {
+		return nil, err
+	}
+	output, err := code(&state, input)
+	if err != nil {
+		return nil, err
+	}
+	return encode(object{"state": &state, "output": output}, "the method's result")
+}
+
+// Call calls the method from outside a workflow. Options: ID.
+func (m Method[I, O]) Call(ctx context.Context, c Caller, key string, input I, opts ...Option) (output O, err error) {
+	reply, err := c.client().sendAndWait(ctx, path("objects", m.object.name, key, m.name), input, opts)
+	if err != nil {
+		return output, err
+	}
+	return decodeAs[O](reply.Output, ErrUndecodableResult, "the result of '"+m.name+"'")
+}
+
+// CallFrom calls the method from a workflow, exactly once. Options: Named.
+func (m Method[I, O]) CallFrom(w *Context, key string, input I, opts ...Option) (output O, err error) {
+	o, err := collect("CallFrom", "Named", opts)
+	if err != nil {
+		return output, err
+	}
+	o.nameAs("step")
+	o.set("object", m.object.name)
+	o.set("version", m.object.version)
+	o.set("key", key)
+	payload, err := w.performWith(wire.CallObject, m.name, input, &o)
+	return recorded[O](w, m.name, payload, err)
+}

@@ -1,0 +1,141 @@
+package flotilla
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"flotilla.example/flotilla/internal/hook"
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// Config configures a node, a client or a worker.
+type Config struct {
+	// Data is a node's data directory. A node needs either this or Memory, which loses all data when it stops.
+	Data   string
+	Memory bool
+	// ID is a node's ID in its fleet (default: 1).
+	ID uint64
+	// Listen is the address for other nodes, and HTTP that of the API and the dashboard. Empty opens no port.
+	Listen, HTTP string
+	// Join lists the Listen addresses of a fleet for a node, and its HTTP addresses for a client or a worker. A node
+	// without it creates a fleet.
+	Join []string
+	// Settings holds further options of the flotilla command, without "--", such as "certs", "token" or
+	// "keep-finished". Values are strings, numbers, booleans, durations, or slices for repeated options.
+	Settings map[string]any
+
+	// Log takes the records of the node and of Context.Log, possibly concurrently. Nil writes to package log.
+	Log func(LogRecord)
+	// LogLevel is the lowest level that is logged.
+	LogLevel Level
+
+	// EvictAfter is how long a run may wait before its goroutines end (default: 10 s). It is replayed later.
+	EvictAfter time.Duration
+	// StallTimeout is how long this process may be unresponsive before other nodes take its runs (default: 30 s).
+	StallTimeout time.Duration
+	// Exclusive makes Open fail if another process has the data directory. By default, this process becomes a client
+	// of that one, and takes over when it ends.
+	Exclusive bool
+	// Subprocess runs the engine in a child process. Programs that are built without cgo always do.
+	Subprocess bool
+	// ReplayAlways replays each run after each of its records. It is slow, and finds nondeterminism in tests.
+	ReplayAlways bool
+}
+
+func (c Config) settings() object {
+	settings := object{}
+	for name, value := range c.Settings {
+		if duration, ok := value.(time.Duration); ok {
+			value = durationText(duration)
+		}
+		settings[name] = value
+	}
+	for name, value := range (object{
+		"data": c.Data, "memory": c.Memory, "id": c.ID, "listen": c.Listen, "http": c.HTTP,
+		"join": strings.Join(c.Join, ","),
+	}) {
+		setNonzero(settings, name, value)
+	}
+	return settings
+}
+
+// Node is a member of a fleet that runs inside this program. It is also a client of that fleet.
+type Node struct{ *Client }
+
+// NodeInfo describes a node.
+type NodeInfo struct {
+	// Version is that of the native library.
+	Version string
+	// IsNode is false while another process has the data directory.
+	IsNode bool
+	ID     uint64 `json:"node"`
+	// Listen and HTTP are the bound addresses, with the ports that the system chose for port 0.
+	Listen, HTTP string
+}
+
+// Open starts a node that runs the given workflows, objects and services, and resumes their open runs. It returns
+// when the node is ready. ctx limits only that wait. Call Close before the program exits.
+func Open(ctx context.Context, config Config, definitions ...Definition) (*Node, error) {
+	client, err := open(ctx, config, object{"role": "node", "settings": config.settings()}, definitions)
+	if err != nil {
+		return nil, err
+	}
+	return &Node{client}, nil
+}
+
+// Info describes the node.
+func (n *Node) Info() NodeInfo {
+	n.session.mutex.Lock()
+	defer n.session.mutex.Unlock()
+	return *n.session.info
+}
+
+// Connect returns a client of the nodes in Config.Join. It stores nothing and runs no workflows.
+func Connect(ctx context.Context, config Config) (*Client, error) {
+	return open(ctx, config, object{"role": "client", "settings": config.settings()}, nil)
+}
+
+// OpenWorker returns a client that also runs workflow functions for the nodes in Config.Join. Those nodes name the
+// queue in their setting "workflows-on".
+func OpenWorker(ctx context.Context, config Config, queue string, definitions ...Definition) (*Client, error) {
+	settings := config.settings()
+	setNonzero(settings, "queue", queue)
+	return open(ctx, config, object{"role": "worker", "settings": settings}, definitions)
+}
+
+func open(ctx context.Context, config Config, hello object, definitions []Definition) (*Client, error) {
+	s, err := openSession(ctx, config, hello, definitions)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{s}, nil
+}
+
+func init() {
+	hook.Open = func(ctx context.Context, config any, hello map[string]any, definitions any) (any, error) {
+		return open(ctx, config.(Config), hello, definitions.([]Definition))
+	}
+	hook.DescribeError = func(err error) []byte { return report(err, false).bytes() }
+}
+
+// Close stops gracefully: running steps get their grace period, and runs are handed over. It may be called again.
+func (c *Client) Close() error { return c.Shutdown(context.Background()) }
+
+// Shutdown is Close with a limit. When ctx ends, it stops at once, as in a crash, and returns the error of ctx.
+func (c *Client) Shutdown(ctx context.Context) error {
+	s := c.session
+	if ctx.Err() == nil {
+		s.stop.Do(func() { s.conn.Send(wire.Frame{Kind: wire.Stop}) })
+	}
+	select {
+	case <-s.done:
+		return s.err
+	case <-ctx.Done():
+		s.abort()
+		return ctx.Err()
+	}
+}
+
+// Done returns a channel that is closed when the node or client has stopped. Close then returns the reason.
+func (c *Client) Done() <-chan struct{} { return c.session.done }

@@ -1,0 +1,115 @@
+package flotilla
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// Recorder is a *Context or an *Attempt. What an attempt records is recorded again if its step is retried.
+type Recorder interface {
+	record(wire.Frame) ([]byte, error)
+}
+
+func (w *Context) record(f wire.Frame) ([]byte, error) { return w.perform(f, &options{}, nil) }
+
+func (a *Attempt) record(f wire.Frame) ([]byte, error) { return a.work.call(f) }
+
+func recordValue(r Recorder, kind wire.Kind, name string, value any) error {
+	payload, err := encode(value, "the value for '"+cut(name, 100)+"'")
+	if err == nil {
+		_, err = r.record(wire.Frame{Kind: kind, Name: name, Payload: payload})
+	}
+	return err
+}
+
+// Checkpoint records a value under a key. Clients read it with Client.Checkpoints.
+func Checkpoint(r Recorder, key string, value any) error {
+	return recordValue(r, wire.Checkpoint, key, value)
+}
+
+// Latest returns the last value that the run has recorded under a key, and whether there is one.
+func Latest[T any](r Recorder, key string) (value T, ok bool, err error) {
+	payload, err := r.record(wire.Frame{Kind: wire.Latest, Name: key})
+	if err != nil || len(payload) == 0 {
+		return value, false, err
+	}
+	value, err = decodeAs[T](payload, ErrUndecodableResult, "checkpoint '"+key+"'")
+	return value, err == nil, err
+}
+
+// SetAttributes sets searchable attributes of the run, and removes those named in remove. Options: Named.
+func SetAttributes(r Recorder, set map[string]string, remove []string, opts ...Option) error {
+	o, err := collect("SetAttributes", "Named", opts)
+	if err != nil {
+		return err
+	}
+	changes := object{}
+	for _, name := range remove {
+		changes[name] = nil
+	}
+	for name, value := range set {
+		changes[name] = value
+	}
+	return recordValue(r, wire.SetAttributes, o.name, changes)
+}
+
+// Attributes returns the run's attributes.
+func Attributes(r Recorder) (map[string]string, error) {
+	payload, err := r.record(wire.Frame{Kind: wire.Attributes})
+	if err != nil {
+		return nil, err
+	}
+	return decodeAs[map[string]string](payload, ErrProtocolError, "the attributes")
+}
+
+// Stream is a named sequence of values that a run emits and clients follow.
+type Stream[T any] struct{ name string }
+
+// NewStream defines a stream. The dashboard and the command line show the one named "progress" by default.
+func NewStream[T any](name string) Stream[T] { return Stream[T]{name} }
+
+// Emit appends a value to the stream.
+func (s Stream[T]) Emit(r Recorder, value T) error { return recordValue(r, wire.Emit, s.name, value) }
+
+// StreamEvent is one value of a stream.
+type StreamEvent[T any] struct {
+	// Position lets a later Follow resume after this event.
+	Position   string
+	RecordedAt time.Time
+	Value      T
+}
+
+// Follow calls visit for each value after a position, or from the start if after is empty. It returns when the run
+// has ended, or with the first error of visit.
+func (s Stream[T]) Follow(ctx context.Context, c Caller, id, after string, visit func(StreamEvent[T]) error) error {
+	for {
+		target := withQuery(runPath(id, "stream"), object{"stream": s.name, "after": after, "wait": longPoll})
+		page, err := get[struct {
+			Ended  bool
+			Next   string
+			Events []StreamEvent[json.RawMessage]
+		}](ctx, c, target)
+		if err != nil {
+			return err
+		}
+		for _, event := range page.Events {
+			value, err := decodeAs[T](event.Value, ErrUndecodableResult, "a value of stream '"+s.name+"'")
+			if err == nil {
+				err = visit(StreamEvent[T]{event.Position, event.RecordedAt, value})
+			}
+			if err != nil {
+				return err
+			}
+			after = event.Position
+		}
+		if page.Ended {
+			return nil
+		}
+		if page.Next != "" {
+			after = page.Next
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package flotilla
+
+import (
+	"context"
+	"time"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// scoped runs code on the calling branch, inside a scope of the library. A panic becomes the scope's error.
+func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, error)) (value T, err error) {
+	b, err := w.caller()
+	if err != nil {
+		return value, err
+	}
+	c, err := b.start(f, o)
+	if err != nil {
+		return value, err
+	}
+	var inner *scope
+	c.enter = func(s *scope) { inner = s; b.schedule() }
+	for inner == nil && !c.isDone {
+		b.park()
+	}
+	var thrown error
+	if inner != nil {
+		b.scope = inner
+		thrown = protect(b.execution.log, func() (err error) { value, err = code(inner); return err })
+		b.scope = c.scope
+		b.execution.exit(inner, nil, thrown)
+	}
+	if _, err = b.wait(c); c.reply.Kind == wire.Rethrow {
+		err = thrown
+		b.execution.noteOrigin(err, c.number)
+	}
+	return value, err
+}
+
+// Timeout runs code, and cancels it at a durable deadline. Calls inside then return context.Canceled. If code returns
+// that error, Timeout fails with ErrTimedOut. If it still returns a value, you get the value.
+//
+// Options: Named (default: "timeout").
+func Timeout[T any](w *Context, limit time.Duration, code func(w *Context) (T, error), opts ...Option) (value T, err error) {
+	o, err := collect("Timeout", "Named", opts)
+	if err != nil {
+		return value, err
+	}
+	o.set("duration", durationText(limit))
+	f := wire.Frame{Kind: wire.Timeout, Name: o.nameOr("timeout")}
+	return scoped(w, f, &o, func(*scope) (T, error) { return code(w) })
+}
+
+// Shield runs cleanup that no cancellation interrupts. The cancellation reaches the first call after it.
+func Shield(w *Context, code func(w *Context) error) error {
+	_, err := scoped(w, wire.Frame{Kind: wire.Shield}, &options{}, func(*scope) (None, error) { return None{}, code(w) })
+	return err
+}
+
+// Saga collects the undo steps of one call of Compensating.
+type Saga struct {
+	w     *Context
+	scope *scope
+	undos []uint32
+	// err is the first failure of Undo.
+	err error
+}
+
+// Compensating runs code. If that fails, panics or is cancelled, the undo steps that it has registered run in reverse
+// order, shielded from cancellation. It returns the error of code, or ErrCompensationFailed if an undo step failed.
+func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error)) (T, error) {
+	saga := &Saga{w: w}
+	value, err := scoped(w, wire.Frame{Kind: wire.Compensating}, &options{}, func(s *scope) (T, error) {
+		saga.scope = s
+		value, err := code(w, saga)
+		if err == nil {
+			err = saga.err
+		}
+		return value, err
+	})
+	if len(saga.undos) > 0 {
+		w.execution.mutex.Lock()
+		for _, number := range saga.undos {
+			delete(w.execution.steps, number)
+		}
+		w.execution.mutex.Unlock()
+	}
+	return value, err
+}
+
+// Undo registers an undo step. Call it after the step that it compensates, or before if that step can fail and still
+// have its effect. By default, an undo step is retried until it succeeds.
+//
+// It fails only if it is misused. Invalid arguments also fail the saga, so most callers can ignore the error.
+//
+// Options: Attempts, Retry, Key.
+func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...Option) error {
+	if _, err := s.w.caller(); err != nil {
+		return err
+	}
+	if s.scope.isClosed {
+		return newError(ErrWrongState, "Undo was called after its saga had ended")
+	}
+	f := wire.Frame{Kind: wire.Undo, Name: name, Scope: s.scope.number}
+	o, err := collect("Undo", "Attempts, Retry, Key", opts)
+	if err == nil {
+		f.Options, err = o.encode()
+	}
+	if err == nil {
+		err = checkFrame(&f, ErrInvalidInput)
+	}
+	if err != nil {
+		if s.err == nil {
+			s.err = err
+		}
+		return err
+	}
+	e := s.w.execution
+	e.lastCall++
+	f.Call = e.lastCall
+	s.undos = append(s.undos, f.Call)
+	e.addStep(f.Call, step{func(ctx context.Context) (any, error) { return nil, code(ctx) }, o.isRetryable})
+	e.write(f)
+	return nil
+}

@@ -1,0 +1,176 @@
+package flotilla
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// step is the code of a step or an undo step.
+type step struct {
+	code        func(context.Context) (any, error)
+	isRetryable func(error) bool
+}
+
+// Step runs code and records its result or its error. A replay returns the record without running the code.
+//
+// The code runs at least once, on a goroutine of its own, and may do anything but use w. It runs again if the node
+// crashes before the outcome is recorded, so pass IdempotencyKey(ctx) to what it calls. The result passes through
+// JSON. An error or a panic comes back as an *Error with ErrStepFailed.
+//
+// Options: Attempts, Retry, Key, AtMostOnce.
+func Step[T any](w *Context, name string, code func(ctx context.Context) (T, error), opts ...Option) (value T, err error) {
+	o, err := collect("Step", "Attempts, Retry, Key, AtMostOnce", opts)
+	if err != nil {
+		return value, err
+	}
+	payload, err := w.perform(wire.Frame{Kind: wire.Step, Name: name}, &o, func(c *call) {
+		w.execution.addStep(c.number, step{func(ctx context.Context) (any, error) { return code(ctx) }, o.isRetryable})
+	})
+	return recorded[T](w, name, payload, err)
+}
+
+// Do is Step for code without a result.
+func Do(w *Context, name string, code func(ctx context.Context) error, opts ...Option) error {
+	_, err := Step(w, name, func(ctx context.Context) (None, error) { return None{}, code(ctx) }, opts...)
+	return err
+}
+
+// Poll repeats a step at an interval until isDone accepts its result. The run can be evicted in between. After the
+// number of Attempts, if that option is given, it returns the last result with ErrTimedOut.
+func Poll[T any](
+	w *Context, name string, every time.Duration, code func(ctx context.Context) (T, error), isDone func(T) bool,
+	opts ...Option,
+) (value T, err error) {
+	o, err := collect("Poll", "Attempts", opts)
+	if err != nil {
+		return value, err
+	}
+	limit, isLimited := o.group("retry")["attempts"].(int)
+	if isLimited && limit < 1 {
+		return value, newError(ErrInvalidInput, "attempts must be at least 1, got %d", limit)
+	}
+	for attempt := 1; ; attempt++ {
+		if value, err = Step(w, name, code); err != nil || isDone(value) {
+			return value, err
+		}
+		if attempt == limit {
+			return value, newError(ErrTimedOut, "'%s' was not done after %d attempts", name, limit)
+		}
+		if err := Sleep(w, every, Named(name)); err != nil {
+			return value, err
+		}
+	}
+}
+
+func (e *execution) addStep(number uint32, s step) {
+	e.mutex.Lock()
+	e.steps[number] = s
+	e.mutex.Unlock()
+}
+
+type workKey struct{}
+
+// attempt starts the step that an ATTEMPT frame names.
+func (e *execution) attempt(f wire.Frame) {
+	e.mutex.Lock()
+	s, ok := e.steps[f.Scope]
+	if f.Flags&wire.RunCancelled != 0 {
+		e.noteRunCancelled()
+	}
+	e.mutex.Unlock()
+	if !ok {
+		e.session.refuseWork(f)
+		return
+	}
+	e.session.startWork(f, e, s.isRetryable, func(w *work) ([]byte, error) {
+		value, err := s.code(context.WithValue(w.ctx, workKey{}, w))
+		if err != nil {
+			return nil, err
+		}
+		result, err := encode(value, "the step's result")
+		return result, Permanent(err)
+	})
+}
+
+// IdempotencyKey returns a key that is the same for all attempts of a step. It is empty outside a step.
+func IdempotencyKey(ctx context.Context) string {
+	if w, ok := ctx.Value(workKey{}).(*work); ok {
+		return w.frame.Name
+	}
+	return ""
+}
+
+// Attempt describes one attempt of a step.
+type Attempt struct {
+	// Number starts at 1, and counts across failovers.
+	Number int `json:"attempt"`
+	// FencingToken grows with each change of the run's owner. A receiver can use it to reject a stale owner.
+	FencingToken uint64
+	// Traceparent is the W3C trace context for outgoing requests, if the run has one.
+	Traceparent string
+	// MayBeDuplicate says that an earlier owner may have run this step without recording a result.
+	MayBeDuplicate bool
+
+	work *work
+}
+
+// CurrentAttempt returns the attempt that ctx belongs to. Outside a step, its fields are zero and its calls fail.
+func CurrentAttempt(ctx context.Context) *Attempt {
+	a := new(Attempt)
+	if a.work, _ = ctx.Value(workKey{}).(*work); a.work != nil {
+		_ = json.Unmarshal(a.work.frame.Options, a) // The library writes these options.
+		a.MayBeDuplicate = a.work.frame.Flags&wire.MayBeDuplicate != 0
+	}
+	return a
+}
+
+// RunCancelled returns a channel that is closed when the run is cancelled. The step may then return early, and its
+// result is still recorded.
+func (a *Attempt) RunCancelled() <-chan struct{} {
+	if a.work == nil {
+		return nil
+	}
+	return a.work.execution.runCancelled
+}
+
+// Heartbeat reports that the attempt is alive. Unless progress is nil, the next attempt can read it with Progress.
+func (a *Attempt) Heartbeat(progress any) error {
+	if progress != nil {
+		return recordValue(a, wire.Heartbeat, "", progress)
+	}
+	_, err := a.record(wire.Frame{Kind: wire.Heartbeat})
+	return err
+}
+
+// Progress returns the last progress of earlier attempts, and whether there is any.
+func Progress[T any](a *Attempt) (progress T, ok bool, err error) {
+	if a.work == nil || len(a.work.frame.Payload) == 0 {
+		return progress, false, nil
+	}
+	progress, err = decodeAs[T](a.work.frame.Payload, ErrUndecodableResult, "the progress")
+	return progress, err == nil, err
+}
+
+// StoredPayload is a small reference to bytes in the fleet's payload store.
+type StoredPayload struct {
+	Name string `json:"name"`
+	Size int    `json:"size"`
+}
+
+// Store writes bytes that are too large to record to the payload store.
+func (a *Attempt) Store(data []byte) (StoredPayload, error) {
+	payload, err := a.record(wire.Frame{Kind: wire.Store, Payload: data})
+	if err != nil {
+		return StoredPayload{}, err
+	}
+	return decodeAs[StoredPayload](payload, ErrProtocolError, "the reference")
+}
+
+// Load reads bytes from the payload store.
+func (a *Attempt) Load(stored StoredPayload) ([]byte, error) {
+	reference, _ := json.Marshal(stored) // It has only a string and a number.
+	return a.record(wire.Frame{Kind: wire.Load, Payload: reference})
+}

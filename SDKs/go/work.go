@@ -1,0 +1,144 @@
+package flotilla
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// abandonAfter is how long code may ignore its cancelled context once nobody wants its result. Go cannot stop it, so
+// it keeps running.
+const abandonAfter = 2 * time.Second
+
+// work is an attempt, an object's method or a service's instance. The library gets exactly one answer for it.
+type work struct {
+	session *session
+	frame   wire.Frame
+	// execution is nil unless this is an attempt.
+	execution  *execution
+	ctx        context.Context
+	cancel     context.CancelFunc
+	isAnswered atomic.Bool
+}
+
+// startWork runs code on a new goroutine, and answers with its result.
+func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) bool, code func(*work) ([]byte, error)) {
+	w := &work{session: s, frame: f, execution: e}
+	w.ctx, w.cancel = context.WithCancel(context.Background())
+	s.mutex.Lock()
+	s.works[f.Call] = w
+	s.mutex.Unlock()
+	s.running.Add(1)
+	go func() {
+		defer s.running.Done()
+		var result []byte
+		var isPermanent bool
+		protectThen(w.log, func() (err error) {
+			if result, err = code(w); err != nil {
+				var marked *permanentError
+				isPermanent = errors.As(err, &marked) || isRetryable != nil && !isRetryable(err)
+			}
+			return err
+		}, func(err error) { w.answer(answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
+	}()
+}
+
+func answerFrame(call uint32, result []byte, err error, isPermanent, isAborted bool) wire.Frame {
+	f := wire.Frame{Kind: wire.Done, Call: call, Payload: result}
+	if err == nil {
+		if err = checkFrame(&f, ErrResultTooLarge); err == nil {
+			return f
+		}
+		isPermanent = true
+	}
+	f.Kind, f.Payload = wire.Failed, report(err, isAborted).bytes()
+	if isPermanent {
+		f.Flags = wire.Permanent
+	}
+	return f
+}
+
+func (w *work) answer(f wire.Frame) {
+	if w.isAnswered.Swap(true) {
+		return
+	}
+	w.cancel()
+	w.session.mutex.Lock()
+	delete(w.session.works, f.Call)
+	w.session.mutex.Unlock()
+	w.session.conn.Send(f)
+}
+
+func (w *work) log(level Level, message string, fields ...any) {
+	w.session.log(level, message, append([]any{"in", w.frame.Name}, fields...)...)
+}
+
+// call makes a call on behalf of the work. It does not end with the work's context, since cancelled code may still
+// want to record something.
+func (w *work) call(f wire.Frame) ([]byte, error) {
+	if w == nil {
+		return nil, newError(ErrWrongState, "this context does not belong to a step")
+	}
+	if w.isAnswered.Load() {
+		return nil, newError(ErrContextEnded, "the attempt or instance has ended")
+	}
+	f.Scope = w.frame.Call
+	reply, err := w.session.request(context.Background(), f)
+	if err != nil {
+		return nil, err
+	}
+	return reply.Payload, nil
+}
+
+func (s *session) abortWork(f wire.Frame) {
+	s.mutex.Lock()
+	w := s.works[f.Call]
+	s.mutex.Unlock()
+	if w == nil {
+		return
+	}
+	w.cancel()
+	if w.execution == nil {
+		return
+	}
+	// A step of a cancelled branch is waited for as long as its execution lasts, because it may still return a value.
+	var check func()
+	check = func() {
+		switch {
+		case w.isAnswered.Load():
+		case f.Flags&wire.TimedOut == 0 && !w.execution.isOver.Load():
+			time.AfterFunc(abandonAfter, check)
+		default:
+			w.log(LevelWarning, "a step ignores its cancelled context, and is left running")
+			w.answer(answerFrame(f.Call, nil, context.Canceled, false, true))
+		}
+	}
+	time.AfterFunc(abandonAfter, check)
+}
+
+// refuseWork answers work whose execution has ended.
+func (s *session) refuseWork(f wire.Frame) {
+	reason := errorReport{Code: ErrUnavailable, Message: "the run has stopped on this node"}
+	s.conn.Queue(wire.Frame{Kind: wire.Failed, Call: f.Call, Payload: reason.bytes()})
+}
+
+// serve runs an object's method or a service's instance.
+func (s *session) serve(f wire.Frame) {
+	s.startWork(f, nil, nil, func(w *work) ([]byte, error) {
+		var target struct {
+			Object  string
+			Version int
+		}
+		if err := json.Unmarshal(f.Options, &target); err != nil {
+			return nil, err
+		}
+		if f.Kind == wire.Instance {
+			return nil, s.catalog.services[typeKey{f.Name, target.Version}].serve(w)
+		}
+		return s.catalog.objects[typeKey{target.Object, target.Version}][f.Name](f.Payload)
+	})
+}

@@ -1,0 +1,177 @@
+package flotilla
+
+import "flotilla.example/flotilla/internal/wire"
+
+// Definition is a *Workflow, an *Object or a *Service that a node or a worker runs.
+type Definition interface {
+	// Name returns the name that identifies the definition in the fleet.
+	Name() string
+	// Version returns its version.
+	Version() int
+	addTo(*catalog) error
+}
+
+type typeKey struct {
+	name    string
+	version int
+}
+
+// Name returns the name that identifies the definition in the fleet.
+func (k typeKey) Name() string { return k.name }
+
+// Version returns the definition's version.
+func (k typeKey) Version() int { return k.version }
+
+func (k typeKey) json() object { return object{"name": k.name, "version": k.version} }
+
+// catalog holds the code of one session. The library checks the names.
+type catalog struct {
+	workflows map[typeKey]func(*Context, []byte) ([]byte, error)
+	objects   map[typeKey]map[string]method
+	services  map[typeKey]*Service
+	lists     map[string][]object
+}
+
+func newCatalog(definitions []Definition) (*catalog, error) {
+	c := &catalog{
+		workflows: map[typeKey]func(*Context, []byte) ([]byte, error){}, objects: map[typeKey]map[string]method{},
+		services: map[typeKey]*Service{}, lists: map[string][]object{},
+	}
+	for _, definition := range definitions {
+		if definition == nil {
+			return nil, newError(ErrInvalidConfiguration, "a definition is nil")
+		}
+		if err := checkName(definition.Name()); err != nil {
+			return nil, err
+		}
+		if err := definition.addTo(c); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+func (c *catalog) describe(hello object) {
+	for name, list := range c.lists {
+		hello[name] = list
+	}
+}
+
+// Workflow is a durable function with input I and output O.
+type Workflow[I, O any] struct {
+	typeKey
+	code func(*Context, I) (O, error)
+}
+
+// NewWorkflow defines a workflow. Versions start at 1, and a run keeps the version that it began with.
+//
+// The function is replayed from its start after a failover or an eviction, so it must be deterministic. Put I/O,
+// clocks, goroutines and channels into steps. If code is nil, the workflow can be started but not registered, which
+// suits one that another program runs.
+func NewWorkflow[I, O any](name string, version int, code func(w *Context, input I) (O, error)) *Workflow[I, O] {
+	return &Workflow[I, O]{typeKey{name, version}, code}
+}
+
+func (wf *Workflow[I, O]) addTo(c *catalog) error {
+	if wf.code == nil {
+		return newError(ErrInvalidConfiguration, "workflow '%s' has no function", wf.name)
+	}
+	c.lists["workflows"] = append(c.lists["workflows"], wf.json())
+	c.workflows[wf.typeKey] = func(w *Context, payload []byte) ([]byte, error) {
+		input, err := decodeAs[I](payload, ErrUndecodableInput, "the input")
+		if err != nil {
+			return nil, err
+		}
+		output, err := wf.code(w, input)
+		if err != nil {
+			return nil, err
+		}
+		return encode(output, "the output")
+	}
+	return nil
+}
+
+// runRoot is the code of an execution's first branch.
+func runRoot(b *branch) {
+	e, root := b.execution, b.scope
+	var output []byte
+	protectThen(e.log, func() (err error) {
+		code := e.session.catalog.workflows[typeKey{e.begin.Name, e.identity().Version}]
+		output, err = code(&e.context, e.begin.Payload)
+		return err
+	}, func(err error) {
+		if e.isOver.Load() {
+			return
+		}
+		if unseen := b.finishBranches(); err == nil {
+			err = unseen
+		}
+		e.conditions = nil
+		e.exit(root, output, err)
+	})
+}
+
+// Child is a run that a workflow has started.
+type Child[O any] struct {
+	// ID is the child's workflow ID, and RunID its unique ID.
+	ID, RunID string
+	handle    handle
+}
+
+// handle refers to the call that made a child, an awakeable or an update.
+type handle struct {
+	execution *execution
+	call      uint32
+}
+
+// note is a prepare function for perform.
+func (h *handle) note(c *call) { *h = handle{c.branch.execution, c.number} }
+
+func (h handle) perform(w *Context, f wire.Frame, o *options, prepare func(*call)) ([]byte, error) {
+	if w != nil && h.execution != w.execution {
+		return nil, newError(ErrWrongState, "the child, awakeable or update does not belong to this execution")
+	}
+	o.set("of", h.call)
+	return w.perform(f, o, prepare)
+}
+
+// StartChild starts a run as a child of the calling workflow.
+//
+// Options: ID, Named, WithAttributes, StartOptions, ParentPolicy.
+func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Child[O], error) {
+	o, err := collect("StartChild", "ID, Named, WithAttributes, StartOptions, ParentPolicy", opts)
+	if err != nil {
+		return nil, err
+	}
+	o.nameAs("name")
+	o.set("version", wf.version)
+	payload, err := encode(input, "the input of '"+wf.name+"'")
+	if err != nil {
+		return nil, err
+	}
+	var origin handle
+	if payload, err = w.perform(wire.Frame{Kind: wire.Child, Name: wf.name, Payload: payload}, &o, origin.note); err != nil {
+		return nil, err
+	}
+	child, err := decodeAs[Child[O]](payload, ErrProtocolError, "the child")
+	child.handle = origin
+	return &child, err
+}
+
+// Result waits for the child's output. It fails with ErrFailed, ErrCancelled or ErrTerminated if the child did.
+func (c *Child[O]) Result(w *Context) (output O, err error) {
+	payload, err := c.handle.perform(w, wire.Frame{Kind: wire.Await}, &options{}, nil)
+	if err != nil {
+		return output, err
+	}
+	return decodeAs[O](payload, ErrUndecodableResult, "the result of '"+c.ID+"'")
+}
+
+// RunChild is StartChild followed by Result.
+func (wf *Workflow[I, O]) RunChild(w *Context, input I, opts ...Option) (output O, err error) {
+	child, err := wf.StartChild(w, input, opts...)
+	if err != nil {
+		return output, err
+	}
+	return child.Result(w)
+}
