@@ -1,0 +1,177 @@
+"""The attempts of steps, and what a running step can ask of them."""
+
+import asyncio
+import functools
+from collections.abc import Callable, Coroutine
+from contextvars import Context, ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
+
+from . import _failures
+from . import _frames as frames
+from ._calls import Call
+from ._decoding import convert, decoder, parse
+from ._encoding import encode
+from ._execution import Execution, running
+from ._loop import log
+from ._work import Work
+from .errors import ContextEnded, WrongState
+
+if TYPE_CHECKING:
+    from ._steps import Retry
+
+T = TypeVar("T")
+
+
+class Invocation(NamedTuple):
+    """A step's function with the arguments and the context variables of one call."""
+
+    name: str
+    function: Callable[[], Any]
+    is_async: bool
+    retry: "Retry | None"
+    context: Context
+
+
+class Attempt(Work):
+    """One run of a step's function."""
+
+    _is_beating = False
+    _next_beat: bytes | None = None
+    _held_answer: bytes | None = None
+    _beat_refusal: bytes | None = None
+
+    def __init__(
+        self, execution: Execution, number: int, call: int, flags: int, key: bytes, facts: bytes, progress: bytes
+    ) -> None:
+        super().__init__(execution.host, number)
+        self.execution = execution
+        self.call = call
+        self.invocation = execution.invocations[call]
+        self.flags = flags
+        self.key = key
+        self.facts = facts
+        self.progress = progress
+
+    def begin(self) -> None:
+        """Starts the function with the context variables of its caller."""
+        context = self.invocation.context.copy()
+        context.run(current.set, self)
+        self.start(self.invocation.function, self.invocation.is_async, context)
+
+    def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
+        if not self.is_answered and not isinstance(problem, asyncio.CancelledError):
+            name, retry, number = self.invocation.name, self.invocation.retry, parse(self.facts)["attempt"]
+            log.warning("attempt %d of step %s (%s) has failed", number, name, self.execution.info.id, exc_info=problem)
+            if isinstance(call := self.execution.calls.get(self.call), Call):
+                call.traceback = _failures.trace(problem)
+            try:
+                is_permanent = is_permanent or not (retry is None or retry._allows(_failures.decisive(problem)))
+            except Exception:
+                log.exception("retry_if of step %s has failed, so the step is not retried", name)
+                is_permanent = True
+        super().fail(problem, is_permanent)
+
+    def answer(self, frame: bytes) -> None:
+        # The next attempt must see the last progress, so the answer waits for it.
+        if self._is_beating:
+            self._held_answer = self._held_answer or frame
+        else:
+            super().answer(frame)
+
+    def heartbeat(self, progress: bytes) -> None:
+        """Sends a heartbeat, from any thread."""
+        if self.is_aborted:
+            raise asyncio.CancelledError
+        if self.is_answered:
+            raise ContextEnded("the attempt has already ended")
+        if refusal := self._beat_refusal:
+            self._beat_refusal = None
+            raise _failures.from_payload(refusal)
+        self.on_loop(functools.partial(self._beat, progress))
+
+    def _beat(self, progress: bytes) -> None:
+        if self._is_beating:
+            self._next_beat = progress or self._next_beat or b""
+        elif not self.is_answered and self.host.failure is None:
+            self.host.submit(self._beat_ended, frames.HEARTBEAT, payload=progress, scope=self.number)
+            self._is_beating = True
+
+    def _beat_ended(self, kind: int, payload: bytes) -> None:
+        self._is_beating = False
+        if kind == frames.REFUSAL:
+            self._beat_refusal = payload
+        progress, self._next_beat = self._next_beat, None
+        if progress is not None:
+            self._beat(progress)
+        if self._held_answer is not None:
+            self.answer(self._held_answer)
+
+
+current: ContextVar[Attempt | None] = ContextVar("flotilla.attempt", default=None)
+
+
+class StepContext:
+    """The current attempt of a step. Get it with `current_step`."""
+
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt = attempt
+        facts = parse(attempt.facts)
+        #: The same for every attempt of this step. Send it with requests, so that receivers can drop duplicates.
+        self.idempotency_key: str = attempt.key.decode()
+        #: The number of this attempt, from 1.
+        self.attempt: int = facts["attempt"]
+        #: Increases whenever the run gets a new owner.
+        self.fencing_token: int = facts["fencingToken"]
+        #: The W3C trace context, if the run was started with one.
+        self.traceparent: str | None = facts.get("traceparent")
+        #: Whether an earlier owner may have run this step without recording its result.
+        self.may_be_duplicate: bool = bool(attempt.flags & frames.MAY_BE_DUPLICATE)
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether the run or this attempt was cancelled. The step may return early, and its result is recorded."""
+        attempt = self._attempt
+        return attempt.is_aborted or attempt.execution.is_cancelled or bool(attempt.flags & frames.RUN_CANCELLED)
+
+    def heartbeat(self, progress: object = None) -> None:
+        """Reports that the step is alive, and saves its progress for the next attempt. It does not wait.
+
+        Raises `CancelledError` if the attempt was cancelled, which is how a plain `def` step is interrupted.
+        """
+        self._attempt.heartbeat(b"" if progress is None else encode(progress))
+
+    @overload
+    def last_progress(self, type: type[T]) -> T | None: ...
+    @overload
+    def last_progress(self, type: object = Any) -> Any: ...
+    def last_progress(self, type: object = Any) -> Any:
+        """Returns the progress that an earlier attempt has saved, or None."""
+        return convert(decoder(type), parse(self._attempt.progress)) if self._attempt.progress else None
+
+    async def store(self, data: bytes) -> dict[str, Any]:
+        """Puts bytes into the node's payload store, and returns a small reference to them."""
+        reference: dict[str, Any] = parse(await self._attempt.request(frames.STORE, payload=bytes(data)))
+        return reference
+
+    async def load(self, reference: dict[str, Any]) -> bytes:
+        """Returns the bytes behind a reference from `store`."""
+        return await self._attempt.request(frames.LOAD, payload=encode(reference))
+
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """In a plain `def` step: runs a coroutine such as `emit(...)` on the node's loop, and waits for it."""
+        try:
+            if asyncio._get_running_loop() is not None:
+                raise WrongState("run() is for plain def steps; use await here")
+            self._attempt.host.check_open()
+        except Exception:
+            coroutine.close()
+            raise
+        return asyncio.run_coroutine_threadsafe(coroutine, self._attempt.host.loop).result()
+
+
+def current_step() -> StepContext:
+    """Returns the attempt that is running. Raises `WrongState` outside the steps of a run."""
+    attempt = current.get()
+    if attempt is None or running():
+        raise WrongState("current_step() works only inside a step that a workflow has called")
+    return StepContext(attempt)

@@ -1,0 +1,313 @@
+"""The API for code without an event loop, such as scripts and Django. The node's loop runs on a thread."""
+
+import asyncio
+import atexit
+import concurrent.futures
+import contextlib
+import functools
+import os
+import threading
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
+
+from ._client import Client, StartSettings
+from ._encoding import Duration
+from ._execution import running
+from ._host import Definition
+from ._messages import Query, Signal, Update
+from ._node import Node
+from ._objects import Method, Object
+from ._records import Stream
+from ._runs import Run, StreamEvent
+from ._workflows import Workflow
+from .errors import Stopped, WorkflowCodeError, WrongState
+
+P = ParamSpec("P")
+T = TypeVar("T")
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+class _LoopThread:
+    """Keeps a client open on a thread. It opens at first use, so a server may create it before it forks."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._lock = threading.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None
+        self._process = 0
+        self._is_closed = False
+        self._done = asyncio.Event()
+
+    def _check_caller(self) -> None:
+        if running():
+            raise WorkflowCodeError("workflow code cannot use a node or a client; use start_child, or a step")
+        if threading.current_thread() is self._thread:
+            raise WrongState("a blocking call in an async step would block the node; await the method of .aio instead")
+        if self._process not in (0, os.getpid()):
+            raise Stopped("this process was forked after its parent had opened the node; open it after the fork only")
+
+    def open(self, again: bool = False) -> asyncio.AbstractEventLoop:
+        self._check_caller()
+        with self._lock:
+            if self._loop is None:
+                if self._is_closed and not again:
+                    raise Stopped("the node or client is closed")
+                self._start()
+                try:
+                    self._wait(self._client.open(), self._running_loop())
+                except BaseException:
+                    self._end()
+                    raise
+                self._is_closed = False
+            return self._running_loop()
+
+    def _running_loop(self) -> asyncio.AbstractEventLoop:
+        assert self._loop is not None
+        return self._loop
+
+    def _start(self) -> None:
+        loop, done = asyncio.new_event_loop(), asyncio.Event()
+
+        def serve() -> None:
+            with asyncio.Runner(loop_factory=lambda: loop) as runner:
+                runner.run(done.wait())
+
+        self._loop, self._done, self._process = loop, done, os.getpid()
+        self._thread = threading.Thread(target=serve, name="flotilla", daemon=True)
+        self._thread.start()
+        atexit.register(self.close)
+
+    def _end(self) -> None:
+        atexit.unregister(self.close)
+        self._running_loop().call_soon_threadsafe(self._done.set)
+        self._loop = None
+        if self._thread is not None:
+            # A step that ignores its cancellation must not block the caller.
+            self._thread.join(5)
+
+    def close(self) -> None:
+        if self._process != os.getpid():
+            return
+        self._check_caller()
+        with self._lock:
+            loop, self._is_closed = self._loop, True
+        if loop is None:
+            return
+        try:
+            # Without the lock, because steps may use the node during their grace period.
+            self._wait(self._client.close(), loop)
+        finally:
+            with self._lock:
+                if self._loop is loop:
+                    self._end()
+
+    @staticmethod
+    def _wait(coroutine: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
+        future = asyncio.run_coroutine_threadsafe(coroutine, loop)
+        try:
+            return future.result()
+        except concurrent.futures.CancelledError:
+            raise Stopped("the node or client is closed") from None
+        finally:
+            # After Ctrl-C, the request must not stay open.
+            with contextlib.suppress(RuntimeError):
+                future.cancel()
+
+    def run(self, function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any, **kwargs: Any) -> T:
+        loop = self.open()
+        return self._wait(function(*args, **kwargs), loop)
+
+    def iterate(self, items: AsyncIterator[T]) -> Iterator[T]:
+        async def advance() -> list[T]:
+            async for item in items:
+                return [item]
+            return []
+
+        while found := self.run(advance):
+            yield found[0]
+
+
+class _Facade:
+    _thread: _LoopThread
+    aio: Any
+
+
+def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+    @functools.wraps(method)
+    def call(self: _Facade, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return self._thread.run(method, self.aio, *args, **kwargs)
+
+    return call
+
+
+def _iterating(method: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
+    @functools.wraps(method)
+    def call(self: _Facade, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        return self._thread.iterate(method(self.aio, *args, **kwargs))
+
+    return call
+
+
+class BlockingRun(_Facade, Generic[Out]):
+    """A `Run` whose methods block."""
+
+    def __init__(self, thread: _LoopThread, run: Run[Out]) -> None:
+        self._thread = thread
+        #: The same run for async code.
+        self.aio: Run[Out] = run
+        #: The workflow ID.
+        self.id = run.id
+
+    def result(self, *, timeout: Duration | None = None) -> Out:
+        """See `Run.result`."""
+        return self._thread.run(self.aio.result, timeout=timeout)
+
+    def signal(
+        self, signal: Signal[T] | str, value: T, *, sender: str | None = None, number: int | None = None
+    ) -> None:
+        """See `Run.signal`."""
+        self._thread.run(self.aio.signal, signal, value, sender=sender, number=number)
+
+    @overload
+    def update(self, update: Update[In, T], input: In, *, id: str | None = None) -> T: ...
+    @overload
+    def update(self, update: str, input: object = None, *, id: str | None = None) -> Any: ...
+    def update(self, update: Any, input: object = None, *, id: str | None = None) -> Any:
+        """See `Run.update`."""
+        return self._thread.run(self.aio.update, update, input, id=id)
+
+    @overload
+    def query(self, query: Query[In, T], input: In | None = None) -> T: ...
+    @overload
+    def query(self, query: str, input: object = None) -> Any: ...
+    def query(self, query: Any, input: object = None) -> Any:
+        """See `Run.query`."""
+        return self._thread.run(self.aio.query, query, input)
+
+    @overload
+    def stream(self, stream: Stream[T], *, after: str | None = None) -> Iterator[StreamEvent[T]]: ...
+    @overload
+    def stream(self, stream: str = "progress", *, after: str | None = None) -> Iterator[StreamEvent[Any]]: ...
+    def stream(self, stream: Any = "progress", *, after: str | None = None) -> Iterator[StreamEvent[Any]]:
+        """See `Run.stream`."""
+        return self._thread.iterate(self.aio.stream(stream, after=after))
+
+    def checkpoints(self, key: str, type: type[T] | Any = Any) -> list[T]:
+        """See `Run.checkpoints`."""
+        return self._thread.run(self.aio.checkpoints, key, type)
+
+    def fork(self, step: str, *, id: str | None = None) -> "BlockingRun[Out]":
+        """See `Run.fork`."""
+        return BlockingRun(self._thread, self._thread.run(self.aio.fork, step, id=id))
+
+    describe = _blocking(Run.describe)
+    history = _blocking(Run.history)
+    cancel = _blocking(Run.cancel)
+    terminate = _blocking(Run.terminate)
+    pause = _blocking(Run.pause)
+    resume = _blocking(Run.resume)
+    retry = _blocking(Run.retry)
+    delete = _blocking(Run.delete)
+
+
+class BlockingClient(_Facade):
+    """A `Client` whose methods block. It is thread-safe, opens at first use, and closes when the interpreter exits."""
+
+    def __init__(
+        self, join: str | Iterable[str] | None = None, *, token: str | None = None, certs: object = None
+    ) -> None:
+        #: The same client for async code on any loop. It works once this one is open.
+        self.aio: Client = Client(join, token=token, certs=certs)
+        self._thread = _LoopThread(self.aio)
+
+    def open(self) -> Self:
+        """Opens it, unless it is open."""
+        self._thread.open(again=True)
+        return self
+
+    def close(self) -> None:
+        """Gives running steps their grace period, hands runs over, and closes."""
+        self._thread.close()
+
+    def __enter__(self) -> Self:
+        return self.open()
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    @overload
+    def start(self, workflow: Workflow[In, Out], input: In, **settings: Unpack[StartSettings]) -> BlockingRun[Out]: ...
+    @overload
+    def start(self, workflow: Workflow[None, Out], **settings: Unpack[StartSettings]) -> BlockingRun[Out]: ...
+    @overload
+    def start(
+        self, workflow: str, input: object = None, *, returns: object = Any, **settings: Unpack[StartSettings]
+    ) -> BlockingRun[Any]: ...
+    def start(self, workflow: Any, input: object = None, **settings: Any) -> BlockingRun[Any]:
+        """See `Client.start`."""
+        return BlockingRun(self._thread, self._thread.run(self.aio.start, workflow, input, **settings))
+
+    @overload
+    def get_run(self, id: str, returns: Workflow[Any, Out] | type[Out]) -> BlockingRun[Out]: ...
+    @overload
+    def get_run(self, id: str, returns: object = Any) -> BlockingRun[Any]: ...
+    def get_run(self, id: str, returns: object = Any) -> BlockingRun[Any]:
+        """See `Client.get_run`."""
+        return BlockingRun(self._thread, self.aio.get_run(id, returns))
+
+    @overload
+    def call(self, method: Method[In, Out], key: str, input: In, *, id: str | None = None) -> Out: ...
+    @overload
+    def call(self, method: Method[None, Out], key: str, *, id: str | None = None) -> Out: ...
+    @overload
+    def call(
+        self, method: str, key: str, input: object = None, *, id: str | None = None, returns: object = Any
+    ) -> Any: ...
+    def call(self, method: Any, key: str, input: object = None, *, id: str | None = None, returns: object = Any) -> Any:
+        """See `Client.call`."""
+        return self._thread.run(self.aio.call, method, key, input, id=id, returns=returns)
+
+    def state(self, object: Object[T], key: str) -> T:
+        """See `Client.state`."""
+        state: T = self._thread.run(self.aio.state, object, key)
+        return state
+
+    wait_closed = _blocking(Client.wait_closed)
+    request = _blocking(Client.request)
+    list_runs = _iterating(Client.list_runs)
+    count_runs = _blocking(Client.count_runs)
+    resolve = _blocking(Client.resolve)
+    reject = _blocking(Client.reject)
+    heartbeat = _blocking(Client.heartbeat)
+    set_schedule = _blocking(Client.set_schedule)
+    get_schedule = _blocking(Client.get_schedule)
+    list_schedules = _iterating(Client.list_schedules)
+    control_schedule = _blocking(Client.control_schedule)
+    backfill_schedule = _blocking(Client.backfill_schedule)
+    delete_schedule = _blocking(Client.delete_schedule)
+    set_queue = _blocking(Client.set_queue)
+    get_queue = _blocking(Client.get_queue)
+    list_queues = _iterating(Client.list_queues)
+    delete_queue = _blocking(Client.delete_queue)
+    create_job = _blocking(Client.create_job)
+    get_job = _blocking(Client.get_job)
+    list_jobs = _iterating(Client.list_jobs)
+    change_job = _blocking(Client.change_job)
+    control_job = _blocking(Client.control_job)
+    delete_job = _blocking(Client.delete_job)
+    apply_blueprint = _blocking(Client.apply_blueprint)
+    services = _blocking(Client.services)
+    endpoints = _blocking(Client.endpoints)
+
+
+class BlockingNode(BlockingClient):
+    """A `Node` whose methods block. It takes the same arguments. Runs execute only once it is open."""
+
+    def __init__(self, definitions: Iterable[Definition] = (), **settings: Any) -> None:
+        self.aio: Node = Node(definitions, **settings)
+        self._thread = _LoopThread(self.aio)
+
+    store = _blocking(Node.store)
+    load = _blocking(Node.load)

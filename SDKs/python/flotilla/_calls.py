@@ -1,0 +1,116 @@
+"""The open calls of an execution, which wait for the library's replies."""
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from . import _failures
+from . import _frames as frames
+from ._decoding import Decoder
+from ._loop import Branch
+
+if TYPE_CHECKING:
+    from ._execution import Execution
+
+
+class Call(asyncio.Future[None]):
+    """A call that one task waits for. Cancelling it asks the engine, and the task wakes up at the reply.
+
+    So a task resumes at the same point in every replay, and never loses a result that was recorded.
+    """
+
+    kind = 0
+    flags = 0
+    name = b""
+    payload = b""
+    is_cancellable = True
+    #: Checks messages before the call receives them.
+    decode: Decoder | None = None
+    #: Starts the code of a scope that this call has opened.
+    enter: Callable[[int], None] | None = None
+    #: The traceback of the step's last attempt, if that ran in this execution.
+    traceback: str | None = None
+
+    def __init__(self, execution: "Execution", number: int, branch: Branch) -> None:
+        super().__init__(loop=execution)
+        self.execution = execution
+        self.number = number
+        self.branch = branch
+
+    def cancel(self, msg: Any = None) -> bool:
+        if self.execution.is_over:
+            return super().cancel(msg)
+        self.branch.owed = self.branch.owed or max(1, self.branch.cancelling())
+        self.withdraw()
+        return True
+
+    def withdraw(self) -> None:
+        """Asks the engine to cancel the call."""
+        if self.is_cancellable and not self.done():
+            self.is_cancellable = False
+            self.execution.post(frames.CANCEL, self.number)
+
+    def resolve(self, kind: int, flags: int, name: bytes, payload: bytes) -> None:
+        """Takes the reply."""
+        self.kind, self.flags, self.name, self.payload = kind, flags, name, payload
+        self.set_result(None)
+
+    async def reply(self) -> bytes:
+        """Waits for the reply, and returns its payload or raises its error."""
+        branch = self.branch
+        branch.is_in_call = True
+        try:
+            await self
+        finally:
+            branch.is_in_call = False
+        if self.flags & frames.HEARD:
+            branch.has_heard = True
+        if branch.owed:
+            self.execution.call_soon(branch.deliver_owed)
+        if self.kind != frames.FAILURE:
+            return self.payload
+        raise self._error()
+
+    def _error(self) -> BaseException:
+        error = _failures.from_payload(self.payload)
+        if isinstance(error, asyncio.CancelledError):
+            self.branch.owed = 0
+            return error
+        _failures.set_origin(error, self.number)
+        if self.traceback:
+            _failures.add_note(error, f"\nThe step's last attempt:\n{self.traceback}")
+        return error
+
+
+class Timer(asyncio.TimerHandle):
+    """A durable `call_later`."""
+
+    __slots__ = ("branch", "execution", "number", "sleeper")
+
+    execution: "Execution"
+    number: int
+    branch: Branch | None
+    #: The future that `asyncio.sleep` waits for, if this is its timer.
+    sleeper: asyncio.Future[Any] | None
+
+    def resolve(self, kind: int, flags: int, name: bytes, payload: bytes) -> None:
+        """Takes the reply."""
+        if self.cancelled() or (self.sleeper is not None and self.sleeper.done()):
+            return
+        if self.sleeper is not None and self.branch is not None and flags & frames.HEARD:
+            self.branch.has_heard = True
+        if kind == frames.VALUE:
+            if self.sleeper is None:
+                self.execution.last_expired = self.number
+            self._run()
+            return
+        error = _failures.from_payload(payload)
+        if self.sleeper is None:
+            if not isinstance(error, asyncio.CancelledError):
+                # Nothing waits for a timer, so nothing could catch this. The timeout must not be ignored.
+                self.execution.pause(f"a timeout cannot be set: {error}")
+        elif isinstance(error, asyncio.CancelledError):
+            self.sleeper.cancel()
+        else:
+            _failures.set_origin(error, self.number)
+            self.sleeper.set_exception(error)

@@ -1,0 +1,158 @@
+"""Calls from a workflow to child workflows, objects and task workers."""
+
+from collections.abc import Mapping
+from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
+
+from . import _encoding
+from . import _frames as frames
+from ._decoding import Decoder, decoder, parse
+from ._encoding import Duration, duration, encode, present
+from ._execution import required
+from ._objects import Method, identify_method
+from ._steps import Retry
+from ._workflows import StartOptions, Workflow, identify
+
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+class ChildSettings(TypedDict, total=False):
+    """The keywords of `start_child` and `child`."""
+
+    #: The child's workflow ID. The default is the parent's ID followed by the name.
+    id: str | None
+    #: The call's name in the history. The default is the workflow's name.
+    name: str | None
+    #: For a workflow that is given by name. The default is 1.
+    version: int | None
+    attributes: Mapping[str, str] | None
+    options: StartOptions | None
+    #: The default is "terminate".
+    when_parent_ends: Literal["terminate", "cancel", "abandon"]
+
+
+class Child(Generic[Out]):
+    """A run that the current workflow has started."""
+
+    def __init__(self, id: str, run_id: str, call: int, decode: Decoder) -> None:
+        self.id = id
+        self.run_id = run_id
+        self._call = call
+        self._decode = decode
+
+    async def result(self) -> Out:
+        """Waits for the child's output. Raises `RunFailed`, `RunCancelled` or `RunTerminated`."""
+        execution = required("result")
+        payload = await execution.call(frames.AWAIT, "", _encoding.options(of=self._call)).reply()
+        output: Out = await execution.decode(self._decode, payload, f"the output of child '{self.id}'")
+        return output
+
+
+@overload
+async def start_child(workflow: Workflow[In, Out], input: In, **settings: Unpack[ChildSettings]) -> Child[Out]: ...
+@overload
+async def start_child(workflow: Workflow[None, Out], **settings: Unpack[ChildSettings]) -> Child[Out]: ...
+@overload
+async def start_child(
+    workflow: str, input: object = None, *, returns: object = Any, **settings: Unpack[ChildSettings]
+) -> Child[Any]: ...
+async def start_child(
+    workflow: Workflow[Any, Any] | str,
+    input: object = None,
+    *,
+    returns: object = Any,
+    **settings: Unpack[ChildSettings],
+) -> Child[Any]:
+    """Starts a child workflow exactly once, and returns after it has started."""
+    if unknown := settings.keys() - ChildSettings.__annotations__.keys():
+        raise TypeError(f"a child has no setting {min(unknown)!r}")
+    name, version = identify(workflow, settings.get("version"))
+    decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
+    start = settings.get("options")
+    members = _encoding.options(
+        version=1 if version is None else version,
+        name=settings.get("name"),
+        id=settings.get("id"),
+        attributes=settings.get("attributes"),
+        whenParentEnds=settings.get("when_parent_ends"),
+        options=start._json() if start else None,
+    )
+    call = required("start_child").call(frames.CHILD, name, members, encode(input))
+    started = parse(await call.reply())
+    return Child(started["id"], started["runId"], call.number, decode)
+
+
+@overload
+async def child(workflow: Workflow[In, Out], input: In, **settings: Unpack[ChildSettings]) -> Out: ...
+@overload
+async def child(workflow: Workflow[None, Out], **settings: Unpack[ChildSettings]) -> Out: ...
+@overload
+async def child(
+    workflow: str, input: object = None, *, returns: object = Any, **settings: Unpack[ChildSettings]
+) -> Any: ...
+async def child(
+    workflow: Any, input: object = None, *, returns: object = Any, **settings: Unpack[ChildSettings]
+) -> Any:
+    """Starts a child workflow, and waits for its output."""
+    return await (await start_child(workflow, input, returns=returns, **settings)).result()
+
+
+@overload
+async def call(method: Method[In, Out], key: str, input: In, *, name: str | None = None) -> Out: ...
+@overload
+async def call(method: Method[None, Out], key: str, *, name: str | None = None) -> Out: ...
+@overload
+async def call(
+    method: str, key: str, input: object = None, *, name: str | None = None, returns: object = Any
+) -> Any: ...
+async def call(
+    method: Method[Any, Any] | str, key: str, input: object = None, *, name: str | None = None, returns: object = Any
+) -> Any:
+    """Calls a durable object's method exactly once. `name` is the call's name in the history."""
+    execution = required("call")
+    owner, version, label, decode = identify_method(method, returns)
+    members = _encoding.options(object=owner, version=version, key=key, step=name)
+    payload = await execution.call(frames.CALL_OBJECT, label, members, encode(input)).reply()
+    return await execution.decode(decode, payload, f"the output of {owner}.{label}")
+
+
+async def task(
+    task: str,
+    input: object = None,
+    *,
+    returns: type[Out] | Any = Any,
+    queue: str = "default",
+    retry: Retry | None = None,
+    queue_timeout: Duration | None = None,
+    run_timeout: Duration | None = None,
+    heartbeat_timeout: Duration | None = None,
+    labels: Mapping[str, str] | None = None,
+    resources: Mapping[str, int] | None = None,
+    priority: int | None = None,
+    tenant: str | None = None,
+    name: str | None = None,
+) -> Out:
+    """Has a `Worker` of a queue run a task, and returns its result. `name` is the step's name in the history."""
+    execution, decode = required("task"), decoder(returns)
+    timeouts = present(queue=duration(queue_timeout), run=duration(run_timeout), heartbeat=duration(heartbeat_timeout))
+    members = _encoding.options(
+        queue=queue,
+        retry=retry._json() if retry else None,
+        timeouts=timeouts or None,
+        labels=labels,
+        resources=resources,
+        priority=priority,
+        tenant=tenant,
+        step=name,
+    )
+    payload = await execution.call(frames.TASK, task, members, encode(input)).reply()
+    result: Out = await execution.decode(decode, payload, f"the result of task '{task}'")
+    return result
+
+
+async def graph(graph: Mapping[str, Any], input: object = None, *, returns: type[Out] | Any = Any) -> Out:
+    """Runs a graph of tasks, which is given as in the HTTP API, and returns its output."""
+    execution, decode = required("graph"), decoder(returns)
+    payload = await execution.call(frames.GRAPH, "", _encoding.options(graph=graph), encode(input)).reply()
+    output: Out = await execution.decode(decode, payload, "the output of a graph")
+    return output

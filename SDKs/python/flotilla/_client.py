@@ -1,0 +1,170 @@
+"""Starts and finds runs, completes awakeables and calls objects."""
+
+from collections.abc import AsyncIterator, Iterable, Mapping
+from datetime import datetime
+from typing import Any, TypedDict, TypeVar, Unpack, overload
+from uuid import uuid4
+
+from . import _failures
+from ._decoding import decoder, parse
+from ._encoding import present
+from ._fleet import FleetRequests
+from ._messages import Signal
+from ._objects import Method, Object, identify_method
+from ._runs import Run
+from ._session import WAIT, Document, addresses, decoded, members, path
+from ._workflows import StartOptions, Workflow, identify
+from .errors import Unavailable
+
+S = TypeVar("S")
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+class StartSettings(TypedDict, total=False):
+    """The keywords of `start`."""
+
+    #: The workflow ID. A repeated start with the same ID and input returns the existing run. The default is random.
+    id: str | None
+    #: For a workflow that is given by name. The default is the newest.
+    version: int | None
+    attributes: Mapping[str, str] | None
+    options: StartOptions | None
+    #: A signal and its value, which are delivered whether or not the run already exists.
+    signal: tuple[Signal[Any] | str, object] | None
+    #: The W3C trace context that the run's spans belong to.
+    traceparent: str | None
+
+
+class RunFilter(TypedDict, total=False):
+    """The keywords of `list_runs` and `count_runs`."""
+
+    workflow: Workflow[Any, Any] | str
+    status: str
+    id_prefix: str
+    attributes: Mapping[str, str]
+    started_from: datetime
+    started_before: datetime
+    #: Whether to include the runs behind objects, schedules and jobs.
+    internal: bool
+
+
+def _query(filter: RunFilter) -> Document:
+    given: Document = {"internal": False, **filter}
+    if "workflow" in given:
+        given["type"] = identify(given.pop("workflow"), None)[0]
+    given["attribute"] = [f"{name}={value}" for name, value in given.pop("attributes", {}).items()]
+    return members(given)
+
+
+class Client(FleetRequests):
+    """A client of other nodes, over HTTP. `Node` has the same methods.
+
+    `join` lists the HTTP addresses of nodes. `certs` is a directory of certificates.
+    """
+
+    def __init__(
+        self, join: str | Iterable[str] | None = None, *, token: str | None = None, certs: object = None
+    ) -> None:
+        super().__init__("client", {"join": addresses(join), "token": token, "certs": certs})
+
+    @overload
+    async def start(self, workflow: Workflow[In, Out], input: In, **settings: Unpack[StartSettings]) -> Run[Out]: ...
+    @overload
+    async def start(self, workflow: Workflow[None, Out], **settings: Unpack[StartSettings]) -> Run[Out]: ...
+    @overload
+    async def start(
+        self, workflow: str, input: object = None, *, returns: object = Any, **settings: Unpack[StartSettings]
+    ) -> Run[Any]: ...
+    async def start(
+        self,
+        workflow: Workflow[Any, Any] | str,
+        input: object = None,
+        *,
+        returns: object = Any,
+        **settings: Unpack[StartSettings],
+    ) -> Run[Any]:
+        """Starts a run, and returns when the start is durable. Raises `Conflict` if the ID has a different input."""
+        if unknown := settings.keys() - StartSettings.__annotations__.keys():
+            raise TypeError(f"start has no setting {min(unknown)!r}; a queue, delay or timeout goes into options=")
+        name, version = identify(workflow, settings.get("version"))
+        decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
+        id, options, signal = settings.get("id"), settings.get("options"), settings.get("signal")
+        body = {"type": name, "id": str(uuid4()) if id is None else id, "input": input} | present(
+            version=version,
+            attributes=settings.get("attributes"),
+            options=options._json() if options else None,
+            signal={"name": getattr(signal[0], "name", signal[0]), "value": signal[1]} if signal else None,
+        )
+        # With these, a repeated request could send a second signal or start a second run.
+        is_idempotent = signal is None and (options is None or options.reuse_id in (None, "never"))
+        started = await self.request(
+            "POST", "/v1/workflows", body, idempotent=is_idempotent, traceparent=settings.get("traceparent")
+        )
+        return Run(self, started["id"], decode)
+
+    @overload
+    def get_run(self, id: str, returns: Workflow[Any, Out] | type[Out]) -> Run[Out]: ...
+    @overload
+    def get_run(self, id: str, returns: object = Any) -> Run[Any]: ...
+    def get_run(self, id: str, returns: object = Any) -> Run[Any]:
+        """Returns the handle of a run, without a request. `returns` is its workflow, or the type of its output."""
+        return Run(self, id, returns._output.decode if isinstance(returns, Workflow) else decoder(returns))
+
+    def list_runs(self, *, newest_first: bool = False, **filter: Unpack[RunFilter]) -> AsyncIterator[Document]:
+        """Yields the runs that match a filter."""
+        return self._pages("/v1/workflows", "workflows", _query(filter) | {"order": "newest" if newest_first else None})
+
+    async def count_runs(self, **filter: Unpack[RunFilter]) -> int:
+        """Counts the runs that match a filter."""
+        counts = await self.request("GET", "/v1/workflow-count", query=_query(filter))
+        if counts.get("unavailable"):
+            raise Unavailable(f"the count would be incomplete: {'; '.join(counts['unavailable'])}")
+        return int(counts["count"])
+
+    async def resolve(self, token: str, value: object) -> None:
+        """Completes an awakeable with a value."""
+        await self.request("POST", path("awakeables", token), {"value": value}, idempotent=True)
+
+    async def reject(self, token: str, reason: str | Exception) -> None:
+        """Completes an awakeable, so that the workflow gets `Rejected`."""
+        rejection: object = reason
+        if not isinstance(reason, str):
+            described = parse(_failures.describe(reason))
+            rejection = {"type": described["type"], "message": described["message"]}
+        await self.request("POST", path("awakeables", token), {"reject": rejection}, idempotent=True)
+
+    async def heartbeat(self, token: str) -> None:
+        """Reports that the work behind an awakeable is still in progress."""
+        await self.request("POST", path("awakeables", token, "heartbeat"), idempotent=True)
+
+    @overload
+    async def call(self, method: Method[In, Out], key: str, input: In, *, id: str | None = None) -> Out: ...
+    @overload
+    async def call(self, method: Method[None, Out], key: str, *, id: str | None = None) -> Out: ...
+    @overload
+    async def call(
+        self, method: str, key: str, input: object = None, *, id: str | None = None, returns: object = Any
+    ) -> Any: ...
+    async def call(
+        self,
+        method: Method[Any, Any] | str,
+        key: str,
+        input: object = None,
+        *,
+        id: str | None = None,
+        returns: object = Any,
+    ) -> Any:
+        """Calls a durable object's method. A repeat with the same `id` returns the first call's output."""
+        owner, _, name, decode = identify_method(method, returns)
+        target, body = path("objects", owner, key, name), {"input": input, "id": id or uuid4().hex}
+        while True:
+            answer = await self.request("POST", target, body, query={"wait": WAIT}, idempotent=True)
+            if "output" in answer:
+                return decoded(decode, answer["output"], f"the output of {owner}.{name}")
+
+    async def state(self, object: Object[S], key: str) -> S:
+        """Returns the state of a durable object's key."""
+        answer = await self.request("GET", path("objects", object.name, key))
+        state: S = decoded(object._decode, answer["state"], f"the state of {object.name}")
+        return state

@@ -1,0 +1,269 @@
+"""One execution of a workflow function: its turns, calls and scopes."""
+
+import asyncio
+import functools
+from collections.abc import Callable, Coroutine
+from contextvars import Context
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from . import _failures
+from . import _frames as frames
+from ._calls import Call, Timer
+from ._decoding import Decoder, DecodingError, convert, parse
+from ._encoding import duration, encode, options
+from ._loop import Branch, Scope, WorkflowLoop, log
+from .errors import FlotillaError, RunCancelled, TimedOut, WorkflowCodeError, WrongState
+
+if TYPE_CHECKING:
+    from ._attempts import Invocation
+    from ._host import Host
+    from ._workflows import RunInfo
+
+# `asyncio.sleep` is recognized by the callback that it passes to `call_later`.
+_WAKE_SLEEPER = vars(asyncio.futures)["_set_result_unless_cancelled"]
+
+
+class Execution(WorkflowLoop):
+    """One pass of a workflow function from its start."""
+
+    info: "RunInfo"
+
+    def __init__(self, host: "Host", number: int) -> None:
+        super().__init__()
+        self.host = host
+        self.number = number
+        #: The events of the next turn: kind, flags, call, scope, name and payload.
+        self.events: list[tuple[int, int, int, int, bytes, bytes]] = []
+        self.calls: dict[int, Call | Timer] = {}
+        #: What the open steps and the registered undo steps run.
+        self.invocations: dict[int, Invocation] = {}
+        self.queries: dict[str, Callable[[bytes], bytes]] = {}
+        #: The predicates of open conditions. Each returns the value to record, or None.
+        self.conditions: dict[int, Callable[[], bytes | None]] = {}
+        #: The test kit's list of calls and their arguments.
+        self.trace: list[str] | None = None
+        self.last_number = 0
+        self.last_expired = 0
+        self.is_cancelled = False
+        self._scopes: dict[int, Branch] = {}
+        self._start: Callable[[], Coroutine[Any, Any, Any]] | None = None
+        self._main: Branch | None = None
+        self._leftovers: set[Branch] | None = None
+        self._is_silent = False
+        self._idle = frames.pack(frames.IDLE, execution=number)
+
+    # Turns
+
+    def begin(self, info: "RunInfo", start: Callable[[], Coroutine[Any, Any, Any]]) -> None:
+        """Prepares the first turn."""
+        self.info, self._start = info, start
+
+    def turn(self, flags: int, payload: bytes) -> None:
+        """Handles the events, and runs the function until all its tasks wait."""
+        self.nanoseconds = int.from_bytes(payload, "little", signed=True)
+        self.is_replaying = bool(flags & frames.REPLAYING)
+        self.is_in_turn = True
+        self.run(self._turn)
+        self.is_in_turn = False
+        self.host.output.append(self._idle)
+
+    def _turn(self) -> None:
+        if self._start is not None:
+            self._main = self.create_task(self._start(), context=self.host.context.copy())
+            self._start = None
+        events, self.events = self.events, []
+        for kind, flags, number, owner, name, payload in events:
+            if kind <= frames.RETHROW:
+                if (call := self.calls.pop(number, None)) is not None:
+                    call.resolve(kind, flags, name, payload)
+            elif kind == frames.ENTER:
+                if isinstance(call := self.calls.get(owner), Call) and call.enter is not None:
+                    call.enter(number)
+            elif kind == frames.ABANDON:
+                if branch := self._scopes.get(number):
+                    branch.cancel()
+            elif kind == frames.CHECK:
+                self._check(number, payload)
+        if not self.drain():
+            self.pause("the workflow function is in a busy loop; wait with flotilla.condition or a sleep instead")
+        if self.conditions:
+            for number, look in list(self.conditions.items()):
+                if (value := look()) is not None:
+                    self.post(frames.FOUND, number, payload=value)
+                    del self.conditions[number]
+
+    def _check(self, number: int, payload: bytes) -> None:
+        problem = ""
+        if isinstance(call := self.calls.get(number), Call) and call.decode is not None:
+            try:
+                convert(call.decode, parse(payload))
+            except (ValueError, RecursionError) as error:
+                problem = str(error) or "it does not decode"
+        self.post(frames.CHECKED, number, payload=problem.encode(errors="replace"))
+
+    def end(self) -> None:
+        """Unwinds the function, because the run has finished, was evicted or has moved."""
+        self.is_over = self.is_replaying = self._is_silent = True
+        self.is_in_turn = False
+        if self.branches or self._generators:
+            self.run(self.unwind)
+        # These form cycles, and the collector should not be needed to free a run's values.
+        for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
+            table.clear()
+        self._main = self._start = None
+
+    # Calls
+
+    def post(
+        self,
+        kind: int,
+        number: int = 0,
+        scope: int = 0,
+        flags: int = 0,
+        name: str = "",
+        options: bytes = b"",
+        payload: bytes = b"",
+    ) -> None:
+        """Sends a frame of this turn."""
+        if self.is_in_turn and not self._is_silent:
+            self.host.output.append(frames.pack(kind, number, scope, self.number, flags, name, options, payload))
+            if self.trace is not None and kind != frames.CHECKED and kind != frames.THROW:
+                self.trace.append(f"{frames.name_of(kind)} {name} {(options + payload).decode()}".strip())
+
+    def branch(self) -> Branch:
+        """Returns the task that is making a call."""
+        branch = asyncio.current_task(self)
+        if not isinstance(branch, Branch):
+            raise WorkflowCodeError("a query handler, a predicate or a callback cannot make workflow calls")
+        return branch
+
+    def call(self, kind: int, name: str = "", options: bytes = b"", payload: bytes = b"") -> Call:
+        """Makes a call for the current task, which must await its `reply()` at once."""
+        branch = self.branch()
+        branch.raise_owed()
+        number = self.last_number + 1
+        self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
+        self.last_number = number
+        call = self.calls[number] = Call(self, number, branch)
+        return call
+
+    def call_later(self, delay: float, callback: Any, *args: Any, context: Context | None = None) -> Timer:  # type: ignore[override]
+        branch = asyncio.current_task(self)
+        if not isinstance(branch, Branch):
+            branch = None
+        is_sleep = callback is _WAKE_SLEEPER
+        if is_sleep and branch is not None:
+            branch.raise_owed()
+        length = options(duration=duration(delay))
+        timer = Timer(self.time() + min(delay, 1e12), callback, args, self, context)
+        timer.execution, timer.branch, timer.sleeper = self, branch, args[0] if is_sleep else None
+        timer.number = self.last_number = self.last_number + 1
+        scope, flags = (branch.scope.nearest().number, branch.has_heard) if branch else (0, False)
+        kind, name = (frames.SLEEP, "sleep") if is_sleep else (frames.TIMER, "timeout")
+        self.post(kind, timer.number, scope, flags, name, length)
+        self.calls[timer.number] = timer
+        return timer
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Context | None = None) -> Timer:  # type: ignore[override]
+        return self.call_later(when - self.time(), callback, *args, context=context)
+
+    def _timer_handle_cancelled(self, handle: Timer) -> None:
+        if self.calls.pop(handle.number, None) is not None:
+            self.post(frames.CANCEL, handle.number)
+
+    def pause(self, reason: str) -> None:
+        """Pauses the run until its code is fixed."""
+        self.post(frames.MISMATCH, payload=reason.encode(errors="replace"))
+        self._is_silent = True
+
+    async def mismatch(self, what: str, error: Exception) -> NoReturn:
+        """Pauses the run because a recorded value does not decode, and waits for the execution to end."""
+        self.pause(f"{what} does not decode: {error}")
+        await self.create_future()
+        raise asyncio.CancelledError
+
+    async def decode(self, decode: Decoder, payload: bytes, what: str) -> Any:
+        """Returns a recorded value."""
+        try:
+            return convert(decode, parse(payload))
+        except (DecodingError, RecursionError) as error:
+            await self.mismatch(what, error)
+
+    # Scopes
+
+    def start_scope(
+        self, number: int, call: Call, coroutine: Coroutine[Any, Any, Any], context: Context, has_heard: bool
+    ) -> Branch:
+        """Runs the code of a scope in a task of its own, and reports its end."""
+        branch = self._scopes[number] = self.create_task(coroutine, context=context)
+        branch.scope, branch.has_heard, branch.is_scope = Scope(number, call.branch.scope), has_heard, True
+        branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
+        return branch
+
+    def _scope_ended(self, scope: Scope, branch: Branch) -> None:
+        self._scopes.pop(scope.number, None)
+        self.leave(scope, outcome_of(branch))
+
+    def leave(self, scope: Scope, problem: BaseException | None) -> None:
+        """Ends a scope, which has returned or raised."""
+        scope.is_open = False
+        if problem is None:
+            self.post(frames.EXIT, scope.number)
+            return
+        problem = _failures.decisive(problem)
+        cause, is_unchanged = _failures.origin(problem)
+        if type(problem) is TimeoutError and not cause and self.last_expired:
+            cause, problem = self.last_expired, TimedOut(str(problem) or "'timeout' timed out")
+        flags = frames.UNCHANGED if is_unchanged else 0
+        self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem))
+
+    def branch_ended(self, branch: Branch) -> None:
+        super().branch_ended(branch)
+        if self.is_over:
+            outcome_of(branch)
+        elif branch is self._main or self._leftovers is not None:
+            self._finish(branch)
+
+    def _finish(self, ended: Branch) -> None:
+        """After the function has returned, cancels its other tasks and lets them compensate."""
+        if self._leftovers:
+            self._leftovers.discard(ended)
+        if not self._leftovers:
+            leftovers = [branch for branch in self.branches.values() if not branch.is_scope]
+            self._leftovers = set(leftovers)
+            for branch in leftovers:
+                branch.cancel()
+        if not self.branches and self._main is not None:
+            self._report(self._main)
+            self._is_silent = True
+
+    def _report(self, main: Branch) -> None:
+        problem = outcome_of(main)
+        if problem is None:
+            try:
+                return self.post(frames.EXIT, payload=encode(main.result()))
+            except FlotillaError as error:
+                problem = error
+        if not self.is_replaying and not isinstance(_failures.decisive(problem), RunCancelled | asyncio.CancelledError):
+            log.error("workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem)
+            self.host.remember_failure(self.info.id, problem)
+        self.leave(self.root, problem)
+
+
+def outcome_of(branch: Branch) -> BaseException | None:
+    """Returns what a finished task has raised. A `KeyboardInterrupt` never gets here, because it closes the node."""
+    return asyncio.CancelledError() if branch.cancelled() else branch.exception()
+
+
+def running() -> Execution | None:
+    """Returns the execution whose code is running, if any."""
+    loop = asyncio._get_running_loop()
+    return loop if type(loop) is Execution else None
+
+
+def required(what: str) -> Execution:
+    """Returns the execution whose code is running, or raises `WrongState`."""
+    execution = running()
+    if execution is None:
+        raise WrongState(f"{what} works only in a workflow function, not inside a step or outside a run")
+    return execution

@@ -1,0 +1,76 @@
+"""Detects blocking I/O in workflow code, with an audit hook."""
+
+import contextlib
+import functools
+import sys
+import types
+from collections.abc import Iterator
+from contextvars import ContextVar
+
+from ._execution import running
+from ._loop import WorkflowLoop
+from .errors import WorkflowCodeError
+
+_EVENTS = {
+    **dict.fromkeys(["socket.connect", "socket.bind", "socket.sendto", "socket.sendmsg"], "use the network"),
+    **dict.fromkeys(["socket.getaddrinfo", "socket.gethostbyname", "http.client.send"], "use the network"),
+    **dict.fromkeys(["subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.fork"], "start a process"),
+    **dict.fromkeys(
+        ["open", "os.remove", "os.rename", "os.mkdir", "os.rmdir", "os.listdir", "os.scandir"], "use files"
+    ),
+    **dict.fromkeys(["_thread.start_new_thread", "_thread.start_joinable_thread"], "start a thread"),
+    "sqlite3.connect": "open a database",
+    "builtins.input": "read input",
+    "time.sleep": "call time.sleep",
+}
+# The I/O of these packages does not affect what a workflow does.
+_HARMLESS = frozenset(
+    ["importlib", "_frozen_importlib", "_frozen_importlib_external", "zipimport", "zoneinfo", "sysconfig", "gettext"]
+) | {
+    "logging",
+    "structlog",
+    "loguru",
+    "warnings",
+    "traceback",
+    "linecache",
+    "inspect",
+    "bdb",
+    "pdb",
+    "coverage",
+    "_pytest",
+}
+
+_is_allowed = ContextVar("flotilla.allow_io", default=False)
+
+
+@contextlib.contextmanager
+def allow_io() -> Iterator[None]:
+    """Permits I/O in workflow code. Use it only where the outcome cannot affect the workflow, as for metrics."""
+    token = _is_allowed.set(True)
+    try:
+        yield
+    finally:
+        _is_allowed.reset(token)
+
+
+def _audit(event: str, arguments: tuple[object, ...]) -> None:
+    if event not in _EVENTS or running() is None or _is_allowed.get():
+        return
+    frame: types.FrameType | None = sys._getframe(1)
+    while frame is not None and frame.f_code is not WorkflowLoop.run.__code__:
+        package = str(frame.f_globals.get("__name__")).partition(".")[0]
+        # The collector may run the finalizers of unrelated objects at any time.
+        if package in _HARMLESS or package.startswith(("pydevd", "_pydev")) or frame.f_code.co_name == "__del__":
+            return
+        if package == "weakref":
+            return
+        frame = frame.f_back
+    raise WorkflowCodeError(
+        f"workflow code cannot {_EVENTS[event]} ({event}), because every replay would repeat it; move it into a step"
+    )
+
+
+@functools.cache
+def install() -> None:
+    """Adds the hook, once. Python cannot remove it again."""
+    sys.addaudithook(_audit)

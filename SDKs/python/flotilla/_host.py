@@ -1,0 +1,129 @@
+"""Routes the library's frames to executions, steps, objects and services."""
+
+import asyncio
+import contextvars
+import functools
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from . import _attempts, _failures, _guard
+from . import _frames as frames
+from ._connection import Connection
+from ._decoding import parse
+from ._execution import Execution
+from ._loop import log
+from ._objects import Object
+from ._services import Service
+from ._threads import Threads
+from ._work import Work
+from ._workflows import RunInfo, Workflow
+from .errors import FlotillaError, Unavailable
+
+#: What a node can run.
+Definition = Workflow[Any, Any] | Object[Any] | Service
+
+_TRACEBACKS_MAX = 100
+_GONE = _failures.describe(Unavailable("the run has stopped on this node"))
+
+
+class Host(Connection):
+    """A connection that also runs the application's code."""
+
+    def __init__(self, definitions: Iterable[Definition], threads: int) -> None:
+        super().__init__()
+        self.context = contextvars.copy_context()
+        self.context.run(_attempts.current.set, None)
+        self.threads = Threads(threads)
+        self.works: dict[int, Work] = {}
+        self.has_new_tasks = False
+        #: The tracebacks of the runs that failed here most recently, by workflow ID.
+        self.tracebacks: dict[str, str] = {}
+        #: The test kit's hook for new executions.
+        self.observe: Callable[[Execution], None] | None = None
+        self._executions: dict[int, Execution] = {}
+        self._workflows = {(each.name, each.version): each for each in definitions if isinstance(each, Workflow)}
+        self._objects = {(each.name, each.version): each for each in definitions if isinstance(each, Object)}
+        self._services = {(each.name, each.version): each for each in definitions if isinstance(each, Service)}
+        if self._workflows:
+            _guard.install()
+
+    def receive(
+        self, kind: int, flags: int, call: int, scope: int, execution: int, name: bytes, options: bytes, payload: bytes
+    ) -> None:
+        target = self._executions.get(execution)
+        if frames.VALUE <= kind <= frames.CHECK:
+            if target is not None:
+                target.events.append((kind, flags, call, scope, name, payload))
+        elif kind == frames.TURN:
+            if target is not None:
+                target.turn(flags, payload)
+        elif kind == frames.ATTEMPT:
+            if target is not None and scope in target.invocations:
+                _attempts.Attempt(target, call, scope, flags, name, options, payload).begin()
+            else:
+                self.send(frames.pack(frames.FAILED, call, payload=_GONE))
+        elif kind == frames.BEGIN:
+            self._begin(execution, name.decode(), parse(options), payload)
+        elif kind == frames.OVER:
+            if target is not None:
+                self._executions.pop(execution).end()
+        elif kind == frames.CANCELLING:
+            if target is not None:
+                target.is_cancelled = True
+        elif kind == frames.ABORT:
+            if work := self.works.get(call):
+                work.abort(may_abandon=self.is_stopping or bool(flags & frames.TIMED_OUT))
+        elif kind == frames.QUERY:
+            if target is not None:
+                target.run(lambda: self._handle_now(call, lambda: target.queries[name.decode()](payload)))
+            else:
+                self.send(frames.pack(frames.FAILED, call, payload=_GONE))
+        elif kind == frames.INVOKE:
+            facts = parse(options)
+            invoke = self._objects[facts["object"], facts["version"]]._invoke
+            self.context.copy().run(self._handle_now, call, functools.partial(invoke, name.decode(), payload))
+        elif kind == frames.INSTANCE:
+            facts = parse(options)
+            self._services[name.decode(), facts["version"]]._start(self, call, facts)
+
+    def _begin(self, number: int, name: str, facts: dict[str, Any], payload: bytes) -> None:
+        execution = self._executions[number] = Execution(self, number)  # type: ignore[abstract]
+        info = RunInfo(facts["workflowId"], facts["runId"], name, facts["version"], facts["execution"])
+        execution.begin(info, functools.partial(self._workflows[name, info.version]._run, payload))
+        if self.observe is not None:
+            self.observe(execution)
+
+    def _handle_now(self, call: int, handler: Callable[[], bytes]) -> None:
+        """Answers with a query handler or an object's method, which are short."""
+        try:
+            frame = frames.pack(frames.DONE, call, payload=handler())
+        except (Exception, SystemExit, asyncio.CancelledError) as problem:
+            if not isinstance(problem, FlotillaError):
+                log.info("a query handler or an object's method has raised an exception", exc_info=problem)
+            frame = frames.pack(frames.FAILED, call, payload=_failures.describe(problem))
+        self.send(frame)
+
+    def remember_failure(self, workflow_id: str, problem: BaseException) -> None:
+        """Keeps a run's traceback for callers of `result` in this process."""
+        self.tracebacks[workflow_id] = _failures.trace(problem)
+        if len(self.tracebacks) > _TRACEBACKS_MAX:
+            del self.tracebacks[next(iter(self.tracebacks))]
+
+    def expects_output(self) -> bool:
+        # A flush right behind the new tasks saves a quick step one iteration of the loop.
+        expects, self.has_new_tasks = self.has_new_tasks, False
+        return expects
+
+    def did_close(self) -> None:
+        for work in list(self.works.values()):
+            work.abort(may_abandon=True)
+        self.threads.close()
+        if asyncio._get_running_loop() is self.loop and asyncio.current_task() is not None:
+            # From Python 3.14 on, a task cannot run inside another one.
+            self.loop.call_soon(self._end_executions)
+        else:
+            self._end_executions()
+
+    def _end_executions(self) -> None:
+        while self._executions:
+            self._executions.popitem()[1].end()

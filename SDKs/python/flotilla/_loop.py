@@ -1,0 +1,286 @@
+"""The deterministic event loop that runs one execution of a workflow function."""
+
+import asyncio
+import contextlib
+import logging
+import sys
+import types
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Generator
+from contextvars import Context
+from typing import Any, NoReturn
+
+from .errors import WorkflowCodeError
+
+log = logging.getLogger("flotilla")
+
+# A turn with more rounds of callbacks is taken for a busy loop, which would block the whole application.
+_ROUNDS_MAX = 500_000
+_UNWINDINGS_MAX = 100
+# Tasks that survived unwinding. If they were collected, their `finally` blocks could run inside another workflow.
+_immortal: list[object] = []
+
+
+class Scope:
+    """A part of the workflow function that the engine knows by number."""
+
+    __slots__ = ("is_open", "number", "outer")
+
+    def __init__(self, number: int, outer: "Scope | None") -> None:
+        self.number = number
+        self.outer = outer
+        self.is_open = True
+
+    def nearest(self) -> "Scope":
+        """Returns this scope, or the nearest open one around it."""
+        scope = self
+        while not scope.is_open and scope.outer is not None:
+            scope = scope.outer
+        return scope
+
+
+class OrderedFuture(asyncio.Future[Any]):
+    """A future that hashes by creation order, so that sets of futures have the same order in every replay."""
+
+    number = 0
+
+    def __hash__(self) -> int:
+        return self.number
+
+
+class Branch(asyncio.Task[Any]):
+    """A task of a workflow function. It hashes by creation order, because asyncio keeps tasks in sets."""
+
+    number = 0
+    scope: Scope
+    #: The task has been told that the run is cancelled, so its calls are cleanup.
+    has_heard = False
+    #: The value of `cancelling()` at a cancellation that a call has delayed, or 0.
+    owed = 0
+    is_in_call = False
+    was_cancelled = False
+    #: The engine started this task for a scope, and decides when to cancel it.
+    is_scope = False
+
+    def __init__(self, coroutine: Any, loop: "WorkflowLoop", name: str | None, context: Context | None) -> None:
+        self._watchers: list[tuple[object, Branch]] = []
+        super().__init__(coroutine, loop=loop, name=name, context=context)
+
+    def __hash__(self) -> int:
+        # The number is set after asyncio's weak set of all tasks has cached a hash. In that set, the first tasks of
+        # all executions would collide.
+        return self.number or id(self) >> 4
+
+    def cancel(self, msg: Any = None) -> bool:
+        self.was_cancelled = self.was_cancelled or not self.done()
+        return super().cancel(msg)
+
+    def uncancel(self) -> int:
+        remaining = super().uncancel()
+        if remaining < self.owed:
+            self.owed = 0
+        return remaining
+
+    def deliver_owed(self) -> None:
+        """Repeats a cancellation that was delayed because a call returned its outcome anyway."""
+        if self.owed and not self.done():
+            self.owed = 0
+            super().uncancel()
+            super().cancel()
+
+    def raise_owed(self) -> None:
+        """Raises such a cancellation, before the task makes another call."""
+        if self.owed:
+            self.owed = 0
+            raise asyncio.CancelledError
+
+    # `gather`, `wait` and `TaskGroup` all wait through callbacks. So these show which task waits for this one.
+
+    def add_done_callback(self, fn: Callable[[Any], object], /, *, context: Context | None = None) -> None:
+        if isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
+            self._watchers.append((fn, watcher))
+            if self.done():
+                self.pass_on_hearing()
+        if context is None:
+            super().add_done_callback(fn)
+        else:
+            super().add_done_callback(fn, context=context)
+
+    def remove_done_callback(self, fn: Callable[[Any], object], /) -> int:
+        self._watchers = [entry for entry in self._watchers if entry[0] != fn]
+        return super().remove_done_callback(fn)
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        if self.done() and isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
+            self._watchers.append((None, watcher))
+            self.pass_on_hearing()
+        return super().__await__()
+
+    def pass_on_hearing(self) -> None:
+        """Lets the tasks that waited for this finished one know what it has heard."""
+        watchers, self._watchers = self._watchers, []
+        if self.has_heard and not self.was_cancelled:
+            for _, watcher in watchers:
+                # The body of a TaskGroup may be busy with a call. It then hears only of a failure.
+                if not watcher.is_in_call or self._exception is not None:
+                    watcher.has_heard = True
+
+
+def _refuse(what: str) -> Callable[..., NoReturn]:
+    def refuse(*arguments: object, **keywords: object) -> NoReturn:
+        raise WorkflowCodeError(f"workflow code cannot use {what}, because that is not replayed; move it into a step")
+
+    return refuse
+
+
+def _is_for_as_completed() -> bool:
+    frame: types.FrameType | None = sys._getframe(2)
+    while frame and frame.f_globals.get("__name__") == "asyncio.tasks":
+        if frame.f_code.co_qualname.startswith(("as_completed", "_AsCompletedIterator.__init__")):
+            return True
+        frame = frame.f_back
+    return False
+
+
+class WorkflowLoop(asyncio.AbstractEventLoop):
+    """Runs callbacks first in, first out, and only during turns. It has no I/O and no clock of its own."""
+
+    def __init__(self) -> None:
+        self.root = Scope(0, None)
+        self.branches: dict[int, Branch] = {}
+        self.is_in_turn = False
+        self.is_over = False
+        self.is_replaying = False
+        self.nanoseconds = 0
+        self._ready: deque[asyncio.Handle] = deque()
+        self._created = 0
+        self._generators: list[AsyncGenerator[Any, Any]] = []
+        self._generators_max = 64
+
+    def time(self) -> float:
+        return self.nanoseconds / 1e9
+
+    def get_debug(self) -> bool:
+        return False
+
+    def is_running(self) -> bool:
+        return True
+
+    def is_closed(self) -> bool:
+        return False
+
+    def get_task_factory(self) -> None:
+        return None
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        problem = context.get("exception")
+        if not isinstance(problem, asyncio.CancelledError) and getattr(problem, "code", None) != "cancelled":
+            log.error("in a workflow: %s", context["message"], exc_info=problem)
+
+    def call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
+        if not self.is_in_turn and not self.is_over:
+            raise WorkflowCodeError(
+                "a workflow can only be woken by its own code; do not share events, locks, queues or futures with "
+                "steps or other runs, and send a signal instead"
+            )
+        handle = asyncio.Handle(callback, args, self, context)
+        self._ready.append(handle)
+        return handle
+
+    def create_future(self) -> asyncio.Future[Any]:
+        future = OrderedFuture(loop=self)
+        future.number = self._created = self._created + 1
+        return future
+
+    def create_task(self, coro: Any, *, name: str | None = None, context: Context | None = None, **_: Any) -> Branch:
+        if _is_for_as_completed():
+            coro.close()
+            raise WorkflowCodeError(
+                "asyncio.as_completed starts coroutines in a random order; pass it tasks from asyncio.create_task"
+            )
+        parent = asyncio.current_task(self)
+        branch = Branch(coro, self, name, context)
+        branch.number = self._created = self._created + 1
+        branch.scope = self.root
+        if isinstance(parent, Branch):
+            branch.scope, branch.has_heard = parent.scope, parent.has_heard
+        self.branches[branch.number] = branch
+        asyncio.Task.add_done_callback(branch, self.branch_ended)
+        return branch
+
+    def branch_ended(self, branch: Branch) -> None:
+        """Runs before any other callback of a finished task."""
+        del self.branches[branch.number]
+        branch.pass_on_hearing()
+
+    def run(self, function: Callable[[], None]) -> None:
+        """Calls a function with this loop as the running one."""
+        outer, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+        asyncio._set_running_loop(self)
+        sys.set_asyncgen_hooks(self._keep_generator, None)
+        try:
+            function()
+        finally:
+            sys.set_asyncgen_hooks(*hooks)
+            asyncio._set_running_loop(outer)
+
+    def _keep_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
+        # The collector would finalize it at a different point in each replay.
+        if len(self._generators) >= self._generators_max:
+            self._generators = [each for each in self._generators if getattr(each, "ag_frame", None)]
+            self._generators_max = 64 + 2 * len(self._generators)
+        self._generators.append(generator)
+
+    def drain(self) -> bool:
+        """Runs callbacks until every task waits. Returns false if that does not happen."""
+        ready = self._ready
+        for _ in range(_ROUNDS_MAX):
+            if not ready:
+                return True
+            for _ in range(len(ready)):
+                handle = ready.popleft()
+                if not handle._cancelled:
+                    try:  # noqa: SIM105
+                        handle._run()
+                    except SystemExit:
+                        # Its task has failed with it, which must not end the node.
+                        pass
+        return False
+
+    def unwind(self) -> None:
+        """Ends all tasks and generators now. Their calls have no effect any more."""
+        for _ in range(_UNWINDINGS_MAX):
+            if not self.branches:
+                if not self._generators:
+                    break
+                self.create_task(_close_generators(self._generators))
+                self._generators = []
+            else:
+                for branch in list(self.branches.values()):
+                    branch.cancel()
+            if not self.drain():
+                break
+        if self.branches:
+            log.warning("a workflow's task keeps catching CancelledError, so its memory cannot be freed")
+            _immortal.append(self)
+        self._ready.clear()
+
+
+_REFUSED = {
+    "threads": "run_in_executor call_soon_threadsafe",
+    "subprocesses": "subprocess_exec subprocess_shell",
+    "signal handlers": "add_signal_handler remove_signal_handler",
+    "file descriptors": "add_reader add_writer connect_read_pipe connect_write_pipe",
+    "the network": "getaddrinfo getnameinfo create_connection create_server create_datagram_endpoint start_tls "
+    "create_unix_connection create_unix_server sock_connect sock_accept sock_recv sock_recv_into sock_sendall",
+    "the event loop's controls": "run_forever run_until_complete stop close set_task_factory",
+}
+for _what, _methods in _REFUSED.items():
+    for _method in _methods.split():
+        setattr(WorkflowLoop, _method, _refuse(_what))
+
+
+async def _close_generators(generators: list[AsyncGenerator[Any, Any]]) -> None:
+    for generator in generators:
+        with contextlib.suppress(Exception, asyncio.CancelledError):
+            await generator.aclose()

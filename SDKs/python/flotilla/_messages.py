@@ -1,0 +1,201 @@
+"""Signals, updates, queries, awakeables and conditions."""
+
+import contextvars
+import inspect
+from collections.abc import Callable
+from typing import Any, Generic, Self, TypeVar, overload
+
+from . import _frames as frames
+from ._calls import Call
+from ._decoding import convert, decoder, name_of, parse, unchanged
+from ._encoding import Duration, duration, encode, options
+from ._execution import Execution, required
+from ._workflows import input_parameter
+from .errors import TimedOut, UndecodableInput
+
+T = TypeVar("T")
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+class _Message:
+    """The name and the type of something that a run receives."""
+
+    def __init__(self, name: str, type: object) -> None:
+        self.name = name
+        self._decode = decoder(type)
+        self._type = None if self._decode is unchanged else name_of(type)
+
+    def _wait(
+        self, execution: Execution, kind: int, name: str, timeout: Duration | None, of: int | None = None
+    ) -> Call:
+        call = execution.call(kind, name, options(of=of, timeout=duration(timeout), type=self._type))
+        call.decode = self._decode
+        return call
+
+    async def _value(self, call: Call, what: str) -> Any:
+        payload = await call.reply()
+        if not payload:
+            raise TimedOut(f"{what} '{self.name}' did not arrive in time")
+        return await call.execution.decode(self._decode, payload, f"{what} '{self.name}'")
+
+
+class Signal(_Message, Generic[T]):
+    """A durable one-way message to a run. In a workflow, `async for` receives one after another."""
+
+    def __init__(self, name: str, type: type[T] | Any = Any) -> None:
+        super().__init__(name, type)
+
+    async def receive(self, *, timeout: Duration | None = None) -> T:
+        """Waits for the next signal. Raises `TimedOut`. Values of other types are rejected."""
+        value: T = await self._value(self._wait(required("receive"), frames.RECEIVE, self.name, timeout), "signal")
+        return value
+
+    async def send(self, workflow_id: str, value: T) -> None:
+        """In a workflow: sends this signal to another run, exactly once."""
+        await required("send").call(frames.SIGNAL, self.name, options(id=workflow_id), encode(value)).reply()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        return await self.receive()
+
+
+class UpdateRequest(Generic[In, Out]):
+    """An update that the workflow has received. Its sender waits for `reply` or `reject`."""
+
+    def __init__(self, id: str, input: In, call: int) -> None:
+        self.id = id
+        self.input = input
+        self._options = options(of=call)
+
+    async def reply(self, output: Out) -> None:
+        """Answers the sender. Only the first answer counts."""
+        await required("reply").call(frames.REPLY, "", self._options, encode(output)).reply()
+
+    async def reject(self, reason: str) -> None:
+        """Makes the sender's call raise `Rejected`."""
+        await required("reject").call(frames.REJECT, "", self._options, reason.encode(errors="replace")).reply()
+
+
+class Update(_Message, Generic[In, Out]):
+    """A durable message that the workflow answers. In a workflow, `async for` receives one after another."""
+
+    def __init__(self, name: str, input: type[In] | Any = Any, output: type[Out] | Any = Any) -> None:
+        super().__init__(name, input)
+        self._decode_output = decoder(output)
+
+    async def receive(self) -> UpdateRequest[In, Out]:
+        """Waits for the next update. Inputs of other types are rejected."""
+        call = self._wait(required("receive"), frames.RECEIVE_UPDATE, self.name, None)
+        value = await self._value(call, "update")
+        return UpdateRequest(call.name.decode(), value, call.number)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> UpdateRequest[In, Out]:
+        return await self.receive()
+
+
+class Query(Generic[In, Out]):
+    """A read-only request that a workflow's code answers, even after the run has finished."""
+
+    def __init__(self, name: str, input: type[In] | Any = Any, output: type[Out] | Any = Any) -> None:
+        self.name = name
+        self._decode = decoder(input)
+        self._decode_output = decoder(output)
+
+    def answer(self, handler: Callable[[In], Out] | Callable[[], Out]) -> None:
+        """In a workflow: answers this query from now on. The handler must be short and must change nothing."""
+        execution = required("answer")
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError(f"the handler of query '{self.name}' cannot be async, because it must not wait")
+        function: Callable[..., Out] = handler
+        takes_input, context = input_parameter(handler) is not None, contextvars.copy_context()
+
+        def respond(payload: bytes) -> bytes:
+            try:
+                arguments = [convert(self._decode, parse(payload))] if takes_input else []
+            except ValueError as error:
+                raise UndecodableInput(f"the input of query '{self.name}' does not decode: {error}") from None
+            return encode(context.copy().run(function, *arguments))
+
+        execution.post(frames.ANSWERS, name=self.name)
+        execution.queries[self.name] = respond
+
+
+class Awakeable(_Message, Generic[T]):
+    """A value that something outside the run supplies, with `Client.resolve` or over HTTP."""
+
+    #: All that is needed to complete the awakeable. Treat it as a secret.
+    token: str
+    _call: int
+
+    async def result(self, *, timeout: Duration | None = None) -> T:
+        """Waits for the value. Raises `Rejected` or `TimedOut`. After this `timeout`, you can wait again."""
+        value: T = await self._value(self._wait(required("result"), frames.AWAIT, "", timeout, self._call), "awakeable")
+        return value
+
+
+async def awakeable(
+    name: str,
+    type: type[T] | Any = Any,
+    *,
+    timeout: Duration | None = None,
+    heartbeat_timeout: Duration | None = None,
+) -> Awakeable[T]:
+    """Creates an awakeable. It expires after `timeout`, or after `heartbeat_timeout` without a heartbeat."""
+    created: Awakeable[T] = Awakeable(name, type)
+    limits = options(timeout=duration(timeout), heartbeatTimeout=duration(heartbeat_timeout))
+    call = required("awakeable").call(frames.AWAKEABLE, name, limits)
+    created.token, created._call = parse(await call.reply()), call.number
+    return created
+
+
+@overload
+async def condition(
+    predicate: Callable[[], T | None], *, returns: type[T], name: str = "condition", timeout: Duration | None = None
+) -> T: ...
+@overload
+async def condition(
+    predicate: Callable[[], object], *, name: str = "condition", timeout: Duration | None = None
+) -> None: ...
+async def condition(
+    predicate: Callable[[], object], *, returns: object = None, name: str = "condition", timeout: Duration | None = None
+) -> Any:
+    """Waits until a predicate over the workflow's variables is true. Raises `TimedOut`.
+
+    With `returns`, it waits for a value other than None instead, and records and returns that value.
+    """
+    execution, decode = required("condition"), decoder(returns)
+    if inspect.iscoroutinefunction(predicate):
+        raise TypeError("the predicate of a condition cannot be async")
+    context = contextvars.copy_context()
+    call = execution.call(frames.CONDITION, name, options(timeout=duration(timeout)))
+    failures: list[BaseException] = []
+
+    def look() -> bytes | None:
+        try:
+            value = None if failures else context.run(predicate)
+            if returns is None:
+                return b"true" if value else None
+            return None if value is None else encode(value)
+        except (Exception, SystemExit) as problem:
+            failures.append(problem)
+            call.withdraw()
+            return None
+
+    execution.conditions[call.number] = look
+    try:
+        payload = await call.reply()
+    except BaseException:
+        if failures and not execution.is_over:
+            raise failures[0] from None
+        raise
+    finally:
+        execution.conditions.pop(call.number, None)
+    if not payload:
+        raise TimedOut(f"condition '{name}' did not hold in time")
+    return await execution.decode(decode, payload, f"condition '{name}'")

@@ -1,0 +1,98 @@
+"""The roles that run workflow code."""
+
+import os
+from collections.abc import Iterable
+
+from ._client import Client
+from ._decoding import parse
+from ._encoding import Duration, duration, encode
+from ._host import Definition
+from ._session import Document, Session, addresses
+
+
+class Node(Client):
+    """A Flotilla node inside this process. It stores runs, and executes those of its workflows.
+
+    Give it `data`, or `memory=True`. Add `id`, `listen` and `join` for a fleet, and `http` for the API and the
+    dashboard. Other keywords are options of `flotilla node run`, such as `step_grace_period="30s"`.
+
+    Several processes may open one directory, unless it is `exclusive`. One is the node, and another takes over when
+    it ends. `threads` limits the plain `def` steps that run at once. A run that waits longer than `evict_after`
+    leaves memory. Other nodes take the runs if this loop is blocked for `stall_timeout`. `replay_always` replays
+    each run after every record, for tests.
+    """
+
+    def __init__(
+        self,
+        definitions: Iterable[Definition] = (),
+        *,
+        data: str | os.PathLike[str] | None = None,
+        memory: bool = False,
+        id: int | None = None,
+        listen: str | None = None,
+        join: str | Iterable[str] | None = None,
+        http: str | None = None,
+        exclusive: bool = False,
+        threads: int = 64,
+        evict_after: Duration | None = None,
+        stall_timeout: Duration | None = None,
+        replay_always: bool = False,
+        **settings: object,
+    ) -> None:
+        # The application may change its working directory while the node runs.
+        directory = os.path.abspath(data) if data else data
+        Session.__init__(
+            self,
+            "node",
+            {"data": directory, "memory": memory, "id": id, "listen": listen, "join": addresses(join), "http": http}
+            | settings,
+            definitions,
+            threads,
+            exclusive=exclusive,
+            evictAfter=duration(evict_after),
+            stallTimeout=duration(stall_timeout),
+            replayAlways=replay_always,
+        )
+
+    @property
+    def is_node(self) -> bool:
+        """Whether this process runs the node, and not another process that has opened the same directory."""
+        host = self._opened()
+        return host.failure is None and bool(host.facts.get("isNode"))
+
+    @property
+    def listen_address(self) -> str | None:
+        """The address that other nodes can join, with the real port if it was given as 0."""
+        return self._opened().facts.get("listen")
+
+    @property
+    def http_address(self) -> str | None:
+        """The address of the HTTP API and the dashboard, with the real port if it was given as 0."""
+        return self._opened().facts.get("http")
+
+    async def store(self, data: bytes) -> Document:
+        """Puts bytes into the payload store, and returns a small reference that a step can load."""
+        reference: Document = parse(await self._send("POST /host/payloads", bytes(data)))
+        return reference
+
+    async def load(self, reference: Document) -> bytes:
+        """Returns the bytes behind a reference."""
+        return await self._send("POST /host/payloads/load", encode(reference))
+
+
+class WorkflowWorker(Client):
+    """Executes workflows for nodes that were started with `workflows_on=queue`. It stores nothing.
+
+    `join` lists the HTTP addresses of nodes. Other keywords are options of `flotilla worker run`.
+    """
+
+    def __init__(
+        self,
+        definitions: Iterable[Definition],
+        *,
+        join: str | Iterable[str],
+        queue: str,
+        threads: int = 64,
+        **settings: object,
+    ) -> None:
+        Session.__init__(self, "worker", {"join": addresses(join), "queue": queue} | settings, definitions, threads)

@@ -1,0 +1,74 @@
+"""Durable objects: one state for each key, with a single writer."""
+
+import inspect
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar, overload
+
+from ._decoding import Annotation, Decoder, convert, decoder, parse
+from ._encoding import encode
+from ._workflows import Input
+from .errors import InvalidInput
+
+S = TypeVar("S")
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+@dataclass
+class State(Generic[S]):
+    """The state of one key. A method changes or replaces `value`. If it raises, the change is discarded."""
+
+    value: S
+
+
+class Method(Generic[In, Out]):
+    """A method of a durable object. Pass it to `Client.call` or `flotilla.call`."""
+
+    def __init__(self, owner: "Object[Any]", function: Callable[..., Out], name: str | None) -> None:
+        if inspect.iscoroutinefunction(function):
+            raise TypeError(f"the method {function.__name__} cannot be async; it only computes the next state")
+        self.object = owner
+        self.name: str = function.__name__ if name is None else name
+        #: The undecorated function.
+        self.function = function
+        self._input = Input(function, skipping=1)
+        self._output = Annotation(function, "return")
+
+
+class Object(Generic[S]):
+    """A durable object. `type` decodes its state, and defaults to the type of `initial`."""
+
+    def __init__(self, name: str, initial: S, *, type: object = None, version: int = 1) -> None:
+        self.name = name
+        self.version = version
+        self._initial = parse(encode(initial))
+        self._decode = decoder(type or (Any if initial is None else initial.__class__))
+        self._methods: dict[str, Method[Any, Any]] = {}
+
+    @overload
+    def method(self, function: Callable[[State[S], In], Out], /, *, name: str | None = None) -> Method[In, Out]: ...
+    @overload
+    def method(self, function: Callable[[State[S]], Out], /, *, name: str | None = None) -> Method[None, Out]: ...
+    def method(self, function: Callable[..., Out], /, *, name: str | None = None) -> Method[Any, Out]:
+        """Declares a method: a short, deterministic function of a `State` and at most one input."""
+        method: Method[Any, Out] = Method(self, function, name)
+        if self._methods.setdefault(method.name, method) is not method:
+            raise ValueError(f"the object {self.name} already has a method {method.name}")
+        return method
+
+    def _invoke(self, name: str, payload: bytes) -> bytes:
+        method, given = self._methods[name], parse(payload)
+        state = State(convert(self._decode, given["state"]))
+        output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))
+        return encode({"state": state.value, "output": output})
+
+
+def identify_method(method: Method[Any, Any] | str, returns: object) -> tuple[str, int | None, str, Decoder]:
+    """Returns the object's name and version, the method's name, and the decoder of its output."""
+    if isinstance(method, Method):
+        return method.object.name, method.object.version, method.name, method._output.decode
+    owner, _, name = method.rpartition(".") if isinstance(method, str) else ("", "", "")
+    if not owner:
+        raise InvalidInput(f"expected a method of an Object, or a name such as 'counter.add', not {method!r}")
+    return owner, None, name, decoder(returns)

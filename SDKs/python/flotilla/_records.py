@@ -1,0 +1,117 @@
+"""Timers, recorded values, checkpoints, streams and attributes. All but `patched` work inside steps too."""
+
+import asyncio
+import secrets
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Any, Generic, TypeVar, overload
+from uuid import UUID, uuid4
+
+from . import _attempts
+from . import _frames as frames
+from ._decoding import convert, decoder, parse
+from ._encoding import Duration, duration, encode, moment, options, seconds
+from ._execution import required, running
+from .errors import WrongState
+
+T = TypeVar("T")
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+async def sleep(length: Duration | datetime, *, name: str = "sleep") -> None:
+    """Sleeps for a duration or until a time. Unlike `asyncio.sleep`, it takes a name for the history."""
+    if execution := running():
+        end = options(until=moment(length)) if isinstance(length, datetime) else options(duration=duration(length))
+        await execution.call(frames.SLEEP, name, end).reply()
+    else:
+        await asyncio.sleep(seconds(length - datetime.now(UTC) if isinstance(length, datetime) else length))
+
+
+async def now(name: str = "") -> datetime:
+    """Returns the current time in UTC, and records it for replays."""
+    if execution := running():
+        return _EPOCH + timedelta(microseconds=int(await execution.call(frames.NOW, name).reply()) // 1000)
+    return datetime.now(UTC)
+
+
+async def random(name: str = "") -> int:
+    """Returns 64 random bits, and records them for replays. Seed a `random.Random` with them for other values."""
+    if execution := running():
+        return int(await execution.call(frames.RANDOM, name).reply())
+    return secrets.randbits(64)
+
+
+async def uuid(name: str = "") -> UUID:
+    """Returns a random UUID, and records it for replays."""
+    if execution := running():
+        return UUID(parse(await execution.call(frames.UUID, name).reply()))
+    return uuid4()
+
+
+async def is_cancelled(name: str = "") -> bool:
+    """Returns whether the run was cancelled. A replay gets the same answer at the same call."""
+    if execution := running():
+        return await execution.call(frames.IS_CANCELLED, name).reply() == b"true"
+    return _attempts.current_step().is_cancelled
+
+
+async def patched(change: str) -> bool:
+    """Returns false in runs that passed this point before the change was deployed, and true in all others."""
+    return await required("patched").call(frames.PATCHED, change).reply() == b"true"
+
+
+async def _record(what: str, kind: int, name: str = "", payload: bytes = b"") -> bytes:
+    if execution := running():
+        return await execution.call(kind, name, b"", payload).reply()
+    if attempt := _attempts.current.get():
+        return await attempt.request(kind, name, b"", payload)
+    raise WrongState(f"{what} works only in a workflow function and its steps")
+
+
+async def checkpoint(key: str, value: object) -> None:
+    """Records a value under a key. Clients can read all values of the key."""
+    await _record("checkpoint", frames.CHECKPOINT, key, encode(value))
+
+
+@overload
+async def latest(key: str, type: type[T]) -> T | None: ...
+@overload
+async def latest(key: str, type: object = Any) -> Any: ...
+async def latest(key: str, type: object = Any) -> Any:
+    """Returns the last value that this run has recorded under a key, or None."""
+    decode = decoder(type)
+    payload = await _record("latest", frames.LATEST, key)
+    if not payload:
+        return None
+    if execution := running():
+        return await execution.decode(decode, payload, f"checkpoint '{key}'")
+    return convert(decode, parse(payload))
+
+
+async def emit(value: object, stream: str = "progress") -> None:
+    """Appends a value to one of the run's streams. A step that is repeated emits its values again."""
+    await _record("emit", frames.EMIT, stream, encode(value))
+
+
+class Stream(Generic[T]):
+    """A stream's name and the type of its values, for both the workflow and its readers."""
+
+    def __init__(self, name: str, type: type[T] | Any = Any) -> None:
+        self.name = name
+        self._decode = decoder(type)
+
+    async def emit(self, value: T) -> None:
+        """Appends a value to this stream of the current run."""
+        await emit(value, self.name)
+
+
+async def set_attributes(changes: Mapping[str, str | None], *, name: str = "") -> None:
+    """Sets attributes that lists can filter by. None removes an attribute."""
+    await _record("set_attributes", frames.SET_ATTRIBUTES, name, encode(changes))
+
+
+async def attributes() -> dict[str, str]:
+    """Returns the run's attributes."""
+    values: dict[str, str] = parse(await _record("attributes", frames.ATTRIBUTES))
+    return values

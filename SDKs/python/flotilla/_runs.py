@@ -1,0 +1,178 @@
+"""A client's handle to one run."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Generic, TypeVar, overload
+from uuid import uuid4
+
+from . import _failures
+from ._decoding import Decoder, decoder, unchanged
+from ._encoding import Duration, present, seconds
+from ._messages import Query, Signal, Update
+from ._records import Stream
+from ._session import WAIT, Document, Session, decoded, path
+from .errors import TimedOut
+
+T = TypeVar("T")
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+@dataclass(frozen=True)
+class StreamEvent(Generic[T]):
+    """A value that a run has emitted."""
+
+    value: T
+    #: Pass it as `after` to continue behind this event.
+    position: str
+    recorded_at: datetime
+
+
+class Run(Generic[Out]):
+    """A run, by its workflow ID. It continues whether or not anything waits for it."""
+
+    def __init__(self, session: Session, id: str, decode: Decoder = unchanged) -> None:
+        #: The workflow ID.
+        self.id = id
+        self._session = session
+        self._decode = decode
+
+    def __repr__(self) -> str:
+        return f"<run {self.id}>"
+
+    def _path(self, *segments: str) -> str:
+        return path("workflows", self.id, *segments)
+
+    async def result(self, *, timeout: Duration | None = None) -> Out:
+        """Waits for the output. Raises `RunFailed`, `RunCancelled`, `RunTerminated`, or `TimedOut` after `timeout`."""
+        try:
+            async with asyncio.timeout(None if timeout is None else seconds(timeout)) as limit:
+                while True:
+                    outcome = await self._session._document("GET", self._path("result"), wait=WAIT)
+                    if outcome["status"] in ("completed", "failed", "cancelled", "terminated"):
+                        break
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            raise TimedOut(f"workflow '{self.id}' has not finished in time") from None
+        if outcome["status"] != "completed":
+            raise self._error(outcome)
+        output: Out = decoded(self._decode, outcome.get("output"), f"the output of '{self.id}'")
+        return output
+
+    def _error(self, outcome: Document) -> BaseException:
+        status, failure = outcome["status"], outcome.get("failure")
+        reason = f"{failure['type']}: {failure['message']}" if failure else outcome.get("reason")
+        message = f"workflow '{self.id}' {'has' if status == 'failed' else 'was'} {status}"
+        error = _failures.exception(
+            {"code": status, "message": f"{message}: {reason}" if reason else message, "failure": failure}
+        )
+        if status == "failed" and (trace := self._session._opened().tracebacks.get(self.id)):
+            error.add_note(f"\nThe workflow function:\n{trace}")
+        return error
+
+    async def signal(
+        self, signal: Signal[T] | str, value: T, *, sender: str | None = None, number: int | None = None
+    ) -> None:
+        """Sends a signal, and returns when it is durable. A repeat with the same `sender` and `number` is dropped."""
+        name = signal if isinstance(signal, str) else signal.name
+        body = {"value": value, "sender": sender or uuid4().hex, "number": 1 if number is None else number}
+        await self._session.request("POST", self._path("signals", name), body, idempotent=True)
+
+    @overload
+    async def update(self, update: Update[In, T], input: In, *, id: str | None = None) -> T: ...
+    @overload
+    async def update(self, update: str, input: object = None, *, id: str | None = None) -> Any: ...
+    async def update(self, update: Update[Any, Any] | str, input: object = None, *, id: str | None = None) -> Any:
+        """Sends an update, and waits for the reply. Raises `Rejected`. Updates are deduplicated by `id`."""
+        name, decode = (update, unchanged) if isinstance(update, str) else (update.name, update._decode_output)
+        target, body = self._path("updates", name), {"input": input, "id": id or uuid4().hex}
+        while True:
+            answer = await self._session.request("POST", target, body, query={"wait": WAIT}, idempotent=True)
+            if answer["status"] == "completed":
+                return decoded(decode, answer.get("output"), f"the reply to update '{name}'")
+            if answer["status"] == "rejected":
+                failure = answer["failure"]
+                raise _failures.exception({"code": "rejected", "message": failure["message"], "failure": failure})
+
+    @overload
+    async def query(self, query: Query[In, T], input: In | None = None) -> T: ...
+    @overload
+    async def query(self, query: str, input: object = None) -> Any: ...
+    async def query(self, query: Query[Any, Any] | str, input: object = None) -> Any:
+        """Returns the workflow's answer to a query."""
+        name, decode = (query, unchanged) if isinstance(query, str) else (query.name, query._decode_output)
+        answer = await self._session.request("POST", self._path("queries", name), {"input": input}, idempotent=True)
+        return decoded(decode, answer.get("output"), f"the answer to query '{name}'")
+
+    @overload
+    def stream(self, stream: Stream[T], *, after: str | None = None) -> AsyncIterator[StreamEvent[T]]: ...
+    @overload
+    def stream(self, stream: str = "progress", *, after: str | None = None) -> AsyncIterator[StreamEvent[Any]]: ...
+    async def stream(
+        self, stream: Stream[Any] | str = "progress", *, after: str | None = None
+    ) -> AsyncIterator[StreamEvent[Any]]:
+        """Yields what the run has emitted and will emit, until it ends."""
+        name, decode = (stream, unchanged) if isinstance(stream, str) else (stream.name, stream._decode)
+        while True:
+            page = await self._session._document("GET", self._path("stream"), stream=name, after=after, wait=WAIT)
+            for event in page["events"]:
+                value = decoded(decode, event["value"], f"a value of stream '{name}'")
+                yield StreamEvent(value, event["position"], datetime.fromisoformat(event["recordedAt"]))
+            if page["ended"]:
+                return
+            after = page.get("next") or after
+
+    async def checkpoints(self, key: str, type: type[T] | Any = Any) -> list[T]:
+        """Returns all values that the run has recorded under a key, oldest first."""
+        values: list[T] = []
+        decode, start = decoder(type), None
+        while True:
+            page = await self._session.request("GET", self._path("checkpoints", key), query={"from": start})
+            values += [decoded(decode, each["value"], f"checkpoint '{key}'") for each in page["checkpoints"]]
+            if not page["checkpoints"] or (start := page.get("next")) is None:
+                return values
+
+    async def describe(self) -> Document:
+        """Returns the run's status, what it waits for, and its recent steps."""
+        return await self._session._document("GET", self._path())
+
+    async def history(self) -> Document:
+        """Returns the whole history with its values, which `flotilla.testing.replay` takes."""
+        return await self._session._document("GET", "/host/history/" + path(self.id).removeprefix("/v1/"))
+
+    async def _control(self, action: str, reason: str | None) -> None:
+        is_idempotent = action != "retry"
+        await self._session.request("POST", self._path(action), present(reason=reason), idempotent=is_idempotent)
+
+    async def cancel(self, reason: str | None = None) -> None:
+        """Raises `RunCancelled` in the workflow, which may then clean up."""
+        await self._control("cancel", reason)
+
+    async def terminate(self, reason: str | None = None) -> None:
+        """Ends the run at once, without cleanup."""
+        await self._control("terminate", reason)
+
+    async def pause(self, reason: str | None = None) -> None:
+        """Stops executing the run until it is resumed."""
+        await self._control("pause", reason)
+
+    async def resume(self) -> None:
+        """Continues a paused run."""
+        await self._control("resume", None)
+
+    async def retry(self) -> None:
+        """Continues a failed run, and redoes the steps that caused its failure."""
+        await self._control("retry", None)
+
+    async def fork(self, step: str, *, id: str | None = None) -> "Run[Out]":
+        """Starts a new run with this run's records from before a step."""
+        body = present(id=id) | {"from": step}
+        forked = await self._session.request("POST", self._path("fork"), body, idempotent=id is not None)
+        return Run(self._session, forked["id"], self._decode)
+
+    async def delete(self) -> None:
+        """Deletes a finished run."""
+        await self._session.request("DELETE", self._path())

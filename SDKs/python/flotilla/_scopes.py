@@ -1,0 +1,183 @@
+"""Parts of a workflow function that the engine runs: compensation, shields and maps."""
+
+import contextvars
+import inspect
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any, Generic, Literal, ParamSpec, Self, TypeVar
+
+from . import _frames as frames
+from ._calls import Call
+from ._decoding import parse
+from ._encoding import encode, options
+from ._execution import outcome_of, required, running
+from ._loop import Branch, Scope
+from ._steps import Step
+from .errors import InvalidInput, Unencodable, WrongState
+
+P = ParamSpec("P")
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class Compensation:
+    """Collects undo steps. Create it with `async with flotilla.compensating()`."""
+
+    def __init__(self) -> None:
+        self._scope: Scope | None = None
+        self._undos: list[int] = []
+
+    async def __aenter__(self) -> Self:
+        if self._scope is not None:
+            raise WrongState("a compensating block cannot be entered twice")
+        self._execution = required("compensating")
+        call = self._execution.call(frames.COMPENSATING)
+        # A cancellation is for the calls inside the block.
+        call.is_cancellable = False
+        call.enter = lambda _: call.resolve(frames.VALUE, 0, b"", b"")
+        await call.reply()
+        self._scope = call.branch.scope = Scope(call.number, call.branch.scope)
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, problem: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        execution, scope = self._execution, self._scope
+        if execution.is_over or scope is None or scope.outer is None:
+            return
+        branch = execution.branch()
+        if branch.scope is scope:
+            branch.scope = scope.outer
+        call = execution.calls[scope.number] = Call(execution, scope.number, branch)
+        call.is_cancellable = False
+        execution.leave(scope, problem)
+        try:
+            await call.reply()
+        finally:
+            for number in self._undos:
+                execution.invocations.pop(number, None)
+
+    def undo(self, step: Step[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Registers a step that runs if the block raises. Without a retry policy, it is retried until it succeeds."""
+        if not isinstance(step, Step):
+            raise TypeError(f"undo takes a step and its arguments, as in undo(refund, order), not {step!r}")
+        if self._scope is None or not self._scope.is_open or running() is not self._execution:
+            raise WrongState("undo works only in workflow code inside its compensating block")
+        execution = self._execution
+        number = execution.last_number = execution.last_number + 1
+        settings = options(key=step._key, retry=step._retry._json() if step._retry else None)
+        execution.post(frames.UNDO, number, self._scope.number, name=step.name, options=settings)
+        step._bind(execution, number, args, kwargs)
+        self._undos.append(number)
+
+
+def compensating() -> Compensation:
+    """Returns a block for `async with`. If it raises or is cancelled, its undo steps run in reverse order."""
+    return Compensation()
+
+
+async def _await(start: Callable[..., Awaitable[R]], *arguments: object) -> R:
+    return await start(*arguments)
+
+
+async def shield(cleanup: Awaitable[R]) -> R:
+    """Awaits cleanup that no cancellation interrupts. A cancellation reaches the next call after it."""
+    execution = running()
+    if execution is None:
+        return await cleanup
+    caller, context = execution.branch(), contextvars.copy_context()
+    started: list[Branch] = []
+    owed, caller.owed = caller.owed, 0
+    call = execution.call(frames.SHIELD)
+    caller.owed, call.is_cancellable = owed, False
+    call.enter = lambda number: started.append(
+        execution.start_scope(number, call, _await(lambda: cleanup), context, caller.has_heard)
+    )
+    try:
+        await call.reply()
+    finally:
+        if not started and inspect.iscoroutine(cleanup):
+            cleanup.close()
+    result: R = started[0].result()
+    return result
+
+
+@dataclass(frozen=True)
+class MapResults(Generic[R]):
+    """The outcomes of a map's branches, by the index of their item. Branches that did not finish are in neither."""
+
+    successes: dict[int, R]
+    failures: dict[int, BaseException]
+    end: Literal["completed", "enoughSucceeded", "tooManyFailed"]
+
+    @property
+    def values(self) -> list[R]:
+        """The results of the successful branches, in the order of their items."""
+        return list(self.successes.values())
+
+    def get(self) -> list[R]:
+        """Returns `values`, or raises the first failure if too many branches have failed."""
+        if self.end == "tooManyFailed":
+            raise next(iter(self.failures.values()), InvalidInput("'until' asks for more successes than branches"))
+        return self.values
+
+
+def _in_order(items: Iterable[Any]) -> list[Any]:
+    listed = sorted(items, key=encode)
+    try:
+        return sorted(listed)
+    except TypeError:
+        return listed
+
+
+async def map(
+    function: Callable[[T], Awaitable[R]],
+    items: Iterable[T],
+    *,
+    name: str = "map",
+    key: Callable[[T], object] | None = None,
+    concurrency: int | None = None,
+    tolerates: int | None = None,
+    until: int | None = None,
+) -> MapResults[R]:
+    """Runs a function for each item in concurrent branches, whose steps have names of their own.
+
+    The other branches are cancelled after more than `tolerates` failures, or after `until` successes. A branch is
+    identified by its index, or by `key(item)`. The elements of a set and the keys of a dict are their own keys, and
+    are taken in sorted order.
+    """
+    execution, context = required("map"), contextvars.copy_context()
+    is_unordered = isinstance(items, Set | Mapping)
+    listed = _in_order(items) if is_unordered else list(items)
+    keys = [key(item) for item in listed] if key else listed if is_unordered else None
+    try:
+        payload = encode(listed) if keys is None else b""
+    except Unencodable:
+        # Such items cannot be compared in a replay.
+        payload = b""
+    count = len(listed) if keys is None else None
+    settings = options(count=count, keys=keys, concurrency=concurrency, tolerates=tolerates, until=until)
+    call = execution.call(frames.MAP, name, settings, payload)
+    execution.last_number += len(listed)
+    branches: dict[int, Branch] = {}
+    has_heard = call.branch.has_heard
+
+    def enter(number: int) -> None:
+        index = number - call.number - 1
+        branches[index] = execution.start_scope(
+            number, call, _await(function, listed[index]), context.copy(), has_heard
+        )
+
+    call.enter = enter
+    outcome = parse(await call.reply())
+    results = list(enumerate(outcome["results"]))
+    return MapResults(
+        {index: branches[index].result() for index, result in results if result},
+        {
+            index: error
+            for index, result in results
+            if result is False and (error := outcome_of(branches[index])) is not None
+        },
+        outcome["end"],
+    )

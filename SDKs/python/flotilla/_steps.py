@@ -1,0 +1,239 @@
+"""Steps and their retry policies."""
+
+import asyncio
+import contextvars
+import functools
+import inspect
+import types
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
+
+from . import _frames as frames
+from ._attempts import Invocation
+from ._decoding import Annotation, DecodingError, convert, parse
+from ._encoding import Duration, duration, encode, options, present
+from ._execution import Execution, running
+from ._records import sleep
+from .errors import FlotillaError, InvalidInput
+
+P = ParamSpec("P")
+Q = ParamSpec("Q")
+R = TypeVar("R")
+
+
+@dataclass(frozen=True)
+class Retry:
+    """The number of attempts, the backoff and the timeouts of a step. Attempts are counted across failovers."""
+
+    #: The maximum number of attempts, including the first. None retries forever.
+    attempts: int | None
+    #: The backoff before the second attempt. The default is 0.1 s.
+    delay: Duration | None = None
+    #: The growth of the backoff. The default is 2.
+    factor: float | None = None
+    #: The longest backoff. The default is 60 s.
+    max_delay: Duration | None = None
+    #: The largest fraction by which a backoff is randomly shortened. The default is 0.2.
+    jitter: float | None = None
+    attempt_timeout: Duration | None = None
+    #: The longest time between two calls of `StepContext.heartbeat`.
+    heartbeat_timeout: Duration | None = None
+    #: The time limit for all attempts together.
+    total_timeout: Duration | None = None
+    #: Whether cancelling the run also cancels a running attempt.
+    cancel_with_run: bool = False
+    #: Exceptions of these classes are not retried.
+    never: tuple[type[BaseException], ...] = ()
+    #: Returns whether an exception may be retried.
+    retry_if: Callable[[BaseException], bool] | None = None
+
+    def __post_init__(self) -> None:
+        if self.attempts is not None and self.attempts < 1:
+            raise InvalidInput(f"attempts must be at least 1, or None for no limit, not {self.attempts}")
+
+    def _allows(self, problem: BaseException) -> bool:
+        return not isinstance(problem, self.never) and (self.retry_if is None or self.retry_if(problem))
+
+    def _json(self) -> dict[str, Any]:
+        return {"attempts": self.attempts} | present(
+            delay=duration(self.delay),
+            factor=self.factor,
+            maxDelay=duration(self.max_delay),
+            jitter=self.jitter,
+            attemptTimeout=duration(self.attempt_timeout),
+            heartbeatTimeout=duration(self.heartbeat_timeout),
+            totalTimeout=duration(self.total_timeout),
+            cancelWithRun=self.cancel_with_run or None,
+        )
+
+
+class Step(Generic[P, R]):
+    """A function whose outcome is recorded when a workflow awaits it.
+
+    Anywhere else it is a plain call. Async code always awaits it. Synchronous code gets the result of a `def` step.
+    """
+
+    def __init__(self, function: Callable[..., Any], name: str | None, retry: Retry | None, at_most_once: bool) -> None:
+        if not callable(function):
+            raise TypeError(f"a step must be a function, not {function!r}; pass a name as name=")
+        inner = function.func if isinstance(function, functools.partial) else function
+        if inspect.isasyncgenfunction(inner) or inspect.isgeneratorfunction(inner):
+            raise TypeError(f"a step cannot be a generator, as {function!r} is; use flotilla.emit to stream values")
+        functools.update_wrapper(self, inner, updated=())
+        #: The undecorated function.
+        self.function = function
+        #: The name in the history.
+        self.name: str = getattr(inner, "__name__", type(inner).__name__) if name is None else name
+        self._is_async = inspect.iscoroutinefunction(function)
+        self._result = Annotation(inner, "return")
+        self._configure(None, retry, at_most_once)
+
+    def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
+        if retry is not None and not isinstance(retry, Retry):
+            raise TypeError(f"retry must be a flotilla.Retry, not {retry!r}")
+        self._key, self._retry, self._at_most_once = key, retry, at_most_once
+        self._options = options(key=key, retry=retry._json() if retry else None, atMostOnce=at_most_once or None)
+
+    def _copy(self) -> Self:
+        copy = object.__new__(type(self))
+        vars(copy).update(vars(self))
+        return copy
+
+    def options(
+        self,
+        *,
+        name: str | None = None,
+        key: object = None,
+        retry: Retry | None = None,
+        at_most_once: bool | None = None,
+    ) -> Self:
+        """Returns this step with other options. A `key` identifies a call by a value instead of its position."""
+        copy = self._copy()
+        copy.name = self.name if name is None else name
+        copy._configure(
+            self._key if key is None else key,
+            retry or self._retry,
+            self._at_most_once if at_most_once is None else at_most_once,
+        )
+        return copy
+
+    @overload
+    def __get__(self, instance: None, owner: type, /) -> Self: ...
+    @overload
+    def __get__(
+        self: "Step[Concatenate[Any, Q], R]", instance: object, owner: type | None = None, /
+    ) -> "Step[Q, R]": ...
+    def __get__(self, instance: object, owner: type | None = None, /) -> Any:
+        if instance is None:
+            return self
+        bound = self._copy()
+        bound.function = types.MethodType(self.function, instance)
+        return bound
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
+        loop = asyncio._get_running_loop()
+        if type(loop) is Execution:
+            return self._record(loop, args, kwargs)
+        if self._is_async or loop is None:
+            plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
+            return plain
+        return self._call_on_thread(args, kwargs)
+
+    def __repr__(self) -> str:
+        return f"<step {self.name}>"
+
+    async def _call_on_thread(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
+        result = await asyncio.to_thread(self.function, *args, **kwargs)
+        value: R = await result if inspect.isawaitable(result) else result
+        return value
+
+    def _bind(self, execution: Execution, number: int, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        """Keeps the arguments of a call for its attempts."""
+        function = functools.partial(self.function, *args, **kwargs)
+        context = contextvars.copy_context()
+        execution.invocations[number] = Invocation(self.name, function, self._is_async, self._retry, context)
+        if execution.trace is not None and not execution.is_over:
+            shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
+            execution.trace.append(f"{self.name}({', '.join(shown)})")
+
+    async def _record(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
+        if running() is not execution:
+            raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
+        decode = self._result.decode
+        call = execution.call(frames.STEP, self.name, self._options)
+        self._bind(execution, call.number, args, kwargs)
+        try:
+            payload = await call.reply()
+        finally:
+            execution.invocations.pop(call.number, None)
+        try:
+            result: R = convert(decode, parse(payload))
+        except DecodingError as error:
+            await execution.mismatch(f"the result of step '{self.name}'", error)
+        return result
+
+
+def _show(argument: object) -> str:
+    try:
+        return encode(argument).decode()
+    except FlotillaError:
+        return f"<{type(argument).__name__}>"
+
+
+class _Decorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Step[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Step[P, R]: ...
+
+
+@overload
+def step(
+    function: Callable[P, Coroutine[Any, Any, R]],
+    /,
+    *,
+    name: str | None = None,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+) -> Step[P, R]: ...
+@overload
+def step(
+    function: Callable[P, R], /, *, name: str | None = None, retry: Retry | None = None, at_most_once: bool = False
+) -> Step[P, R]: ...
+@overload
+def step(*, name: str | None = None, retry: Retry | None = None, at_most_once: bool = False) -> _Decorator: ...
+def step(
+    function: Any = None, /, *, name: str | None = None, retry: Retry | None = None, at_most_once: bool = False
+) -> Any:
+    """Declares a step. An `async def` step runs on the application's loop, and a plain `def` step on a thread.
+
+    A step runs again if its node is lost before the outcome is recorded. With `at_most_once`, it raises
+    `OutcomeUnknown` instead. The result passes through JSON, and the return annotation decodes it.
+    """
+    if function is None:
+        return lambda function: Step(function, name, retry, at_most_once)
+    return Step(function, name, retry, at_most_once)
+
+
+async def poll(
+    probe: Callable[[], Awaitable[R]],
+    *,
+    every: Duration,
+    until: Callable[[R], object] = bool,
+    attempts: int | None = None,
+    name: str | None = None,
+) -> R | None:
+    """Awaits a step repeatedly until its result satisfies `until`. Returns None after `attempts` other results.
+
+    `name` is that of the sleep between the attempts. It defaults to the name of the step.
+    """
+    if attempts is not None and attempts < 1:
+        raise InvalidInput(f"attempts must be at least 1, not {attempts}")
+    made = 0
+    while not until(result := await probe()):
+        made += 1
+        if made == attempts:
+            return None
+        await sleep(every, name=name or (probe.name if isinstance(probe, Step) else "poll"))
+    return result

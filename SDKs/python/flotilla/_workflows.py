@@ -1,0 +1,173 @@
+"""Workflow definitions, and the identity and options of runs."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, overload
+
+from . import _attempts
+from . import _frames as frames
+from ._decoding import Annotation, convert, parse
+from ._encoding import Duration, duration, encode, options, present
+from ._execution import required, running
+from .errors import InvalidInput, UndecodableInput, WrongState
+
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+def input_parameter(function: Callable[..., Any], skipping: int = 0) -> str | None:
+    """Returns the name of the parameter that takes a function's input, if it has one."""
+    parameters = list(inspect.signature(function).parameters.values())[skipping:]
+    inputs = [each for each in parameters[:1] if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)]
+    for extra in parameters[len(inputs) :]:
+        if extra.default is extra.empty and extra.kind not in (extra.VAR_POSITIONAL, extra.VAR_KEYWORD):
+            raise TypeError(f"{function!r} can take only one input; put its parameters into a dataclass")
+    return inputs[0].name if inputs else None
+
+
+class Input:
+    """Decodes the input of a workflow, a query handler or a method into its arguments."""
+
+    def __init__(self, function: Callable[..., Any], skipping: int = 0) -> None:
+        name = input_parameter(function, skipping)
+        self.annotation = Annotation(function, name)
+        self._is_taken = name is not None
+        self._has_default = name is not None and (
+            inspect.signature(function).parameters[name].default is not inspect.Parameter.empty
+        )
+
+    def arguments(self, value: Any, owner: str) -> tuple[Any, ...]:
+        """Returns no argument or one. Raises `UndecodableInput`."""
+        if not self._is_taken or (value is None and self._has_default):
+            return ()
+        try:
+            return (convert(self.annotation.decode, value),)
+        except ValueError as error:
+            raise UndecodableInput(f"the input of {owner} does not decode: {error}") from None
+
+
+class Workflow(Generic[In, Out]):
+    """A workflow function with its name and version. Calling it runs the function as part of the caller."""
+
+    def __init__(self, function: Callable[..., Coroutine[Any, Any, Out]], name: str | None, version: int) -> None:
+        if not inspect.iscoroutinefunction(inspect.unwrap(function)) and not inspect.iscoroutinefunction(function):
+            raise TypeError(f"a workflow must be an async def function, not {function!r}")
+        functools.update_wrapper(self, function, updated=())
+        #: The undecorated function.
+        self.function = function
+        #: The name in histories and in the HTTP API.
+        self.name: str = function.__name__ if name is None else name
+        #: A run stays with the version that it started with.
+        self.version = version
+        self._input = Input(function)
+        self._output = Annotation(function, "return")
+
+    @overload
+    def __call__(self: "Workflow[None, Out]") -> Coroutine[Any, Any, Out]: ...
+    @overload
+    def __call__(self, input: In, /) -> Coroutine[Any, Any, Out]: ...
+    def __call__(self, *arguments: Any) -> Coroutine[Any, Any, Out]:
+        return self.function(*arguments)
+
+    def __repr__(self) -> str:
+        return f"<workflow {self.name} version {self.version}>"
+
+    async def _run(self, payload: bytes) -> Out:
+        return await self.function(*self._input.arguments(parse(payload), self.name))
+
+
+class _Decorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[[In], Coroutine[Any, Any, Out]], /) -> Workflow[In, Out]: ...
+    @overload
+    def __call__(self, function: Callable[[], Coroutine[Any, Any, Out]], /) -> Workflow[None, Out]: ...
+
+
+@overload
+def workflow(
+    function: Callable[[In], Coroutine[Any, Any, Out]], /, *, name: str | None = None, version: int = 1
+) -> Workflow[In, Out]: ...
+@overload
+def workflow(
+    function: Callable[[], Coroutine[Any, Any, Out]], /, *, name: str | None = None, version: int = 1
+) -> Workflow[None, Out]: ...
+@overload
+def workflow(*, name: str | None = None, version: int = 1) -> _Decorator: ...
+def workflow(function: Any = None, /, *, name: str | None = None, version: int = 1) -> Any:
+    """Declares a workflow: an async function with at most one input, which is replayed after a failure."""
+    if function is None:
+        return lambda function: Workflow(function, name, version)
+    return Workflow(function, name, version)
+
+
+@dataclass(frozen=True)
+class RunInfo:
+    """The identity of a run."""
+
+    #: The workflow ID.
+    id: str
+    run_id: str
+    workflow: str
+    version: int
+    #: Increases with each `continue_as_new`.
+    execution: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class StartOptions:
+    """When a run may start, and how long it may take."""
+
+    #: The workflow queue that limits concurrency and rate.
+    queue: str | None = None
+    #: The key for the queue's `per_key` limit.
+    key: str | None = None
+    priority: int | None = None
+    delay: Duration | None = None
+    #: Waits until no further start of this ID has come for so long.
+    debounce: Duration | None = None
+    #: Cancels the run after so long.
+    timeout: Duration | None = None
+    #: How long the run may clean up after its timeout.
+    grace_period: Duration | None = None
+    #: Whether the ID of a finished run may be used again.
+    reuse_id: Literal["never", "ifUnsuccessful", "always"] | None = None
+
+    def _json(self) -> dict[str, Any]:
+        return present(
+            queue=self.queue,
+            key=self.key,
+            priority=self.priority,
+            delay=duration(self.delay),
+            debounce=duration(self.debounce),
+            timeout=duration(self.timeout),
+            gracePeriod=duration(self.grace_period),
+            reuseId=self.reuse_id,
+        )
+
+
+def identify(target: Workflow[Any, Any] | str, version: int | None) -> tuple[str, int | None]:
+    """Returns the name and version of a workflow that is given by its definition or its name."""
+    if isinstance(target, Workflow):
+        return target.name, target.version if version is None else version
+    if not isinstance(target, str):
+        raise InvalidInput(f"{target!r} is not a workflow; decorate it with @flotilla.workflow")
+    return target, version
+
+
+def current_run() -> RunInfo:
+    """Returns the run that this workflow code or step belongs to."""
+    attempt = _attempts.current.get()
+    execution = running() or (attempt.execution if attempt else None)
+    if execution is None:
+        raise WrongState("current_run() works only in a workflow function and its steps")
+    return execution.info
+
+
+async def continue_as_new(input: object = None, *, version: int | None = None) -> NoReturn:
+    """Starts the workflow function again with a new input and an empty history. It does not return."""
+    execution = required("continue_as_new")
+    await execution.call(frames.CONTINUE_AS_NEW, "", options(version=version), encode(input)).reply()
+    raise asyncio.CancelledError

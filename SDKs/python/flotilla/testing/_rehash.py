@@ -1,0 +1,16 @@
+"""The program that replays recordings under another hash seed."""
+
+import asyncio
+import importlib
+import json
+import sys
+
+from ._replay import Recording, ReplayMismatch, check
+
+if __name__ == "__main__":
+    locations, recordings = json.load(sys.stdin)
+    workflows = [getattr(importlib.import_module(module), name) for module, name in locations]
+    try:
+        asyncio.run(check(workflows, [Recording(*each) for each in recordings]))
+    except ReplayMismatch as mismatch:
+        sys.exit(str(mismatch))
