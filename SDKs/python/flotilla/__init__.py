@@ -25,6 +25,7 @@ from ._records import (
     random,
     set_attributes,
     sleep,
+    timeout,
     uuid,
 )
 from ._runs import Run, StreamEvent
@@ -222,6 +223,7 @@ __all__ = [
     "start_child",
     "step",
     "task",
+    "timeout",
     "uuid",
     "workflow",
 ]

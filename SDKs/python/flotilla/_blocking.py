@@ -19,6 +19,7 @@ from ._node import Node
 from ._objects import Method, Object
 from ._records import Stream
 from ._runs import Run, StreamEvent
+from ._typing import JSON, TypeForm, Value
 from ._workflows import Workflow
 from .errors import Stopped, WorkflowCodeError, WrongState
 
@@ -194,7 +195,7 @@ class BlockingRun(_Facade, Generic[Out]):
         """See `Run.stream`."""
         return self._thread.iterate(self.aio.stream(stream, after=after))
 
-    def checkpoints(self, key: str, type: type[T] | Any = Any) -> list[T]:
+    def checkpoints(self, key: str, type: TypeForm[Value] = JSON) -> list[Value]:
         """See `Run.checkpoints`."""
         return self._thread.run(self.aio.checkpoints, key, type)
 

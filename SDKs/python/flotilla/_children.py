@@ -10,6 +10,7 @@ from ._encoding import Duration, duration, encode, present
 from ._execution import required
 from ._objects import Method, identify_method
 from ._steps import Retry
+from ._typing import JSON, TypeForm, Value
 from ._workflows import StartOptions, Workflow, identify
 
 In = TypeVar("In")
@@ -120,7 +121,7 @@ async def task(
     task: str,
     input: object = None,
     *,
-    returns: type[Out] | Any = Any,
+    returns: TypeForm[Value] = JSON,
     queue: str = "default",
     retry: Retry | None = None,
     queue_timeout: Duration | None = None,
@@ -131,7 +132,7 @@ async def task(
     priority: int | None = None,
     tenant: str | None = None,
     name: str | None = None,
-) -> Out:
+) -> Value:
     """Has a `Worker` of a queue run a task, and returns its result. `name` is the step's name in the history."""
     execution, decode = required("task"), decoder(returns)
     timeouts = present(queue=duration(queue_timeout), run=duration(run_timeout), heartbeat=duration(heartbeat_timeout))
@@ -146,13 +147,13 @@ async def task(
         step=name,
     )
     payload = await execution.call(frames.TASK, task, members, encode(input)).reply()
-    result: Out = await execution.decode(decode, payload, f"the result of task '{task}'")
+    result: Value = await execution.decode(decode, payload, f"the result of task '{task}'")
     return result
 
 
-async def graph(graph: Mapping[str, Any], input: object = None, *, returns: type[Out] | Any = Any) -> Out:
+async def graph(graph: Mapping[str, Any], input: object = None, *, returns: TypeForm[Value] = JSON) -> Value:
     """Runs a graph of tasks, which is given as in the HTTP API, and returns its output."""
     execution, decode = required("graph"), decoder(returns)
     payload = await execution.call(frames.GRAPH, "", _encoding.options(graph=graph), encode(input)).reply()
-    output: Out = await execution.decode(decode, payload, "the output of a graph")
+    output: Value = await execution.decode(decode, payload, "the output of a graph")
     return output

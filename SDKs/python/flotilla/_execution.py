@@ -44,6 +44,7 @@ class Execution(WorkflowLoop):
         self.trace: list[str] | None = None
         self.last_number = 0
         self.last_expired = 0
+        self.timer_name = "timeout"
         self.is_cancelled = False
         self._scopes: dict[int, Branch] = {}
         self._start: Callable[[], Coroutine[Any, Any, Any]] | None = None
@@ -159,7 +160,7 @@ class Execution(WorkflowLoop):
         timer.execution, timer.branch, timer.sleeper = self, branch, args[0] if is_sleep else None
         timer.number = self.last_number = self.last_number + 1
         scope, flags = (branch.scope.nearest().number, branch.has_heard) if branch else (0, False)
-        kind, name = (frames.SLEEP, "sleep") if is_sleep else (frames.TIMER, "timeout")
+        kind, name = (frames.SLEEP, "sleep") if is_sleep else (frames.TIMER, self.timer_name)
         self.post(kind, timer.number, scope, flags, name, length)
         self.calls[timer.number] = timer
         return timer

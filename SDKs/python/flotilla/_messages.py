@@ -3,19 +3,16 @@
 import contextvars
 import inspect
 from collections.abc import Callable
-from typing import Any, Generic, Self, TypeVar, overload
+from typing import Any, Generic, Self, overload
 
 from . import _frames as frames
 from ._calls import Call
 from ._decoding import convert, decoder, name_of, parse, unchanged
 from ._encoding import Duration, duration, encode, options
 from ._execution import Execution, required
+from ._typing import JSON, Reply, TypeForm, Value
 from ._workflows import input_parameter
 from .errors import TimedOut, UndecodableInput
-
-T = TypeVar("T")
-In = TypeVar("In")
-Out = TypeVar("Out")
 
 
 class _Message:
@@ -40,37 +37,37 @@ class _Message:
         return await call.execution.decode(self._decode, payload, f"{what} '{self.name}'")
 
 
-class Signal(_Message, Generic[T]):
+class Signal(_Message, Generic[Value]):
     """A durable one-way message to a run. In a workflow, `async for` receives one after another."""
 
-    def __init__(self, name: str, type: type[T] | Any = Any) -> None:
+    def __init__(self, name: str, type: TypeForm[Value] = JSON) -> None:
         super().__init__(name, type)
 
-    async def receive(self, *, timeout: Duration | None = None) -> T:
+    async def receive(self, *, timeout: Duration | None = None) -> Value:
         """Waits for the next signal. Raises `TimedOut`. Values of other types are rejected."""
-        value: T = await self._value(self._wait(required("receive"), frames.RECEIVE, self.name, timeout), "signal")
+        value: Value = await self._value(self._wait(required("receive"), frames.RECEIVE, self.name, timeout), "signal")
         return value
 
-    async def send(self, workflow_id: str, value: T) -> None:
+    async def send(self, workflow_id: str, value: Value) -> None:
         """In a workflow: sends this signal to another run, exactly once."""
         await required("send").call(frames.SIGNAL, self.name, options(id=workflow_id), encode(value)).reply()
 
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> T:
+    async def __anext__(self) -> Value:
         return await self.receive()
 
 
-class UpdateRequest(Generic[In, Out]):
+class UpdateRequest(Generic[Value, Reply]):
     """An update that the workflow has received. Its sender waits for `reply` or `reject`."""
 
-    def __init__(self, id: str, input: In, call: int) -> None:
+    def __init__(self, id: str, input: Value, call: int) -> None:
         self.id = id
         self.input = input
         self._options = options(of=call)
 
-    async def reply(self, output: Out) -> None:
+    async def reply(self, output: Reply) -> None:
         """Answers the sender. Only the first answer counts."""
         await required("reply").call(frames.REPLY, "", self._options, encode(output)).reply()
 
@@ -79,14 +76,14 @@ class UpdateRequest(Generic[In, Out]):
         await required("reject").call(frames.REJECT, "", self._options, reason.encode(errors="replace")).reply()
 
 
-class Update(_Message, Generic[In, Out]):
+class Update(_Message, Generic[Value, Reply]):
     """A durable message that the workflow answers. In a workflow, `async for` receives one after another."""
 
-    def __init__(self, name: str, input: type[In] | Any = Any, output: type[Out] | Any = Any) -> None:
+    def __init__(self, name: str, input: TypeForm[Value] = JSON, output: TypeForm[Reply] = JSON) -> None:
         super().__init__(name, input)
         self._decode_output = decoder(output)
 
-    async def receive(self) -> UpdateRequest[In, Out]:
+    async def receive(self) -> UpdateRequest[Value, Reply]:
         """Waits for the next update. Inputs of other types are rejected."""
         call = self._wait(required("receive"), frames.RECEIVE_UPDATE, self.name, None)
         value = await self._value(call, "update")
@@ -95,24 +92,24 @@ class Update(_Message, Generic[In, Out]):
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> UpdateRequest[In, Out]:
+    async def __anext__(self) -> UpdateRequest[Value, Reply]:
         return await self.receive()
 
 
-class Query(Generic[In, Out]):
+class Query(Generic[Value, Reply]):
     """A read-only request that a workflow's code answers, even after the run has finished."""
 
-    def __init__(self, name: str, input: type[In] | Any = Any, output: type[Out] | Any = Any) -> None:
+    def __init__(self, name: str, input: TypeForm[Value] = JSON, output: TypeForm[Reply] = JSON) -> None:
         self.name = name
         self._decode = decoder(input)
         self._decode_output = decoder(output)
 
-    def answer(self, handler: Callable[[In], Out] | Callable[[], Out]) -> None:
+    def answer(self, handler: Callable[[Value], Reply] | Callable[[], Reply]) -> None:
         """In a workflow: answers this query from now on. The handler must be short and must change nothing."""
         execution = required("answer")
         if inspect.iscoroutinefunction(handler):
             raise TypeError(f"the handler of query '{self.name}' cannot be async, because it must not wait")
-        function: Callable[..., Out] = handler
+        function: Callable[..., Reply] = handler
         takes_input, context = input_parameter(handler) is not None, contextvars.copy_context()
 
         def respond(payload: bytes) -> bytes:
@@ -126,28 +123,30 @@ class Query(Generic[In, Out]):
         execution.queries[self.name] = respond
 
 
-class Awakeable(_Message, Generic[T]):
+class Awakeable(_Message, Generic[Value]):
     """A value that something outside the run supplies, with `Client.resolve` or over HTTP."""
 
     #: All that is needed to complete the awakeable. Treat it as a secret.
     token: str
     _call: int
 
-    async def result(self, *, timeout: Duration | None = None) -> T:
+    async def result(self, *, timeout: Duration | None = None) -> Value:
         """Waits for the value. Raises `Rejected` or `TimedOut`. After this `timeout`, you can wait again."""
-        value: T = await self._value(self._wait(required("result"), frames.AWAIT, "", timeout, self._call), "awakeable")
+        value: Value = await self._value(
+            self._wait(required("result"), frames.AWAIT, "", timeout, self._call), "awakeable"
+        )
         return value
 
 
 async def awakeable(
     name: str,
-    type: type[T] | Any = Any,
+    type: TypeForm[Value] = JSON,
     *,
     timeout: Duration | None = None,
     heartbeat_timeout: Duration | None = None,
-) -> Awakeable[T]:
+) -> Awakeable[Value]:
     """Creates an awakeable. It expires after `timeout`, or after `heartbeat_timeout` without a heartbeat."""
-    created: Awakeable[T] = Awakeable(name, type)
+    created: Awakeable[Value] = Awakeable(name, type)
     limits = options(timeout=duration(timeout), heartbeatTimeout=duration(heartbeat_timeout))
     call = required("awakeable").call(frames.AWAKEABLE, name, limits)
     created.token, created._call = parse(await call.reply()), call.number
@@ -156,8 +155,12 @@ async def awakeable(
 
 @overload
 async def condition(
-    predicate: Callable[[], T | None], *, returns: type[T], name: str = "condition", timeout: Duration | None = None
-) -> T: ...
+    predicate: Callable[[], Value | None],
+    *,
+    returns: TypeForm[Value],
+    name: str = "condition",
+    timeout: Duration | None = None,
+) -> Value: ...
 @overload
 async def condition(
     predicate: Callable[[], object], *, name: str = "condition", timeout: Duration | None = None

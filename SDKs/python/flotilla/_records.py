@@ -1,10 +1,11 @@
 """Timers, recorded values, checkpoints, streams and attributes. All but `patched` work inside steps too."""
 
 import asyncio
+import contextlib
 import secrets
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, Generic, overload
 from uuid import UUID, uuid4
 
 from . import _attempts
@@ -12,9 +13,8 @@ from . import _frames as frames
 from ._decoding import convert, decoder, parse
 from ._encoding import Duration, duration, encode, moment, options, seconds
 from ._execution import required, running
+from ._typing import JSON, TypeForm, Value
 from .errors import WrongState
-
-T = TypeVar("T")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -26,6 +26,22 @@ async def sleep(length: Duration | datetime, *, name: str = "sleep") -> None:
         await execution.call(frames.SLEEP, name, end).reply()
     else:
         await asyncio.sleep(seconds(length - datetime.now(UTC) if isinstance(length, datetime) else length))
+
+
+@contextlib.asynccontextmanager
+async def timeout(length: Duration, *, name: str = "timeout") -> AsyncIterator[asyncio.Timeout]:
+    """Like `asyncio.timeout`, but it also takes a `timedelta`, and a name for the history."""
+    async with asyncio.timeout(None) as limit:
+        deadline, execution = asyncio.get_running_loop().time() + seconds(length), running()
+        if execution is None:
+            limit.reschedule(deadline)
+        else:
+            usual, execution.timer_name = execution.timer_name, name
+            try:
+                limit.reschedule(deadline)
+            finally:
+                execution.timer_name = usual
+        yield limit
 
 
 async def now(name: str = "") -> datetime:
@@ -75,7 +91,7 @@ async def checkpoint(key: str, value: object) -> None:
 
 
 @overload
-async def latest(key: str, type: type[T]) -> T | None: ...
+async def latest(key: str, type: type[Value]) -> Value | None: ...
 @overload
 async def latest(key: str, type: object = Any) -> Any: ...
 async def latest(key: str, type: object = Any) -> Any:
@@ -94,14 +110,14 @@ async def emit(value: object, stream: str = "progress") -> None:
     await _record("emit", frames.EMIT, stream, encode(value))
 
 
-class Stream(Generic[T]):
+class Stream(Generic[Value]):
     """A stream's name and the type of its values, for both the workflow and its readers."""
 
-    def __init__(self, name: str, type: type[T] | Any = Any) -> None:
+    def __init__(self, name: str, type: TypeForm[Value] = JSON) -> None:
         self.name = name
         self._decode = decoder(type)
 
-    async def emit(self, value: T) -> None:
+    async def emit(self, value: Value) -> None:
         """Appends a value to this stream of the current run."""
         await emit(value, self.name)
 

@@ -13,6 +13,7 @@ from ._encoding import Duration, present, seconds
 from ._messages import Query, Signal, Update
 from ._records import Stream
 from ._session import WAIT, Document, Session, decoded, path
+from ._typing import JSON, TypeForm, Value
 from .errors import TimedOut
 
 T = TypeVar("T")
@@ -125,9 +126,9 @@ class Run(Generic[Out]):
                 return
             after = page.get("next") or after
 
-    async def checkpoints(self, key: str, type: type[T] | Any = Any) -> list[T]:
+    async def checkpoints(self, key: str, type: TypeForm[Value] = JSON) -> list[Value]:
         """Returns all values that the run has recorded under a key, oldest first."""
-        values: list[T] = []
+        values: list[Value] = []
         decode, start = decoder(type), None
         while True:
             page = await self._session.request("GET", self._path("checkpoints", key), query={"from": start})

@@ -32,9 +32,9 @@ class Instance:
         """Reports that the instance is ready, and the address at which it serves."""
         await self._work.request(frames.SERVICE_READY, address)
 
-    async def endpoints(self, service: str) -> list[Any]:
-        """Returns the ready instances of a service."""
-        endpoints: list[Any] = parse(await self._work.request(frames.ENDPOINTS, service))
+    async def endpoints(self, service: str) -> list[dict[str, Any]]:
+        """Returns the ready instances of a service, each with its `address`."""
+        endpoints: list[dict[str, Any]] = parse(await self._work.request(frames.ENDPOINTS, service))
         return endpoints
 
     def report(self, *, succeeded: bool | None = None, load: float | None = None) -> None:
