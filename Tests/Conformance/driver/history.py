@@ -52,12 +52,12 @@ def read(run: Run, scenario: Scenario) -> list[str]:
         history = run.stage.expect("GET", run.path(f"{suffix}/history?values=1&limit=1000"))
         if history["next"] is not None:
             raise Failure("the history has more than one page")
-        records = [_event(event) for event in history["events"] if event["kind"] != "message"]
-        # A message can arrive at any time. The record of its receipt has a fixed place.
-        messages = sorted(_event(event) for event in history["events"] if event["kind"] == "message")
+        events = [_event(event) for event in history["events"]]
+        # These come from outside, so they race with the run's own records. A message's receipt has a fixed place.
+        arrivals = sorted(event for event in events if event.startswith(("message ", "step $cancelled#")))
         end = {name: history["workflow"].get(name) for name in ("type", "version", "status", "attributes", "failure")}
         lines += [f"run {{id}}{suffix} {json.dumps(_portable(end), sort_keys=True)}"]
-        lines += records + messages
+        lines += [event for event in events if event not in arrivals] + arrivals
     return [line.replace(run.id, "{id}") for line in lines]
 
 

@@ -85,7 +85,8 @@ def _evict_by_pause(play: Play) -> None:
 def _check_evictions(plays: list[Play], language: str) -> None:
     """A program that ignored the mode would pass every scenario."""
     for play in plays:
-        tokens = [line.token for line in play.run.lines()]
+        # The attempts of one step can share an execution.
+        tokens = list({line.key: line.token for line in play.run.lines()}.values())
         # A pause lets a running step finish, so two steps can share an execution.
         executions = 2 if language == "swift" else len(tokens)
         if play.scenario.name == "errors" and not play.problem and len(set(tokens)) < executions:

@@ -188,10 +188,16 @@ class Work(Move):
         registration = {"queue": run.id, "tasks": ["square"]}
         worker = run.stage.expect("POST", "/v1/workers", registration | {"id": run.id})["id"]
         path, poll = f"/v1/workers/{worker}/poll?wait=1s", registration | {"slots": 1, "running": 0}
-        task = wait_for("a task", lambda: run.stage.expect("POST", path, poll)["tasks"])[0]
-        if task["input"] != self.input:
-            raise Failure(f"the task has the input {task['input']}; expected {self.input}")
-        Post(f"/v1/tasks/{task['token']}", self.answer, 204).play(run)
+
+        def is_answered() -> bool:
+            for task in run.stage.expect("POST", path, poll)["tasks"]:
+                if task["input"] != self.input:
+                    raise Failure(f"the task has the input {task['input']}; expected {self.input}")
+                # An eviction makes an assignment obsolete (409), and the task is then offered again.
+                return run.stage.request("POST", f"/v1/tasks/{task['token']}", self.answer)[0] == 204
+            return False
+
+        wait_for(f"a task with the input {self.input} to accept its answer", is_answered)
 
 
 class LoggedOnce(Move):

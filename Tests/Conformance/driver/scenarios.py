@@ -72,7 +72,8 @@ def events(*values: object) -> dict[str, object]:
     return {"events": [{"value": value} for value in values]}
 
 
-CANCEL = Post("/cancel")
+#: A cancellation takes effect at its record. Until then, a replay counts the steps that it reaches as running.
+CANCEL = Together(Post("/cancel"), Recorded("step", "$cancelled"))
 CANCELLED: dict[str, object] = {"status": "cancelled"}
 FAILED = Until({"status": "failed"})
 SAMPLE = {"text": 'é😀 "<&>\\\n\u2028\0', "count": 2**53 + 1, "ratio": -0.1, "flags": [True, False]}
@@ -236,7 +237,7 @@ MESSAGES = [
         "sum",
         [
             Together(Signal("number", 3), Recorded("receipt", "signal/number")),
-            Together(query(2, {"output": 6}), Signal("number", "three", 2)),
+            Together(query(2, {"output": 6}), Signal("number", "three", 2), Recorded("step", "$left out/number", 1)),
             Together(Signal("number", 4, 3), Recorded("receipt", "signal/number", 2)),
             Together(query(1, {"output": 7}), Signal("number", 0, 4), Until({"status": "completed"})),
             Together(
