@@ -1,0 +1,171 @@
+package flotilla;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.Map;
+import java.util.Objects;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+
+/**
+ * Starts and manages runs. All methods are thread-safe.
+ *
+ * <p>A future fails with a {@link FlotillaException}. Cancelling it ends the wait, and does not affect the run. Its
+ * callbacks may block. While no node is available, requests are retried for 30 seconds.
+ */
+public abstract sealed class Client implements AutoCloseable permits Node, RemoteClient, WorkflowWorker, Simulation {
+    final Host host;
+
+    Client(Host host) {
+        this.host = host;
+    }
+
+    Request to(String method, String target) {
+        return new Request(host, method, target);
+    }
+
+    /** Starts a run. Repeating the call with the same ID and input returns the same run. */
+    public <I, O> CompletableFuture<Run<O>> start(Workflow<I, O> workflow, String id, I input) {
+        return start(workflow, id, input, StartOptions.defaults());
+    }
+
+    /** Starts a run with options. */
+    public <I, O> CompletableFuture<Run<O>> start(Workflow<I, O> workflow, String id, I input, StartOptions options) {
+        return begin(workflow, id, input, options, null);
+    }
+
+    /** Sends a signal to the run with an ID, and first starts that run if there is none. */
+    public <I, O, T> CompletableFuture<Run<O>> signalWithStart(
+            Workflow<I, O> workflow, String id, I input, StartOptions options, Signal<T> signal, T value) {
+        return begin(workflow, id, input, options, Json.object("name", signal.name, "value", host.values.json(value)));
+    }
+
+    private <I, O> CompletableFuture<Run<O>> begin(
+            Workflow<I, O> workflow, String id, I input, StartOptions options, Json signal) {
+        Map<String, Json> extras = options.json.members();
+        Json body = Json.object("type", workflow.name(), "version", workflow.version(),
+                "id", Objects.requireNonNull(id, "id"), "input", host.values.json(input), "signal", signal,
+                "attributes", extras.get("attributes"), "options", extras.get("options"));
+        Json reuse = options.json.get("options").get("reuseId");
+        return to("POST", "/v1/workflows").body(body).traceparent(options.json.get("traceparent").asText())
+                .idempotent(signal == null && (reuse.isNull() || reuse.asText().equals("never")))
+                .send(json -> run(workflow, json.get("id").asText()));
+    }
+
+    /** Starts a graph of tasks, written as in the HTTP API. */
+    public CompletableFuture<Run<Json>> startGraph(Json graph, String id, Object input) {
+        return to("POST", "/v1/graphs").idempotent(true)
+                .body(Json.object("graph", graph, "id", Objects.requireNonNull(id), "input", host.values.json(input)))
+                .send(json -> run(id));
+    }
+
+    /** Returns a handle of an existing run, without a request. */
+    public <O> Run<O> run(Workflow<?, O> workflow, String id) {
+        return new Run<>(host, id, workflow.output);
+    }
+
+    /** Returns a handle of an existing run of any workflow, without a request. */
+    public Run<Json> run(String id) {
+        return new Run<>(host, id, TypeRef.of(Json.class));
+    }
+
+    /** Lists the runs that match a filter. Consuming the stream blocks while it fetches pages. */
+    public Stream<RunInfo> list(RunFilter filter) {
+        return Request.pages(host, "/v1/workflows?limit=500&" + filter.query(), "workflows", "after", null)
+                .map(RunInfo::of);
+    }
+
+    /** Counts the runs that match a filter. */
+    public CompletableFuture<Long> count(RunFilter filter) {
+        return to("GET", "/v1/workflow-count?" + filter.query()).send(json -> Request.whole(json).get("count").asLong());
+    }
+
+    /** Completes an awakeable with a value. */
+    public CompletableFuture<Void> resolve(String token, Object value) {
+        return awakeable(token, "").body(Json.object("value", host.values.json(value))).done();
+    }
+
+    /** Rejects an awakeable. Its wait fails with {@code REJECTED}. */
+    public CompletableFuture<Void> reject(String token, String reason) {
+        return awakeable(token, "").body(Json.object("reject", reason)).done();
+    }
+
+    /** Reports that the work behind an awakeable is still in progress. */
+    public CompletableFuture<Void> heartbeat(String token) {
+        return awakeable(token, "/heartbeat").done();
+    }
+
+    private Request awakeable(String token, String action) {
+        return to("POST", "/v1/awakeables/" + Names.escape(token) + action).idempotent(true);
+    }
+
+    /** Calls a method of a durable object. */
+    public <I, O> CompletableFuture<O> call(DurableObject<?> object, String key, ObjectMethod<I, O> method, I input) {
+        return call(object, key, method, input, UUID.randomUUID().toString());
+    }
+
+    /** Calls a method with an idempotency key. Calls with one key take effect once. */
+    public <I, O> CompletableFuture<O> call(
+            DurableObject<?> object, String key, ObjectMethod<I, O> method, I input, String callId) {
+        return to("POST", path(object, key) + "/" + Names.escape(method.name) + "?" + Request.WAIT).untilDone()
+                .body(Json.object("input", host.values.json(input), "id", Objects.requireNonNull(callId, "callId")))
+                .send(json -> host.values.result(json.get("output"), method.output));
+    }
+
+    /** Returns the state of a durable object. Fails with {@code NOT_FOUND} if the key has had no call. */
+    public <S> CompletableFuture<S> state(DurableObject<S> object, String key) {
+        return to("GET", path(object, key)).send(json -> host.values.result(json.get("state"), object.type));
+    }
+
+    private static String path(DurableObject<?> object, String key) {
+        return "/v1/objects/" + Names.escape(object.name()) + "/" + Names.escape(key);
+    }
+
+    /** Returns the operations on schedules. */
+    public Schedules schedules() {
+        return new Schedules(this);
+    }
+
+    /** Returns the operations on workflow queues. */
+    public Queues queues() {
+        return new Queues(this);
+    }
+
+    /** Returns the operations on jobs, which are scheduled webhooks. */
+    public Jobs jobs() {
+        return new Jobs(this);
+    }
+
+    /** Returns the operations on services and their blueprints. */
+    public Services services() {
+        return new Services(this);
+    }
+
+    /**
+     * Sends any request of the HTTP API. A response that is not JSON is returned as a string.
+     *
+     * @param target the percent-encoded path and query, such as {@code /v1/status?fleet=1}
+     * @param body the body, or null
+     */
+    public CompletableFuture<Json> request(String method, String target, Json body) {
+        return to(method, target).body(body == null ? Frame.EMPTY : body.bytes()).bytes(response -> {
+            try {
+                return response.length == 0 ? Json.NULL : Json.parse(response);
+            } catch (FlotillaException e) {
+                return Json.of(new String(response, UTF_8));
+            }
+        });
+    }
+
+    /** Returns a future that completes after {@link #close}, and fails if Flotilla stops for another reason. */
+    public CompletableFuture<Void> whenClosed() {
+        return host.whenClosed();
+    }
+
+    /** Stops gracefully: running steps get a grace period, and other nodes take the runs. Open futures fail. */
+    @Override
+    public void close() {
+        host.close();
+    }
+}

@@ -1,0 +1,90 @@
+package flotilla;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+
+/**
+ * The settings that nodes, workers, clients and simulations share.
+ *
+ * @param <B> the builder's own type
+ */
+public abstract class ClientBuilder<B extends ClientBuilder<B>> {
+    final List<Definition> definitions = new ArrayList<>();
+    Json hello = Json.EMPTY;
+    Json settings = Json.EMPTY;
+    JsonCodec codec;
+    int maxThreads = 2_000;
+    boolean usesVirtualThreads = true;
+    boolean closesOnExit = true;
+    Duration closeTimeout = Duration.ofSeconds(30);
+
+    ClientBuilder() {}
+
+    @SuppressWarnings("unchecked")
+    private B self() {
+        return (B) this;
+    }
+
+    B option(String name, Object value) {
+        hello = hello.with(name, value);
+        return self();
+    }
+
+    /** Adds workflows, objects, services and exception types. */
+    public B add(Definition... more) {
+        definitions.addAll(List.of(more));
+        return self();
+    }
+
+    /**
+     * Sets an option of the {@code flotilla} command by its name without dashes, such as {@code keep-finished}. The
+     * value is a string, a number, a boolean, a duration, a path, or a list for a repeated option.
+     */
+    public B set(String name, Object value) {
+        settings = settings.with(name, value instanceof Path path ? path.toString() : value);
+        return self();
+    }
+
+    /** Converts values with another codec than {@link JacksonCodec}. */
+    public B codec(JsonCodec value) {
+        codec = Objects.requireNonNull(value, "codec");
+        return self();
+    }
+
+    /** Sets whether virtual threads are used where the JDK has them. The default is true. */
+    public B virtualThreads(boolean areUsed) {
+        usesVirtualThreads = areUsed;
+        return self();
+    }
+
+    /** Sets the number of platform threads in branches at which further runs wait. The default is 2,000. */
+    public B maxThreads(int count) {
+        maxThreads = Check.atLeast(1, count, "maxThreads");
+        return self();
+    }
+
+    /** Sets how long a run may wait before it is evicted and releases its threads. The default is one second. */
+    public B evictAfter(Duration idle) {
+        return option("evictAfter", idle);
+    }
+
+    /** Replays each run after each of its records. This finds nondeterminism in tests, and is slow. */
+    public B replayAlways(boolean replays) {
+        return option("replayAlways", replays);
+    }
+
+    /** Sets whether a shutdown hook closes gracefully on SIGTERM and Ctrl-C. The default is true. */
+    public B closeOnExit(boolean closes) {
+        closesOnExit = closes;
+        return self();
+    }
+
+    /** Limits how long {@link Client#close} waits for steps and services. The default is 30 seconds. */
+    public B closeTimeout(Duration timeout) {
+        closeTimeout = Objects.requireNonNull(timeout, "timeout");
+        return self();
+    }
+}

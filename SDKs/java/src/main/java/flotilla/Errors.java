@@ -1,0 +1,129 @@
+package flotilla;
+
+import java.io.InterruptedIOException;
+import java.nio.channels.ClosedByInterruptException;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+
+/** Converts exceptions to the errors of the protocol, and back. */
+final class Errors {
+    /** Differs from a CancellationException of the user's code, which is an ordinary failure. */
+    static final class BranchCancelled extends CancellationException {
+        private static final long serialVersionUID = 1;
+
+        BranchCancelled() {
+            super("the branch was cancelled");
+        }
+    }
+
+    static final Json BRANCH_CANCELLED = Json.object("code", "branchCancelled", "message", "the branch was cancelled");
+    private static final int TEXT_MAX = 16_000;
+
+    private final Values values;
+    private final Map<String, ExceptionType<?>> byName = new HashMap<>();
+    private final Map<Class<?>, ExceptionType<?>> byClass = new HashMap<>();
+
+    Errors(Values values, List<Definition> definitions) {
+        this.values = values;
+        for (Definition definition : definitions) {
+            if (definition instanceof ExceptionType<?> type) {
+                Check.that(byName.put(type.name(), type) == null, "two exception types are named " + type.name());
+                byClass.put(type.type, type);
+            }
+        }
+    }
+
+    Json describe(Throwable error) {
+        if (error instanceof BranchCancelled) return BRANCH_CANCELLED;
+        ExceptionType<?> registered = byClass.get(error.getClass());
+        String simple = error.getClass().getSimpleName();
+        String name = registered != null ? registered.name() : simple.isEmpty() ? error.getClass().getName() : simple;
+        Json description = Json.object("type", name, "message", message(error));
+        if (error instanceof FlotillaException own) return description.with("code", own.code().wireName());
+        try {
+            return registered == null ? description : description.with("value", registered.encode(error, values));
+        } catch (Throwable e) {
+            Log.failure("cannot encode a " + name + ", so only its message is recorded", e);
+            return description;
+        }
+    }
+
+    static String message(Throwable error) {
+        try {
+            String message = Objects.requireNonNullElse(error.getMessage(), "");
+            return message.length() > TEXT_MAX ? message.substring(0, TEXT_MAX) : message;
+        } catch (Throwable e) {
+            return "";
+        }
+    }
+
+    /** Runs the user's code for registered types. */
+    RuntimeException restore(Json error) {
+        if ("branchCancelled".equals(error.get("code").asText())) return new BranchCancelled();
+        RuntimeException cause = cause(error.get("failure").get("cause"));
+        return cause != null && error.get("isOwn").isTrue() ? cause : exception(error, cause);
+    }
+
+    static FlotillaException plain(Json error) {
+        return exception(error, null);
+    }
+
+    private RuntimeException cause(Json cause) {
+        ExceptionType<?> type = byName.get(cause.get("type").asText());
+        try {
+            return type == null ? null : type.decode(cause.get("value"), values);
+        } catch (Throwable e) {
+            Log.failure("cannot restore a recorded " + type.name(), e);
+            return null;
+        }
+    }
+
+    private static FlotillaException exception(Json error, Throwable cause) {
+        ErrorCode code = ErrorCode.parse(error.get("code").asText());
+        String message = error.get("message").asText();
+        Json json = error.get("failure");
+        Failure failure = json.isNull() ? null : new Failure(json.get("type").asText(), json.get("message").asText());
+        return switch (code) {
+            case STEP_FAILED -> new StepFailedException(message, failure, cause);
+            case CANCELLED -> new RunCancelledException(message);
+            default -> new FlotillaException(code, message, failure, cause, error.get("hasAlreadyRun").isTrue());
+        };
+    }
+
+    /** Returns an exception and its causes, which may form a cycle. */
+    static List<Throwable> chain(Throwable error) {
+        List<Throwable> chain = new ArrayList<>();
+        try {
+            for (Throwable link = error; link != null && chain.size() < 32; link = link.getCause()) chain.add(link);
+        } catch (Throwable e) {
+            // An overridden getCause has failed, so the chain ends here.
+        }
+        return chain;
+    }
+
+    /** Removes the wrappers that futures put around an exception. */
+    static Throwable unwrap(Throwable error) {
+        for (Throwable link : chain(error)) {
+            if (!(link instanceof CompletionException || link instanceof ExecutionException)) return link;
+        }
+        return error;
+    }
+
+    static boolean isInterruption(Throwable error) {
+        return chain(error).stream().anyMatch(link -> link instanceof InterruptedException
+                || link instanceof InterruptedIOException || link instanceof ClosedByInterruptException
+                || link instanceof CancellationException);
+    }
+
+    /** Throws any exception unchanged. Its identity tells the engine which step an operator's retry must redo. */
+    @SuppressWarnings("unchecked")
+    static <E extends Throwable> RuntimeException rethrow(Throwable error) throws E {
+        throw (E) error;
+    }
+}

@@ -1,0 +1,61 @@
+package flotilla;
+
+import java.util.Objects;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+
+/**
+ * Describes how to record an exception class, so that it comes back as itself. Add it to the node and to clients.
+ *
+ * <p>A step without a retry policy throws the restored exception. Elsewhere it is the cause of a
+ * {@link FlotillaException}. Subclasses need their own registration.
+ *
+ * @param <E> the exception class
+ */
+public final class ExceptionType<E extends RuntimeException> implements Definition {
+    final Class<E> type;
+    private final String name;
+    private final BiFunction<E, Values, Json> encoder;
+    private final BiFunction<Json, Values, E> decoder;
+
+    private ExceptionType(
+            Class<E> type, String name, BiFunction<E, Values, Json> encoder, BiFunction<Json, Values, E> decoder) {
+        this.type = type;
+        this.name = Objects.requireNonNull(name);
+        this.encoder = encoder;
+        this.decoder = decoder;
+    }
+
+    /** Describes an exception that only has a message, as in {@code ExceptionType.of(Refused.class, Refused::new)}. */
+    public static <E extends RuntimeException> ExceptionType<E> of(Class<E> type, Function<String, E> fromMessage) {
+        return new ExceptionType<>(type, type.getSimpleName(),
+                (error, values) -> Json.object("message", error.getMessage()),
+                (json, values) -> fromMessage.apply(json.get("message").asText()));
+    }
+
+    /** Describes an exception with data, which is usually a record. */
+    public static <E extends RuntimeException, D> ExceptionType<E> of(
+            Class<E> type, Class<D> data, Function<E, D> toData, Function<D, E> fromData) {
+        return new ExceptionType<>(type, type.getSimpleName(),
+                (error, values) -> values.json(toData.apply(error)),
+                (json, values) -> fromData.apply(values.result(json, TypeRef.of(data))));
+    }
+
+    /** Returns a copy that is recorded under another name than the class's simple name. */
+    public ExceptionType<E> named(String recordedName) {
+        return new ExceptionType<>(type, recordedName, encoder, decoder);
+    }
+
+    @Override
+    public String name() {
+        return name;
+    }
+
+    Json encode(Throwable error, Values values) {
+        return encoder.apply(type.cast(error), values);
+    }
+
+    E decode(Json json, Values values) {
+        return decoder.apply(json, values);
+    }
+}

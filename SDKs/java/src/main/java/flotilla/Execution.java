@@ -1,0 +1,285 @@
+package flotilla;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Supplier;
+
+/**
+ * One pass of a workflow function, and its baton.
+ *
+ * <p>Only the baton's holder touches the plain fields or runs workflow code. It passes the baton on in
+ * {@link #advance}: to the ready branches first in, first out, then to the next turn or query.
+ */
+final class Execution {
+    /** The events of a turn with their TURN frame last, or a query. */
+    private record Message(List<Frame> turn, Work query) {}
+
+    private static final int BLOCKED_SECONDS = 10;
+
+    final Host host;
+    final String workflowId;
+    final Json facts;
+    final Map<Integer, Step> steps = new ConcurrentHashMap<>();
+    volatile boolean isOver;
+    volatile boolean isRunCancelled;
+    volatile boolean isReplaying;
+    /** The branch that is running workflow code. */
+    volatile Fiber running;
+
+    final Map<Integer, Scope> scopes = new HashMap<>();
+    final Map<String, Function<byte[], byte[]>> queries = new HashMap<>();
+    /** Each open condition returns the frame that ends it, or null. */
+    final Map<Integer, Supplier<Frame>> conditions = new LinkedHashMap<>();
+    /** The call that each exception came from. */
+    final Map<Throwable, Integer> origins = new IdentityHashMap<>(2);
+    int endedBranches;
+
+    private final long number;
+    private final Queue<Message> mailbox = new ConcurrentLinkedQueue<>();
+    private final AtomicBoolean isHeld = new AtomicBoolean();
+    private final Map<Integer, Consumer<Frame>> calls = new HashMap<>();
+    private final ArrayDeque<Fiber> ready = new ArrayDeque<>();
+    /** The branches that have a thread. */
+    private final Set<Fiber> fibers = new LinkedHashSet<>();
+    private int lastCall;
+    private boolean isInTurn;
+    private boolean hasRunCode;
+    private boolean isUnwinding;
+    private volatile int handOvers;
+
+    // Only the link's listener uses these.
+    private List<Frame> events = new ArrayList<>(2);
+    private int watchedHandOvers;
+    private int blockedSeconds;
+
+    Execution(Host host, Frame begin) {
+        this.host = host;
+        number = begin.execution;
+        facts = Json.wrap(begin.options);
+        workflowId = facts.get("workflowId").asText();
+    }
+
+    // The link's side.
+
+    void receive(Frame frame) {
+        switch (frame.kind) {
+            case Wire.CANCELLING -> isRunCancelled = true;
+            case Wire.OVER -> {
+                isOver = true;
+                if (isHeld.compareAndSet(false, true) || host.threads.withdraw(this)) advance();
+            }
+            case Wire.TURN -> {
+                events.add(frame);
+                var message = new Message(events, null);
+                events = new ArrayList<>(2);
+                post(message);
+            }
+            default -> events.add(frame);
+        }
+    }
+
+    void query(Work work) {
+        post(new Message(null, work));
+    }
+
+    private void post(Message message) {
+        mailbox.add(message);
+        if (isHeld.compareAndSet(false, true)) advance();
+    }
+
+    /** Called once a second. Reports workflow code that blocks, with the place where it does. */
+    void watch() {
+        Fiber fiber = running;
+        blockedSeconds = fiber != null && handOvers == watchedHandOvers ? blockedSeconds + 1 : 0;
+        watchedHandOvers = handOvers;
+        if (blockedSeconds != BLOCKED_SECONDS) return;
+        var place = new Throwable("the workflow function is here");
+        place.setStackTrace(fiber.thread.getStackTrace());
+        host.log.write(Level.WARNING, "workflow '" + workflowId + "' has made no call for " + BLOCKED_SECONDS
+                + " seconds; move blocking code into a step", place);
+    }
+
+    // The holder's side.
+
+    /** Passes the baton on, or puts it down. The caller must not touch the plain fields afterwards. */
+    void advance() {
+        running = null;
+        handOvers++;
+        while (true) {
+            if (isOver && (isUnwinding || isInTurn || !hasQueryNext())) {
+                unwindNext();
+                return;
+            }
+            Fiber next = ready.poll();
+            if (next != null) {
+                resume(next);
+                return;
+            }
+            if (isInTurn) {
+                endTurn();
+                continue;
+            }
+            Message message = mailbox.poll();
+            if (message == null) {
+                isHeld.set(false);
+                if (!isOver && mailbox.isEmpty() || !isHeld.compareAndSet(false, true)) return;
+            } else if (message.query == null) {
+                isInTurn = true;
+                message.turn.forEach(this::apply);
+            } else if (message.query.start(() -> answer(message.query))) {
+                return;
+            }
+        }
+    }
+
+    private boolean hasQueryNext() {
+        Message next = mailbox.peek();
+        return next != null && next.query != null;
+    }
+
+    private void answer(Work query) {
+        query.run(() -> queries.get(query.frame.name).apply(query.frame.payload));
+        advance();
+    }
+
+    private void resume(Fiber fiber) {
+        fiber.isReady = false;
+        hasRunCode = true;
+        if (fiber.thread != null) {
+            fiber.grant();
+        } else if (fibers.size() >= Threads.PER_EXECUTION_MAX && !host.threads.areVirtual) {
+            failToStart("it needs more than " + Threads.PER_EXECUTION_MAX + " threads");
+        } else {
+            host.threads.start(this, fibers.isEmpty(), fiber);
+        }
+    }
+
+    /** Pauses the run, which loses nothing, because a branch cannot get a thread. */
+    void failToStart(String reason) {
+        hasRunCode = false;
+        ready.clear();
+        send(new Frame(Wire.MISMATCH).text(reason + "; limit the concurrency of its branches, or use JDK 21 or later"));
+        advance();
+    }
+
+    private void endTurn() {
+        // Only branches change what conditions read. This also keeps predicates off the exchange thread.
+        if (hasRunCode && !conditions.isEmpty()) {
+            conditions.values().removeIf(condition -> {
+                Frame end = condition.get();
+                if (end != null) send(end);
+                return end != null;
+            });
+        }
+        hasRunCode = false;
+        isInTurn = false;
+        send(new Frame(Wire.IDLE));
+        host.link.flush();
+    }
+
+    private void apply(Frame event) {
+        switch (event.kind) {
+            case Wire.TURN -> isReplaying = host.isReplayer || event.has(Wire.FLAG_REPLAYING);
+            case Wire.BEGIN -> {
+                scopes.put(0, new Scope(0));
+                Workflow<?, ?> workflow = host.registry.workflow(event.name, facts.get("version").asLong());
+                new Fiber(this, false, fiber -> fiber.runWorkflow(workflow, event.payload)).wake();
+            }
+            case Wire.ENTER -> {
+                scopes.put(event.call, new Scope(event.call));
+                calls.get(event.scope).accept(event);
+            }
+            case Wire.ABANDON -> {
+                Scope scope = scopes.get(event.call);
+                if (scope != null) scope.abandon();
+            }
+            case Wire.CHECK -> calls.get(event.call).accept(event);
+            case Wire.VALUE, Wire.FAILURE, Wire.RETHROW -> {
+                conditions.remove(event.call);
+                calls.remove(event.call).accept(event);
+            }
+            default -> { }
+        }
+    }
+
+    /** Unwinds one branch at a time, the newest first, so that their finally blocks do not race. */
+    private void unwindNext() {
+        if (!isUnwinding) {
+            isUnwinding = true;
+            ready.clear();
+            // A branch whose thread is inside a step comes last, because that step may take long to end.
+            for (Fiber fiber : fibers) {
+                if (fiber.isLent()) ready.addLast(fiber); else ready.addFirst(fiber);
+            }
+            for (Message message; (message = mailbox.poll()) != null; ) {
+                if (message.query != null) message.query.refuse();
+            }
+        }
+        Fiber next = ready.poll();
+        if (next != null) next.grant(); else host.threads.forget(this);
+    }
+
+    /** Sends a call, and returns its number. The receiver gets its events, and must not run the user's code. */
+    int call(Frame frame, Consumer<Frame> receiver) {
+        send(frame.call(reserve(1)));
+        calls.put(frame.call, receiver);
+        return frame.call;
+    }
+
+    /** Reserves call numbers, and returns the first. */
+    int reserve(int count) {
+        lastCall += count;
+        return lastCall - count + 1;
+    }
+
+    void send(Frame frame) {
+        frame.execution = number;
+        if (!isOver) host.link.enqueue(frame.encode());
+    }
+
+    void schedule(Fiber fiber) {
+        ready.add(fiber);
+    }
+
+    void add(Fiber fiber) {
+        fibers.add(fiber);
+    }
+
+    void remove(Fiber fiber) {
+        fibers.remove(fiber);
+    }
+
+    /** Only while the baton waits for a thread. */
+    boolean hasThreads() {
+        return !fibers.isEmpty();
+    }
+
+    /** Returns the caller's branch, or explains why the caller may not use the workflow's context. */
+    Fiber fiber() {
+        Fiber fiber = running;
+        if (fiber == null || fiber.thread != Thread.currentThread()) {
+            if (isOver) throw new FlotillaException(ErrorCode.CONTEXT_ENDED, "this workflow context has ended");
+            throw new FlotillaException(ErrorCode.WRONG_STATE, "only the workflow function and its branches may use the"
+                    + " workflow context, because a replay must repeat their calls in order. Use fork or map instead of"
+                    + " threads, executors and parallel streams. In a step, use its StepContext. Conditions and query"
+                    + " handlers may only read variables");
+        }
+        fiber.checkLive();
+        Fiber.checkStack();
+        return fiber;
+    }
+}

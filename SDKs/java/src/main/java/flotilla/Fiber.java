@@ -1,0 +1,256 @@
+package flotilla;
+
+import java.util.ArrayDeque;
+import java.util.concurrent.Callable;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
+
+/** A thread of a workflow function. It runs only while it has its execution's baton. */
+final class Fiber implements Runnable {
+    /** Enough for the SDK's own code and the JVM's guard pages. */
+    private static final long STACK_NEEDED = 192 << 10;
+    private static final int UNWINDS_MAX = 1_000;
+    private static final ThreadLocal<Fiber> CURRENT = new ThreadLocal<>();
+
+    final Execution execution;
+    Thread thread;
+    Scope scope;
+    /** Whether this branch has received the run's cancellation. */
+    boolean hasHeard;
+    boolean isReady;
+    boolean isJoining;
+
+    private final Consumer<Fiber> code;
+    private final ArrayDeque<Frame> inbox = new ArrayDeque<>(2);
+    private final Consumer<Frame> receiver = this::deliver;
+    private final AtomicReference<Runnable> attempt = new AtomicReference<>();
+    private volatile boolean isInAttempt;
+    private volatile boolean isGranted;
+    private int unwinds;
+
+    Fiber(Execution execution, boolean hasHeard, Consumer<Fiber> code) {
+        this.execution = execution;
+        this.hasHeard = hasHeard;
+        this.code = code;
+    }
+
+    /** Throws early, because an overflow inside the SDK could lose the baton or half a frame. */
+    static void checkStack() {
+        if (Native.stackLeft() < STACK_NEEDED) throw new StackOverflowError("too little stack is left for Flotilla");
+    }
+
+    static boolean isInWorkflowCode() {
+        Fiber fiber = CURRENT.get();
+        return fiber != null && fiber.execution.running == fiber;
+    }
+
+    @Override
+    public void run() {
+        thread = Thread.currentThread();
+        CURRENT.set(this);
+        execution.add(this);
+        execution.running = this;
+        try {
+            if (!execution.isOver) code.accept(this);
+        } catch (Throwable e) {
+            if (!execution.isOver) {
+                // The outcome could not be sent, probably for lack of memory.
+                execution.send(new Frame(Wire.MISMATCH).text("the SDK failed with " + e.getClass().getName()));
+                Log.failure("workflow '" + execution.workflowId + "' is paused", e);
+            }
+        } finally {
+            CURRENT.remove();
+            leave();
+        }
+    }
+
+    private void leave() {
+        execution.remove(this);
+        execution.advance();
+        execution.host.threads.release();
+    }
+
+    // The baton.
+
+    void wake() {
+        if (isReady) return;
+        isReady = true;
+        execution.schedule(this);
+    }
+
+    void grant() {
+        isGranted = true;
+        if (thread != Thread.currentThread()) LockSupport.unpark(thread);
+    }
+
+    /** Runs an attempt of the step that this branch waits for on its idle thread, which saves a hand-off. */
+    void lend(Runnable task) {
+        attempt.set(task);
+        if (thread != Thread.currentThread()) LockSupport.unpark(thread);
+    }
+
+    boolean isLent() {
+        return attempt.get() != null || isInAttempt;
+    }
+
+    /** Passes the baton on, and returns when this branch has it again. */
+    void suspend() {
+        execution.advance();
+        boolean wasInterrupted = false;
+        while (!isGranted || attempt.get() != null) {
+            wasInterrupted |= Thread.interrupted();
+            if (attempt.get() == null) {
+                LockSupport.park(this);
+            } else {
+                isInAttempt = true;
+                try {
+                    attempt.getAndSet(null).run();
+                } catch (Throwable e) {
+                    // Not even the failure could be sent. Without the baton, this thread must not go on.
+                    execution.host.link.end(e);
+                }
+                isInAttempt = false;
+            }
+        }
+        isGranted = false;
+        execution.running = this;
+        if (wasInterrupted) thread.interrupt();
+        checkLive();
+    }
+
+    void checkLive() {
+        if (!execution.isOver) return;
+        if (++unwinds <= UNWINDS_MAX) throw new ExecutionOver();
+        Log.failure("workflow '" + execution.workflowId + "' catches Error or Throwable in a loop, so its thread cannot"
+                + " end; catch Exception instead", new Throwable("the workflow function is here"));
+        leave();
+        // Losing the thread costs less than a loop that spins forever.
+        while (true) {
+            Thread.interrupted();
+            LockSupport.park(this);
+        }
+    }
+
+    // Calls.
+
+    void deliver(Frame event) {
+        inbox.add(event);
+        wake();
+    }
+
+    /** Sends a call in this branch's scope, without waiting. */
+    int send(Frame call, Consumer<Frame> events) {
+        return execution.call(call.scope(scope.number).flags(hasHeard ? Wire.FLAG_HEARD : 0), events);
+    }
+
+    int send(Frame call) {
+        return send(call, receiver);
+    }
+
+    /** Waits for the next event of this branch's call. */
+    Frame next() {
+        while (inbox.isEmpty()) suspend();
+        Frame event = inbox.poll();
+        hasHeard |= event.has(Wire.FLAG_HEARD);
+        return event;
+    }
+
+    /** Makes a call, and returns its VALUE frame. */
+    Frame call(Frame call) {
+        send(call);
+        return value(next());
+    }
+
+    Frame value(Frame reply) {
+        if (reply.kind != Wire.VALUE) throw Errors.rethrow(error(reply, null));
+        return reply;
+    }
+
+    /** Returns the error of a reply, and remembers where it came from. */
+    Throwable error(Frame reply, Outcome<?> thrown) {
+        Throwable error = reply.kind == Wire.RETHROW && thrown != null && thrown.error() != null
+                ? thrown.error()
+                : execution.host.errors.restore(Json.wrap(reply.payload));
+        if (!(error instanceof Errors.BranchCancelled)) execution.origins.put(error, reply.call);
+        return error;
+    }
+
+    /** Decodes a recorded value. If that fails, the run is paused until its code is corrected. */
+    <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
+        try {
+            return execution.host.values.decode(json, type, ErrorCode.UNDECODABLE_RESULT);
+        } catch (FlotillaException e) {
+            execution.send(new Frame(Wire.MISMATCH).text(kind + " '" + name + "': " + e.getMessage()));
+            while (true) suspend();
+        }
+    }
+
+    /** Makes a call that waits for a message, and checks the type of each message that is offered. */
+    Frame receive(Frame call, TypeRef<?> type, boolean allowsNull) {
+        send(call);
+        Frame event;
+        while ((event = next()).kind == Wire.CHECK) {
+            String problem = "";
+            try {
+                Object value = execution.host.values.decode(event.payload, type, ErrorCode.UNDECODABLE_INPUT);
+                if (value == null && !allowsNull) problem = "null is not a " + type;
+            } catch (FlotillaException e) {
+                problem = e.getMessage();
+            }
+            execution.send(new Frame(Wire.CHECKED).call(event.call).text(problem));
+        }
+        return value(event);
+    }
+
+    // Scopes.
+
+    <I, O> void runWorkflow(Workflow<I, O> workflow, byte[] input) {
+        Values values = execution.host.values;
+        Outcome<byte[]> outcome = runScope(0, () -> values.encode(workflow.function.run(
+                values.decode(input, workflow.input, ErrorCode.UNDECODABLE_INPUT), new WorkflowContext(execution))));
+        if (outcome.error() != null && !execution.isReplaying && !(outcome.error() instanceof RunCancelledException)) {
+            Log.failure("workflow '" + execution.workflowId + "' failed", outcome.error());
+        }
+    }
+
+    /** Opens a scope, runs its code on this branch, and waits for the library's verdict. */
+    <T> T callScope(Frame call, Callable<T> part) {
+        send(call);
+        Frame event = next();
+        Outcome<T> outcome = null;
+        if (event.kind == Wire.ENTER) {
+            outcome = runScope(event.call, part);
+            event = next();
+        }
+        if (event.kind != Wire.VALUE) throw Errors.rethrow(error(event, outcome));
+        return outcome.get();
+    }
+
+    /** Runs the code of a scope that was entered, ends the branches that it has forked, and sends its outcome. */
+    <T> Outcome<T> runScope(int number, Callable<? extends T> part) {
+        Scope outer = scope;
+        Scope inner = execution.scopes.get(number);
+        inner.fiber = this;
+        scope = inner;
+        Outcome<T> outcome = Outcome.of(part);
+        if (execution.isOver) throw new ExecutionOver();
+        for (Branch<?> branch : inner.branches) branch.requestCancellation();
+        while (!inner.branches.isEmpty()) inner.branches.iterator().next().awaitEnd(this);
+        scope = outer;
+        execution.scopes.remove(number);
+        Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error());
+        if (number == 0 && outcome.error() == null) end.payload((byte[]) outcome.value());
+        execution.send(end.call(number));
+        return outcome;
+    }
+
+    private Frame thrown(Throwable error) {
+        var frame = new Frame(Wire.THROW).payload(execution.host.errors.describe(error).bytes());
+        for (Throwable cause : Errors.chain(error)) {
+            Integer origin = execution.origins.get(cause);
+            if (origin != null) return frame.scope(origin).flags(cause == error ? Wire.FLAG_UNCHANGED : 0);
+        }
+        return frame;
+    }
+}

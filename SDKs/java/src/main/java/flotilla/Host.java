@@ -1,0 +1,199 @@
+package flotilla;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+
+/** The SDK's end of one handle: it routes each frame to an execution, a piece of work or a request. */
+final class Host implements Link.Listener {
+    final Registry registry;
+    final Values values;
+    final Errors errors;
+    final Threads threads;
+    final Link link;
+    final Log log = new Log();
+    final Map<Integer, Work> works = new ConcurrentHashMap<>();
+    final Map<Long, Execution> executions = new ConcurrentHashMap<>();
+    /** Whether workflows only replay histories, and so must not log. */
+    final boolean isReplayer;
+    /** The options of the latest READY frame. */
+    volatile Json facts = Json.NULL;
+
+    private final Map<Integer, Consumer<Frame>> requests = new ConcurrentHashMap<>();
+    private final AtomicInteger lastRequest = new AtomicInteger();
+    private final CompletableFuture<Void> ready = new CompletableFuture<>();
+    /** Completes with the reason for an unrequested end, or with null. */
+    private final CompletableFuture<FlotillaException> ended = new CompletableFuture<>();
+    private final Duration closeTimeout;
+    private final Thread exitHook = new Thread(this::close, "flotilla-exit");
+    private volatile Frame lastRefusal;
+
+    private Host(String role, ClientBuilder<?> builder) {
+        values = new Values(builder.codec == null ? new JacksonCodec() : builder.codec);
+        errors = new Errors(values, builder.definitions);
+        registry = new Registry(builder.definitions);
+        isReplayer = role.equals("replay");
+        // Virtual time stands still while a turn is open, so a simulated run must never wait for a thread.
+        int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.maxThreads;
+        threads = new Threads(builder.usesVirtualThreads, limit);
+        closeTimeout = builder.closeTimeout;
+        Json hello = builder.hello.with("protocol", 1).with("role", role).with("logLevel", Log.threshold())
+                .with("settings", builder.settings);
+        byte[] first = new Frame(Wire.HELLO).options(registry.describe(hello, values)).encode();
+        link = new Link(this);
+        link.enqueue(first);
+    }
+
+    /** Opens a handle, and waits until it serves requests. */
+    static Host open(String role, ClientBuilder<?> builder) {
+        var host = new Host(role, builder);
+        if (builder.closesOnExit) host.changeHook(() -> Runtime.getRuntime().addShutdownHook(host.exitHook));
+        host.link.start(!role.equals("node") && !role.equals("worker"));
+        try {
+            host.ready.get();
+            return host;
+        } catch (ExecutionException e) {
+            var cause = (FlotillaException) e.getCause();
+            throw new FlotillaException(cause.code(), cause.getMessage(), cause.getCause());
+        } catch (InterruptedException e) {
+            host.link.end(null);
+            host.ended.join();
+            Thread.currentThread().interrupt();
+            throw new FlotillaException(ErrorCode.STOPPED, "the thread was interrupted while Flotilla was starting", e);
+        }
+    }
+
+    private void changeHook(Runnable change) {
+        try {
+            change.run();
+        } catch (IllegalStateException e) {
+            // The JVM is already exiting.
+        }
+    }
+
+    /** Sends a request or a call of a piece of work. The handler runs once, and must not run the user's code. */
+    void ask(Frame frame, Consumer<Frame> handler) {
+        int number;
+        do {
+            number = lastRequest.incrementAndGet();
+        } while (number == 0 || requests.containsKey(number));
+        byte[] bytes = frame.call(number).encode();
+        requests.put(number, handler);
+        link.enqueue(bytes);
+        link.flush();
+        if (lastRefusal != null) answer(number, lastRefusal);
+    }
+
+    void withdraw(int number) {
+        if (requests.containsKey(number)) link.send(new Frame(Wire.WITHDRAW).call(number));
+    }
+
+    private void answer(int number, Frame frame) {
+        Consumer<Frame> handler = requests.remove(number);
+        if (handler != null) handler.accept(frame);
+    }
+
+    /** Runs code that may call the user's callbacks. */
+    void callBack(Runnable task) {
+        try {
+            threads.execute(task);
+        } catch (OutOfMemoryError e) {
+            ForkJoinPool.commonPool().execute(task);
+        }
+    }
+
+    @Override
+    public void receive(Frame frame) {
+        switch (frame.kind) {
+            case Wire.READY -> {
+                facts = Json.wrap(frame.options);
+                ready.complete(null);
+            }
+            case Wire.LOG -> log.write(frame);
+            case Wire.CLOSED -> link.end(frame.payload.length == 0 ? null : Errors.plain(Json.wrap(frame.payload)));
+            case Wire.RESPONSE, Wire.REFUSAL -> answer(frame.call, frame);
+            case Wire.ATTEMPT, Wire.QUERY, Wire.INVOKE, Wire.INSTANCE -> begin(new Work(this, frame));
+            case Wire.ABORT -> {
+                Work work = works.get(frame.call);
+                if (work != null) work.abort(frame.has(Wire.FLAG_TIMED_OUT));
+            }
+            default -> {
+                if (frame.kind == Wire.BEGIN) executions.put(frame.execution, new Execution(this, frame));
+                Execution execution =
+                        frame.kind == Wire.OVER ? executions.remove(frame.execution) : executions.get(frame.execution);
+                if (execution != null) execution.receive(frame);
+            }
+        }
+    }
+
+    private void begin(Work work) {
+        Frame frame = work.frame;
+        works.put(frame.call, work);
+        if (frame.kind == Wire.INVOKE || frame.kind == Wire.INSTANCE) {
+            work.start(() -> work.run(() -> registry.perform(work)));
+            return;
+        }
+        Execution execution = executions.get(frame.execution);
+        if (execution == null) {
+            work.refuse();
+        } else if (frame.kind == Wire.QUERY) {
+            execution.query(work);
+        } else {
+            Step step = execution.steps.get(frame.scope);
+            if (step == null) work.refuse(); else step.attempt(execution, work);
+        }
+    }
+
+    @Override
+    public void tick() {
+        threads.tick();
+        for (Execution execution : executions.values()) execution.watch();
+    }
+
+    @Override
+    public void closed(Throwable failure) {
+        FlotillaException reason = failure == null || failure instanceof FlotillaException
+                ? (FlotillaException) failure
+                : new FlotillaException(ErrorCode.STOPPED, "Flotilla has stopped after " + failure, failure);
+        String message = reason == null ? "this node or client is closed" : reason.getMessage();
+        if (reason != null && ready.isDone()) log.write(Level.ERROR, "Flotilla has stopped", reason);
+        lastRefusal = new Frame(Wire.REFUSAL).payload(Json.object("code", "stopped", "message", message).bytes());
+        for (int number : requests.keySet()) answer(number, lastRefusal);
+        for (Work work : works.values()) work.abort(false);
+        for (Execution execution : executions.values()) execution.receive(new Frame(Wire.OVER));
+        executions.clear();
+        threads.close();
+        changeHook(() -> Runtime.getRuntime().removeShutdownHook(exitHook));
+        ready.completeExceptionally(reason == null ? new FlotillaException(ErrorCode.STOPPED, message) : reason);
+        ended.complete(reason);
+    }
+
+    CompletableFuture<Void> whenClosed() {
+        var future = new CompletableFuture<Void>();
+        ended.thenAccept(reason -> callBack(() -> {
+            if (reason == null) future.complete(null); else future.completeExceptionally(reason);
+        }));
+        return future;
+    }
+
+    void close() {
+        link.send(new Frame(Wire.STOP));
+        try {
+            ended.get(TimeUnit.NANOSECONDS.convert(closeTimeout), TimeUnit.NANOSECONDS);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        } catch (ExecutionException | TimeoutException e) {
+            log.write(Level.WARNING, "steps or services still run after " + closeTimeout + "; closing anyway", null);
+        }
+        link.end(null);
+        ended.join();
+    }
+}

@@ -1,0 +1,197 @@
+package flotilla;
+
+import com.fasterxml.jackson.core.JsonGenerator;
+import com.fasterxml.jackson.core.JsonParser;
+import com.fasterxml.jackson.core.JsonToken;
+import com.fasterxml.jackson.core.json.JsonWriteFeature;
+import com.fasterxml.jackson.databind.BeanProperty;
+import com.fasterxml.jackson.databind.DeserializationContext;
+import com.fasterxml.jackson.databind.DeserializationFeature;
+import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonDeserializer;
+import com.fasterxml.jackson.databind.JsonSerializer;
+import com.fasterxml.jackson.databind.KeyDeserializer;
+import com.fasterxml.jackson.databind.MapperFeature;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.SerializerProvider;
+import com.fasterxml.jackson.databind.cfg.CoercionAction;
+import com.fasterxml.jackson.databind.cfg.CoercionInputShape;
+import com.fasterxml.jackson.databind.deser.ContextualDeserializer;
+import com.fasterxml.jackson.databind.json.JsonMapper;
+import com.fasterxml.jackson.databind.module.SimpleModule;
+import com.fasterxml.jackson.databind.ser.std.ToStringSerializer;
+import com.fasterxml.jackson.databind.type.LogicalType;
+import java.io.IOException;
+import java.io.StringWriter;
+import java.lang.reflect.Type;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.LocalDateTime;
+import java.time.LocalTime;
+import java.time.MonthDay;
+import java.time.OffsetDateTime;
+import java.time.OffsetTime;
+import java.time.Period;
+import java.time.Year;
+import java.time.YearMonth;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.time.ZonedDateTime;
+import java.time.format.DateTimeFormatter;
+import java.util.LinkedHashSet;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.function.Function;
+
+/** The default codec. It needs Jackson 2.14 or a later 2.x on the class path. */
+public final class JacksonCodec implements JsonCodec {
+    private final ObjectMapper mapper;
+
+    /** Creates a codec with {@link #defaultMapper}. */
+    public JacksonCodec() {
+        this(defaultMapper());
+    }
+
+    /** Creates a codec with your own mapper. */
+    public JacksonCodec(ObjectMapper mapper) {
+        this.mapper = Objects.requireNonNull(mapper);
+    }
+
+    /**
+     * Returns a new mapper with the SDK's settings.
+     *
+     * <p>It writes {@code java.time} values as ISO 8601 text, and supports {@code Optional} and {@link Json}. It ignores
+     * unknown fields, but does not convert between strings, numbers and booleans. Decoded sets keep their order.
+     */
+    public static ObjectMapper defaultMapper() {
+        var module = new SimpleModule("flotilla");
+        addText(module, Instant.class, Instant::parse);
+        addText(module, Duration.class, Duration::parse);
+        addText(module, Period.class, Period::parse);
+        addText(module, LocalDate.class, LocalDate::parse);
+        addText(module, LocalTime.class, LocalTime::parse);
+        addText(module, LocalDateTime.class, LocalDateTime::parse);
+        addText(module, OffsetTime.class, OffsetTime::parse);
+        addText(module, OffsetDateTime.class, OffsetDateTime::parse);
+        addText(module, ZonedDateTime.class, ZonedDateTime::parse);
+        addText(module, Year.class, text -> Year.of(Integer.parseInt(text)));
+        addText(module, YearMonth.class, YearMonth::parse);
+        addText(module, MonthDay.class, MonthDay::parse);
+        addText(module, ZoneId.class, ZoneId::of);
+        addText(module, ZoneOffset.class, ZoneOffset::of);
+        module.addSerializer(Json.class, new Writer<>((json, out, provider) -> out.writeRawValue(json.toString())));
+        module.addSerializer(Optional.class, new Writer<>(
+                (optional, out, provider) -> provider.defaultSerializeValue(((Optional<?>) optional).orElse(null), out)));
+        // RFC 3339, which other languages read, requires the seconds that toString may omit.
+        module.addSerializer(OffsetDateTime.class, new Writer<>(
+                (time, out, provider) -> out.writeString(DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time))));
+        module.addDeserializer(Json.class, new JsonReader());
+        module.addDeserializer(Optional.class, new OptionalReader(null));
+        // The order of a HashSet of enums differs between processes, and so between replays.
+        module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
+        ObjectMapper mapper = JsonMapper.builder().addModule(module)
+                .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
+                .disable(MapperFeature.ALLOW_COERCION_OF_SCALARS)
+                .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES, DeserializationFeature.ACCEPT_FLOAT_AS_INT)
+                .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
+                .build();
+        mapper.coercionConfigFor(LogicalType.Textual)
+                .setCoercion(CoercionInputShape.Integer, CoercionAction.Fail)
+                .setCoercion(CoercionInputShape.Float, CoercionAction.Fail)
+                .setCoercion(CoercionInputShape.Boolean, CoercionAction.Fail);
+        // The library records 1.0 as 1.
+        mapper.coercionConfigFor(LogicalType.Float).setCoercion(CoercionInputShape.Integer, CoercionAction.TryConvert);
+        return mapper;
+    }
+
+    @Override
+    public byte[] encode(Object value) throws IOException {
+        return mapper.writeValueAsBytes(value);
+    }
+
+    @Override
+    public Object decode(byte[] json, Type type) throws IOException {
+        return mapper.readValue(json, mapper.constructType(type));
+    }
+
+    private static <T> void addText(SimpleModule module, Class<T> type, Function<String, T> parse) {
+        module.addSerializer(type, ToStringSerializer.instance);
+        module.addDeserializer(type, new JsonDeserializer<T>() {
+            @Override
+            public T deserialize(JsonParser in, DeserializationContext context) throws IOException {
+                if (!in.hasToken(JsonToken.VALUE_STRING)) return type.cast(context.handleUnexpectedToken(type, in));
+                return parse.apply(in.getText());
+            }
+        });
+        module.addKeyDeserializer(type, new KeyDeserializer() {
+            @Override
+            public Object deserializeKey(String key, DeserializationContext context) {
+                return parse.apply(key);
+            }
+        });
+    }
+
+    private interface Writing<T> {
+        void write(T value, JsonGenerator out, SerializerProvider provider) throws IOException;
+    }
+
+    private static final class Writer<T> extends JsonSerializer<T> {
+        private final Writing<T> writing;
+
+        Writer(Writing<T> writing) {
+            this.writing = writing;
+        }
+
+        @Override
+        public void serialize(T value, JsonGenerator out, SerializerProvider provider) throws IOException {
+            writing.write(value, out, provider);
+        }
+    }
+
+    private static final class JsonReader extends JsonDeserializer<Json> {
+        @Override
+        public Json deserialize(JsonParser in, DeserializationContext context) throws IOException {
+            var text = new StringWriter();
+            try (JsonGenerator out = in.getCodec().getFactory().createGenerator(text)) {
+                for (int depth = 0; ; in.nextToken()) {
+                    JsonToken token = in.currentToken();
+                    // Copying the text keeps digits that a double would lose.
+                    if (token.isNumeric()) out.writeNumber(in.getText()); else out.copyCurrentEvent(in);
+                    depth += token.isStructStart() ? 1 : token.isStructEnd() ? -1 : 0;
+                    if (depth == 0) break;
+                }
+            }
+            return Json.parse(text.toString());
+        }
+
+        @Override
+        public Json getNullValue(DeserializationContext context) {
+            return Json.NULL;
+        }
+    }
+
+    private static final class OptionalReader extends JsonDeserializer<Optional<?>> implements ContextualDeserializer {
+        private final JavaType content;
+
+        OptionalReader(JavaType content) {
+            this.content = content;
+        }
+
+        @Override
+        public JsonDeserializer<?> createContextual(DeserializationContext context, BeanProperty property) {
+            return new OptionalReader(context.getContextualType().containedTypeOrUnknown(0));
+        }
+
+        @Override
+        public Optional<?> deserialize(JsonParser in, DeserializationContext context) throws IOException {
+            return Optional.ofNullable(context.readValue(in, content));
+        }
+
+        @Override
+        public Optional<?> getNullValue(DeserializationContext context) {
+            return Optional.empty();
+        }
+    }
+}

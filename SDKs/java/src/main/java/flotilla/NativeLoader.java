@@ -1,0 +1,138 @@
+package flotilla;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.lang.System.Logger.Level;
+import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.LinkOption;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.util.List;
+import java.util.Map;
+import java.util.zip.CRC32;
+
+/** Extracts the native libraries from the jar, and loads them once. */
+final class NativeLoader {
+    private static final String FOLDER = "/flotilla/native/linux-" + System.getProperty("os.arch") + "/";
+    private static final String BRIDGE = "libflotilla_jni.so";
+    private static boolean hasBridge;
+    private static boolean hasLibrary;
+
+    private NativeLoader() {}
+
+    static synchronized void load() {
+        if (hasLibrary) return;
+        if (!"Linux".equals(System.getProperty("os.name"))) throw problem("Flotilla runs only on Linux", null);
+        try {
+            Path cache = cache();
+            if (!hasBridge) loadBridge(cache);
+            hasBridge = true;
+            String named = System.getenv("FLOTILLA_LIBRARY");
+            String library = named == null || named.isEmpty() ? extractLibrary(cache).toString() : named;
+            byte[] path = (library + "\0").getBytes(UTF_8);
+            String failure = Native.load(ByteBuffer.allocateDirect(path.length).put(path));
+            if (failure != null) throw problem("cannot load " + library + ": " + failure, null);
+            hasLibrary = true;
+        } catch (IOException | UnsatisfiedLinkError e) {
+            throw problem("cannot load Flotilla's native libraries: " + e + ". They need glibc, and a folder that"
+                    + " allows execution; choose one with -Dflotilla.cache=FOLDER", e);
+        }
+    }
+
+    private static Path cache() throws IOException {
+        String chosen = System.getProperty("flotilla.cache");
+        if (chosen != null) return privateFolder(Path.of(chosen).toAbsolutePath());
+        String base = System.getenv("XDG_CACHE_HOME");
+        Path home = base == null || base.isEmpty() ? Path.of(System.getProperty("user.home"), ".cache") : Path.of(base);
+        try {
+            if (home.isAbsolute()) return privateFolder(home.resolve("flotilla-java"));
+        } catch (IOException e) {
+            Log.LOGGER.log(Level.DEBUG, "the user's cache folder is unusable", e);
+        }
+        return privateFolder(Path.of(System.getProperty("java.io.tmpdir"), "flotilla-java-" + user()).toAbsolutePath());
+    }
+
+    private static int user() throws IOException {
+        // The owner of /proc/self is root in a process with capabilities, so read the effective ID instead.
+        for (String line : Files.readAllLines(Path.of("/proc/self/status"), ISO_8859_1)) {
+            if (line.startsWith("Uid:")) return Integer.parseUnsignedInt(line.split("\\s+")[2]);
+        }
+        throw new IOException("/proc/self/status names no user");
+    }
+
+    /** Code is loaded from this folder, so no other user may be able to write to it. */
+    static Path privateFolder(Path folder) throws IOException {
+        Files.createDirectories(
+                folder, PosixFilePermissions.asFileAttribute(PosixFilePermissions.fromString("rwx------")));
+        Map<String, Object> facts = Files.readAttributes(folder, "unix:uid,mode", LinkOption.NOFOLLOW_LINKS);
+        if ((int) facts.get("uid") != user() || ((int) facts.get("mode") & 022) != 0 || !Files.isWritable(folder)) {
+            throw new IOException(folder + " must be a folder that you own, and that only you can write to");
+        }
+        return folder;
+    }
+
+    /** The JVM binds a file to one class loader, so each loader gets its own copy. */
+    private static void loadBridge(Path cache) throws IOException {
+        Path copy = copy(BRIDGE, cache);
+        try {
+            System.load(copy.toString());
+        } finally {
+            Files.delete(copy);
+        }
+    }
+
+    /** The index has the build's digest, and then a line with the CRC-32 and the name of each file. */
+    private static Path extractLibrary(Path cache) throws IOException {
+        List<String> index;
+        try (InputStream in = resource("index")) {
+            index = new String(in.readAllBytes(), UTF_8).lines().toList();
+        }
+        Path folder = privateFolder(cache.resolve(index.get(0)));
+        for (String line : index.subList(1, index.size())) {
+            String[] fields = line.split(" ", 2);
+            Path file = folder.resolve(fields[1]);
+            if (Files.isRegularFile(file) && checksum(file) == Long.parseLong(fields[0])) continue;
+            // Other processes may be extracting or running the same file.
+            Path copy = copy(fields[1], folder);
+            Files.setPosixFilePermissions(copy, PosixFilePermissions.fromString("r-x------"));
+            Files.move(copy, file, StandardCopyOption.ATOMIC_MOVE);
+        }
+        return folder.resolve("libflotilla.so");
+    }
+
+    private static long checksum(Path file) throws IOException {
+        var sum = new CRC32();
+        byte[] buffer = new byte[1 << 16];
+        try (InputStream in = Files.newInputStream(file)) {
+            for (int count; (count = in.read(buffer)) > 0; ) sum.update(buffer, 0, count);
+        }
+        return sum.getValue();
+    }
+
+    private static Path copy(String name, Path folder) throws IOException {
+        Path copy = Files.createTempFile(folder, "extracting-", ".so");
+        try (InputStream in = resource(name); OutputStream out = Files.newOutputStream(copy)) {
+            in.transferTo(out);
+        } catch (IOException | RuntimeException e) {
+            Files.delete(copy);
+            throw e;
+        }
+        return copy;
+    }
+
+    private static InputStream resource(String name) {
+        InputStream in = NativeLoader.class.getResourceAsStream(FOLDER + name);
+        if (in == null) throw problem("the class path lacks " + FOLDER + name + "; use this platform's jar", null);
+        return in;
+    }
+
+    private static FlotillaException problem(String message, Throwable cause) {
+        return new FlotillaException(ErrorCode.INVALID_CONFIGURATION, message, cause);
+    }
+}

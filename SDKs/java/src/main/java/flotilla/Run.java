@@ -1,0 +1,156 @@
+package flotilla;
+
+import java.time.Instant;
+import java.util.Objects;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+
+/**
+ * A handle of a run. Its futures behave as those of {@link Client}.
+ *
+ * @param <O> the type of the run's output
+ */
+public final class Run<O> {
+    private final Host host;
+    private final String id;
+    private final TypeRef<O> output;
+
+    Run(Host host, String id, TypeRef<O> output) {
+        this.host = host;
+        this.id = Objects.requireNonNull(id, "id");
+        this.output = output;
+    }
+
+    private String path() {
+        return "/v1/workflows/" + Names.escape(id);
+    }
+
+    private Request to(String method, String rest) {
+        return new Request(host, method, path() + rest);
+    }
+
+    /** Returns the workflow ID. */
+    public String id() {
+        return id;
+    }
+
+    /** Waits for the output, for any length of time. Fails with {@code FAILED}, {@code CANCELLED} or {@code TERMINATED}. */
+    public CompletableFuture<O> result() {
+        return to("GET", "/result?" + Request.WAIT).untilDone().send(json -> {
+            String status = json.get("status").asText();
+            if (status.equals("completed")) return host.values.result(json.get("output"), output);
+            Json failure = json.get("failure");
+            String detail = failure.isNull()
+                    ? Objects.requireNonNullElse(json.get("reason").asText(), "")
+                    : failure.get("type").asText() + ": " + failure.get("message").asText();
+            String message = "workflow '" + id + (failure.isNull() ? "' was " : "' ") + status
+                    + (detail.isEmpty() ? "" : ": " + detail);
+            throw host.errors.restore(Json.object("code", status, "message", message, "failure", failure));
+        });
+    }
+
+    /** Sends a signal. The future completes when the signal is durable. */
+    public <T> CompletableFuture<Void> signal(Signal<T> signal, T value) {
+        return signal(signal, value, UUID.randomUUID().toString(), 1);
+    }
+
+    /** Sends a signal that you can safely send again. A sender numbers its signals to a run from 1. */
+    public <T> CompletableFuture<Void> signal(Signal<T> signal, T value, String sender, long number) {
+        return to("POST", "/signals/" + Names.escape(signal.name)).idempotent(true)
+                .body(Json.object("value", host.values.json(value), "sender", sender, "number", number)).done();
+    }
+
+    /** Sends an update, and waits for the reply. Fails with {@code REJECTED} if the workflow rejects it. */
+    public <I, R> CompletableFuture<R> update(Update<I, R> update, I input) {
+        return update(update, input, UUID.randomUUID().toString());
+    }
+
+    /** Sends an update with an idempotency key. All updates with one key get the same reply. */
+    public <I, R> CompletableFuture<R> update(Update<I, R> update, I input, String updateId) {
+        Json body = Json.object("input", host.values.json(input), "id", Objects.requireNonNull(updateId, "updateId"));
+        return to("POST", "/updates/" + Names.escape(update.name) + "?" + Request.WAIT).body(body).untilDone().send(json -> {
+            Json failure = json.get("failure");
+            if (failure.isNull()) return host.values.result(json.get("output"), update.output);
+            throw host.errors.restore(Json.object("code", "rejected", "message", failure.get("message"), "failure", failure));
+        });
+    }
+
+    /** Asks an open or finished run. Fails with {@code REJECTED} if the handler throws. */
+    public <I, R> CompletableFuture<R> query(Query<I, R> query, I input) {
+        return to("POST", "/queries/" + Names.escape(query.name)).body(Json.object("input", host.values.json(input)))
+                .idempotent(true).send(json -> host.values.result(json.get("output"), query.output));
+    }
+
+    /** Returns the values that the run emits to a stream. Consuming them blocks, until the run has ended. */
+    public <T> Stream<Recorded<T>> stream(String name, Class<T> type) {
+        return stream(name, TypeRef.of(type), null);
+    }
+
+    /** Returns the values of a stream after a position, or from its beginning if that is null. */
+    public <T> Stream<Recorded<T>> stream(String name, TypeRef<T> type, String after) {
+        String target = path() + "/stream?stream=" + Names.escape(name) + "&" + Request.WAIT;
+        return Request.pages(host, target, "events", "after", after).map(json -> recorded(json, type, "position"));
+    }
+
+    /** Returns the values that were recorded under a key so far. Consuming the stream blocks while it fetches pages. */
+    public <T> Stream<Recorded<T>> checkpoints(String key, Class<T> type) {
+        return Request.pages(host, path() + "/checkpoints/" + Names.escape(key) + "?limit=100", "checkpoints", "from", null)
+                .map(json -> recorded(json, TypeRef.of(type), "number"));
+    }
+
+    private <T> Recorded<T> recorded(Json json, TypeRef<T> type, String position) {
+        return new Recorded<>(host.values.result(json.get("value"), type), json.get(position).asText(),
+                Instant.parse(json.get("recordedAt").asText()));
+    }
+
+    /** Describes the run. The description's JSON also has its steps, and what it waits for. */
+    public CompletableFuture<RunInfo> describe() {
+        return to("GET", "").send(RunInfo::of);
+    }
+
+    /** Returns the whole history with its values, which a {@link Replayer} can check. */
+    public CompletableFuture<Json> history() {
+        return new Request(host, "GET", "/host/history/" + Names.escape(id)).json();
+    }
+
+    /** Asks the run to end. It gets a {@link RunCancelledException}, and can clean up. */
+    public CompletableFuture<RunInfo> cancel(String reason) {
+        return control("cancel", reason);
+    }
+
+    /** Ends the run at once, without cleanup. */
+    public CompletableFuture<RunInfo> terminate(String reason) {
+        return control("terminate", reason);
+    }
+
+    /** Pauses the run. */
+    public CompletableFuture<RunInfo> pause(String reason) {
+        return control("pause", reason);
+    }
+
+    /** Resumes a paused run. */
+    public CompletableFuture<RunInfo> resume() {
+        return control("resume", null);
+    }
+
+    /** Continues a failed run from the step that made it fail. */
+    public CompletableFuture<RunInfo> retry() {
+        return control("retry", null);
+    }
+
+    private CompletableFuture<RunInfo> control(String action, String reason) {
+        return to("POST", "/" + action).body(Json.object("reason", reason)).send(RunInfo::of);
+    }
+
+    /** Starts a new run with this one's records from before a step. */
+    public CompletableFuture<Run<O>> fork(String fromStep, String newId) {
+        var fork = new Run<>(host, newId, output);
+        return to("POST", "/fork").body(Json.object("from", fromStep, "id", newId)).idempotent(true).send(json -> fork);
+    }
+
+    /** Deletes a finished run, and frees its ID. */
+    public CompletableFuture<Void> delete() {
+        return to("DELETE", "").done();
+    }
+}

@@ -1,0 +1,10 @@
+package flotilla;
+
+/** The run was cancelled. Each branch gets this once; its later calls are cleanup, and are recorded as usual. */
+public final class RunCancelledException extends FlotillaException {
+    private static final long serialVersionUID = 1;
+
+    RunCancelledException(String message) {
+        super(ErrorCode.CANCELLED, message);
+    }
+}

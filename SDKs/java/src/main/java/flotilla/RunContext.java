@@ -1,0 +1,72 @@
+package flotilla;
+
+import java.lang.System.Logger;
+import java.util.Map;
+import java.util.Optional;
+
+/** What both a workflow function and its steps can do. A step that runs again repeats these calls. */
+public abstract sealed class RunContext permits WorkflowContext, StepContext {
+    final Execution execution;
+    final Values values;
+
+    RunContext(Execution execution) {
+        this.execution = execution;
+        values = execution.host.values;
+    }
+
+    abstract byte[] call(Frame frame);
+
+    abstract <T> T decode(byte[] json, TypeRef<T> type, String kind, String name);
+
+    /** Returns a logger that prefixes the workflow ID. In a workflow function, it is silent during a replay. */
+    public abstract Logger logger();
+
+    /** Returns the ID that the run was started with. */
+    public String workflowId() {
+        return execution.workflowId;
+    }
+
+    /** Returns the run's unique ID. */
+    public String runId() {
+        return execution.facts.get("runId").asText();
+    }
+
+    /** Records a value under a key. Clients can read it and the key's earlier values. */
+    public void checkpoint(String key, Object value) {
+        call(new Frame(Wire.CHECKPOINT, key).payload(values.encode(value)));
+    }
+
+    /** Returns the last value that was recorded under a key. */
+    public <T> Optional<T> latest(String key, Class<T> type) {
+        return latest(key, TypeRef.of(type));
+    }
+
+    /** Returns the last value of a generic type that was recorded under a key. */
+    public <T> Optional<T> latest(String key, TypeRef<T> type) {
+        return optional(call(new Frame(Wire.LATEST, key)), type, "checkpoint", key);
+    }
+
+    <T> Optional<T> optional(byte[] json, TypeRef<T> type, String kind, String name) {
+        return json.length == 0 ? Optional.empty() : Optional.ofNullable(decode(json, type, kind, name));
+    }
+
+    /** Appends a value to the stream {@code progress}. */
+    public void emit(Object value) {
+        emit("progress", value);
+    }
+
+    /** Appends a value to a stream, which clients read with {@link Run#stream}. */
+    public void emit(String stream, Object value) {
+        call(new Frame(Wire.EMIT, stream).payload(values.encode(value)));
+    }
+
+    /** Changes searchable attributes of the run. A null value removes its attribute. */
+    public void setAttributes(Map<String, String> changes) {
+        call(new Frame(Wire.SET_ATTRIBUTES).payload(Json.of(changes).bytes()));
+    }
+
+    /** Returns the run's attributes, sorted by name. */
+    public Map<String, String> attributes() {
+        return Json.wrap(call(new Frame(Wire.ATTRIBUTES))).strings();
+    }
+}

@@ -1,0 +1,26 @@
+package flotilla;
+
+import java.util.Objects;
+
+/**
+ * The code of a step or an undo step, for as long as the library may ask for an attempt.
+ *
+ * @param waiter the branch whose thread runs the attempts while it waits for them; null if they need their own thread
+ */
+record Step(String name, StepFunction<?> function, Retry retry, Fiber waiter) {
+    static StepFunction<Void> function(StepAction action) {
+        Objects.requireNonNull(action, "code");
+        return step -> {
+            action.run(step);
+            return null;
+        };
+    }
+
+    void attempt(Execution execution, Work work) {
+        Runnable task = () -> work.run(
+                () -> execution.host.values.encode(function.run(new StepContext(execution, work))),
+                retry == null ? error -> true : retry.isRetryable,
+                "step '" + name + "' of workflow '" + execution.workflowId + "'");
+        if (waiter == null) work.start(task); else waiter.lend(task);
+    }
+}

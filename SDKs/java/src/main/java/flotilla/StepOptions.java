@@ -1,0 +1,45 @@
+package flotilla;
+
+import java.util.Objects;
+
+/** The key, retry policy and guarantee of a step. Instances are immutable. */
+public final class StepOptions {
+    private static final StepOptions DEFAULTS = new StepOptions(null, null, false);
+
+    final Retry retry;
+    final boolean isAtMostOnce;
+    private final Object key;
+
+    private StepOptions(Object key, Retry retry, boolean isAtMostOnce) {
+        this.key = key;
+        this.retry = retry;
+        this.isAtMostOnce = isAtMostOnce;
+    }
+
+    /** Returns the options of a step that runs at least once and is not retried after an exception. */
+    public static StepOptions defaults() {
+        return DEFAULTS;
+    }
+
+    /** Identifies the step by a key instead of its position. Use it in loops whose order may differ in a replay. */
+    public StepOptions key(Object value) {
+        return new StepOptions(Objects.requireNonNull(value, "key"), retry, isAtMostOnce);
+    }
+
+    /** Retries the step. Its last exception then arrives as a {@link StepFailedException}. */
+    public StepOptions retry(Retry policy) {
+        return new StepOptions(key, Objects.requireNonNull(policy, "policy"), isAtMostOnce);
+    }
+
+    /** Fails the step with {@code OUTCOME_UNKNOWN} if its node is lost, instead of running it again. */
+    public StepOptions atMostOnce() {
+        return new StepOptions(key, retry, true);
+    }
+
+    Frame frame(int kind, String name, Values values) {
+        var frame = new Frame(kind, name);
+        if (this == DEFAULTS) return frame;
+        return frame.options("key", key == null ? null : values.json(key), "retry", retry == null ? null : retry.json,
+                "atMostOnce", isAtMostOnce ? true : null);
+    }
+}

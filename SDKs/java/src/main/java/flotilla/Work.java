@@ -1,0 +1,114 @@
+package flotilla;
+
+import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Predicate;
+
+/** An attempt, a query, an object's method or a service's instance. It is answered exactly once. */
+final class Work {
+    final Host host;
+    final Frame frame;
+    volatile boolean isAborted;
+
+    private final AtomicBoolean isAnswered = new AtomicBoolean();
+    /** Keeps an interrupt from reaching the thread's next task. */
+    private final ReentrantLock lock = new ReentrantLock();
+    private Thread thread;
+
+    Work(Host host, Frame frame) {
+        this.host = host;
+        this.frame = frame;
+    }
+
+    /** Runs a task on a new thread, or fails the work if there is none. Returns whether it started. */
+    boolean start(Runnable task) {
+        try {
+            host.threads.execute(task);
+            return true;
+        } catch (OutOfMemoryError e) {
+            answer(failure(Json.object("code", "overloaded", "message", "cannot start a thread: " + e.getMessage())));
+            return false;
+        }
+    }
+
+    void run(Callable<byte[]> code) {
+        run(code, error -> true, frame.name);
+    }
+
+    /** Runs the user's code on this thread, and sends its outcome. */
+    void run(Callable<byte[]> code, Predicate<Throwable> isRetryable, Object description) {
+        Frame outcome;
+        try {
+            attach(Thread.currentThread());
+            if (isAborted) throw new CancellationException();
+            outcome = new Frame(Wire.DONE).payload(code.call());
+        } catch (Throwable thrown) {
+            boolean wasInterrupted = Thread.currentThread().isInterrupted();
+            attach(null);
+            outcome = failure(Errors.unwrap(thrown), wasInterrupted, isRetryable, description);
+        }
+        attach(null);
+        answer(outcome);
+    }
+
+    private Frame failure(Throwable error, boolean wasInterrupted, Predicate<Throwable> isRetryable, Object what) {
+        if (isAborted && (wasInterrupted || Errors.isInterruption(error))) return failure(Errors.BRANCH_CANCELLED);
+        Log.failure(what + " failed", error);
+        boolean isPermanent = true;
+        try {
+            isPermanent = error instanceof Values.Unencodable || !isRetryable.test(error);
+        } catch (Throwable e) {
+            Log.failure("the retry predicate of " + what + " failed, so the step is not retried", e);
+        }
+        return failure(host.errors.describe(error)).flags(isPermanent ? Wire.FLAG_PERMANENT : 0);
+    }
+
+    private static Frame failure(Json error) {
+        return new Frame(Wire.FAILED).payload(error.bytes());
+    }
+
+    private void attach(Thread runner) {
+        lock.lock();
+        thread = runner;
+        Thread.interrupted();
+        lock.unlock();
+    }
+
+    /** Answers work whose execution has ended. */
+    void refuse() {
+        answer(failure(Json.object("code", "unavailable", "message", "the run has stopped on this node")));
+    }
+
+    void abort(boolean abandons) {
+        isAborted = true;
+        // An interrupt closes the thread's channel, which may block.
+        host.callBack(() -> {
+            lock.lock();
+            try {
+                if (thread != null) thread.interrupt();
+            } finally {
+                lock.unlock();
+            }
+        });
+        if (abandons) answer(failure(Errors.BRANCH_CANCELLED));
+    }
+
+    private void answer(Frame outcome) {
+        if (!isAnswered.compareAndSet(false, true)) return;
+        host.works.remove(frame.call);
+        host.link.send(outcome.call(frame.call));
+    }
+
+    /** Makes a call on behalf of this work, and waits for its answer. */
+    byte[] call(Frame call) {
+        Fiber.checkStack();
+        var answer = new CompletableFuture<Frame>();
+        host.ask(call.scope(frame.call), answer::complete);
+        Frame reply = answer.join();
+        if (reply.kind == Wire.REFUSAL) throw host.errors.restore(Json.wrap(reply.payload));
+        return reply.payload;
+    }
+}

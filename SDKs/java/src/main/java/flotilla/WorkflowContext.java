@@ -1,0 +1,397 @@
+package flotilla;
+
+import java.lang.System.Logger;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.AbstractMap;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.concurrent.Callable;
+import java.util.function.BooleanSupplier;
+import java.util.function.Function;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
+
+/**
+ * The durable operations of a running workflow.
+ *
+ * <p>The function is replayed from its start after a failover or an eviction. Each replay gets the same outcomes in the
+ * same order. Calls are identified by their name and its occurrence, so give concurrent branches different names.
+ *
+ * <p>Only the function and its branches may use the context. One of them runs at a time, so they can share plain
+ * variables. When the function must stop on this node, its calls throw an {@code Error}. Do not catch that.
+ */
+public final class WorkflowContext extends RunContext {
+    WorkflowContext(Execution execution) {
+        super(execution);
+    }
+
+    @Override
+    byte[] call(Frame frame) {
+        return execution.fiber().call(frame).payload;
+    }
+
+    @Override
+    <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
+        return execution.fiber().decode(json, type, kind, name);
+    }
+
+    @Override
+    public Logger logger() {
+        return logger(Log.WORKFLOWS);
+    }
+
+    /** Wraps your own logger, so that it prefixes the workflow ID and is silent during a replay. */
+    public Logger logger(Logger target) {
+        return new RunLogger(target, workflowId(), () -> execution.isReplaying || execution.isOver);
+    }
+
+    /** Returns the number of this execution, which {@link #continueAsNew} increases. */
+    public long executionNumber() {
+        return execution.facts.get("execution").asLong();
+    }
+
+    /**
+     * Runs a step at least once, and records its result or its exception.
+     *
+     * @throws StepFailedException if the step throws, unless it throws a registered {@link ExceptionType}
+     */
+    public <T> T step(String name, Class<T> type, StepFunction<? extends T> code) {
+        return step(name, TypeRef.of(type), StepOptions.defaults(), code);
+    }
+
+    /** Runs a step, and retries it. Its last exception arrives as a {@link StepFailedException}. */
+    public <T> T step(String name, Class<T> type, Retry retry, StepFunction<? extends T> code) {
+        return step(name, TypeRef.of(type), StepOptions.defaults().retry(retry), code);
+    }
+
+    /** Runs a step with options. */
+    public <T> T step(String name, Class<T> type, StepOptions options, StepFunction<? extends T> code) {
+        return step(name, TypeRef.of(type), options, code);
+    }
+
+    /** Runs a step whose result has a generic type. */
+    public <T> T step(String name, TypeRef<T> type, StepFunction<? extends T> code) {
+        return step(name, type, StepOptions.defaults(), code);
+    }
+
+    /** Runs a step whose result has a generic type, and retries it. */
+    public <T> T step(String name, TypeRef<T> type, Retry retry, StepFunction<? extends T> code) {
+        return step(name, type, StepOptions.defaults().retry(retry), code);
+    }
+
+    /** Runs a step whose result has a generic type, with options. */
+    public <T> T step(String name, TypeRef<T> type, StepOptions options, StepFunction<? extends T> code) {
+        Objects.requireNonNull(code, "code");
+        Fiber fiber = execution.fiber();
+        int number = fiber.send(options.frame(Wire.STEP, name, values));
+        // After a timeout the branch goes on without its attempt, so they cannot share a thread.
+        boolean isSeparate = options.retry != null && options.retry.hasTimeout();
+        execution.steps.put(number, new Step(name, code, options.retry, isSeparate ? null : fiber));
+        Frame reply = fiber.next();
+        execution.steps.remove(number);
+        return fiber.decode(fiber.value(reply).payload, type, "step", name);
+    }
+
+    /** Runs a step that has no result. */
+    public void step(String name, StepAction code) {
+        step(name, StepOptions.defaults(), code);
+    }
+
+    /** Runs a step that has no result, and retries it. */
+    public void step(String name, Retry retry, StepAction code) {
+        step(name, StepOptions.defaults().retry(retry), code);
+    }
+
+    /** Runs a step that has no result, with options. */
+    public void step(String name, StepOptions options, StepAction code) {
+        step(name, TypeRef.VOID, options, Step.function(code));
+    }
+
+    /** Repeats a step at an interval until its result is accepted. Returns nothing if the attempts run out. */
+    public <T> Optional<T> poll(String name, Class<T> type, Duration interval, int attempts,
+            StepFunction<? extends T> code, Predicate<? super T> isDone) {
+        Check.atLeast(1, attempts, "attempts");
+        for (int attempt = 0; attempt < attempts; attempt++) {
+            if (attempt > 0) sleep(name, interval);
+            T value = step(name, type, code);
+            if (isDone.test(value)) return Optional.ofNullable(value);
+        }
+        return Optional.empty();
+    }
+
+    /** Sleeps durably, for at most 100 years. A run that is evicted meanwhile holds no thread. */
+    public void sleep(Duration duration) {
+        sleep("sleep", duration);
+    }
+
+    /** Sleeps durably, with a named timer. */
+    public void sleep(String name, Duration duration) {
+        call(new Frame(Wire.SLEEP, name).options("duration", duration));
+    }
+
+    /** Sleeps durably until a time. */
+    public void sleepUntil(Instant time) {
+        sleepUntil("sleep", time);
+    }
+
+    /** Sleeps durably until a time, with a named timer. */
+    public void sleepUntil(String name, Instant time) {
+        call(new Frame(Wire.SLEEP, name).options("until", time));
+    }
+
+    private Json recorded(int kind, String name) {
+        return Json.wrap(call(new Frame(kind, name)));
+    }
+
+    /** Returns the current time, and records it. */
+    public Instant now() {
+        return now("");
+    }
+
+    /** Returns the current time, and records it under a name. Concurrent branches need different names. */
+    public Instant now(String name) {
+        return Instant.ofEpochSecond(0, recorded(Wire.NOW, name).asLong());
+    }
+
+    /** Returns 64 random bits, and records them. Use them as the seed of a {@code Random} if you need more. */
+    public long random() {
+        return random("");
+    }
+
+    /** Returns 64 random bits, and records them under a name. */
+    public long random(String name) {
+        return Long.parseUnsignedLong(recorded(Wire.RANDOM, name).toString());
+    }
+
+    /** Returns a random UUID, and records it. */
+    public UUID uuid() {
+        return uuid("");
+    }
+
+    /** Returns a random UUID, and records it under a name. */
+    public UUID uuid(String name) {
+        return UUID.fromString(recorded(Wire.UUID, name).asText());
+    }
+
+    /** Returns whether the run was cancelled. A replay gets the same answer. */
+    public boolean isCancelled() {
+        return isCancelled("");
+    }
+
+    /** Returns whether the run was cancelled, and records the answer under a name. */
+    public boolean isCancelled(String name) {
+        return recorded(Wire.IS_CANCELLED, name).isTrue();
+    }
+
+    /** Returns false in runs that passed this point before the named change was deployed, and true in all others. */
+    public boolean patched(String change) {
+        return recorded(Wire.PATCHED, change).isTrue();
+    }
+
+    /** Starts the function again with a new input and an empty history. It never returns. */
+    public <T> T continueAsNew(Object input) {
+        return restart(new Frame(Wire.CONTINUE_AS_NEW), input);
+    }
+
+    /** Continues as another version of the workflow. It never returns. */
+    public <T> T continueAsNew(Object input, int version) {
+        return restart(new Frame(Wire.CONTINUE_AS_NEW).options("version", version), input);
+    }
+
+    private <T> T restart(Frame frame, Object input) {
+        call(frame.payload(values.encode(input)));
+        throw new FlotillaException(ErrorCode.PROTOCOL_ERROR, "continueAsNew has returned");
+    }
+
+    /** Waits for the next signal of a kind. */
+    public <T> T receive(Signal<T> signal) {
+        return message(new Frame(Wire.RECEIVE, signal.name), Json.EMPTY, signal.value, signal.name).orElseThrow();
+    }
+
+    /** Waits for the next signal of a kind. Returns nothing if the timeout expires first. */
+    public <T> Optional<T> receive(Signal<T> signal, Duration timeout) {
+        Json options = Json.object("timeout", Objects.requireNonNull(timeout, "timeout"));
+        return message(new Frame(Wire.RECEIVE, signal.name), options, signal.value, signal.name);
+    }
+
+    <T> Optional<T> message(Frame call, Json options, TypeRef<T> type, String name) {
+        Frame reply = execution.fiber().receive(call.options(options.with("type", type.toString())), type, false);
+        return optional(reply.payload, type, "message", name);
+    }
+
+    /** Waits for the next update of a kind. Its sender waits until you reply to it or reject it. */
+    public <I, O> UpdateRequest<I, O> receive(Update<I, O> update) {
+        Frame call = new Frame(Wire.RECEIVE_UPDATE, update.name).options("type", update.input.toString());
+        Frame reply = execution.fiber().receive(call, update.input, update.input.type() == Void.class);
+        return new UpdateRequest<>(this, reply, decode(reply.payload, update.input, "update", update.name));
+    }
+
+    /** Answers a query from now on. The handler runs while the function waits, and must only read its variables. */
+    public <I, O> void answer(Query<I, O> query, Function<? super I, ? extends O> handler) {
+        Objects.requireNonNull(handler, "handler");
+        execution.fiber();
+        execution.send(new Frame(Wire.ANSWERS, query.name));
+        execution.queries.put(query.name,
+                input -> values.encode(handler.apply(values.decode(input, query.input, ErrorCode.UNDECODABLE_INPUT))));
+    }
+
+    /** Waits until a predicate over the function's variables is true. It is evaluated whenever all branches wait. */
+    public void await(String name, BooleanSupplier condition) {
+        await(name, Boolean.class, () -> condition.getAsBoolean() ? true : null);
+    }
+
+    /** Waits until a predicate is true. Returns false if the timeout expires first. */
+    public boolean await(String name, Duration timeout, BooleanSupplier condition) {
+        return await(name, Boolean.class, timeout, () -> condition.getAsBoolean() ? true : null).isPresent();
+    }
+
+    /** Waits until a function of the variables returns a value other than null, and records that value. */
+    public <T> T await(String name, Class<T> type, Supplier<? extends T> condition) {
+        return decode(Condition.await(execution.fiber(), name, null, condition), TypeRef.of(type), "condition", name);
+    }
+
+    /** Waits until a function of the variables returns a value. Returns nothing if the timeout expires first. */
+    public <T> Optional<T> await(String name, Class<T> type, Duration timeout, Supplier<? extends T> condition) {
+        byte[] json = Condition.await(execution.fiber(), name, Objects.requireNonNull(timeout, "timeout"), condition);
+        return optional(json, TypeRef.of(type), "condition", name);
+    }
+
+    /** Creates a token with which another system can complete a wait. */
+    public <T> Awakeable<T> awakeable(String name, Class<T> type) {
+        return awakeable(name, TypeRef.of(type), null, null);
+    }
+
+    /** Creates an awakeable that expires after a timeout, or after a time without heartbeats. Either may be null. */
+    public <T> Awakeable<T> awakeable(String name, TypeRef<T> type, Duration timeout, Duration heartbeatTimeout) {
+        Check.that(type.type() != Void.class, "an awakeable needs a value; use Boolean.class or Json.class");
+        Frame call = new Frame(Wire.AWAKEABLE, name).options("timeout", timeout, "heartbeatTimeout", heartbeatTimeout);
+        return new Awakeable<>(this, name, type, execution.fiber().call(call));
+    }
+
+    /** Starts a child workflow, which is terminated if this run ends first. */
+    public <I, O> Child<O> child(Workflow<I, O> workflow, I input) {
+        return child(workflow, input, ChildOptions.defaults());
+    }
+
+    /** Starts a child workflow with options. */
+    public <I, O> Child<O> child(Workflow<I, O> workflow, I input, ChildOptions options) {
+        Frame call = new Frame(Wire.CHILD, workflow.name()).options(options.json.with("version", workflow.version()));
+        return new Child<>(this, workflow.output, execution.fiber().call(call.payload(values.encode(input))));
+    }
+
+    /** Sends a signal to another run, exactly once. */
+    public <T> void signal(String workflowId, Signal<T> signal, T value) {
+        call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId).payload(values.encode(value)));
+    }
+
+    /** Calls a method of a durable object, exactly once. If the method throws, the code is {@code REJECTED}. */
+    public <I, O> O call(DurableObject<?> object, String key, ObjectMethod<I, O> method, I input) {
+        Frame call = new Frame(Wire.CALL_OBJECT, method.name).payload(values.encode(input))
+                .options("object", object.name(), "version", object.version(), "key", key);
+        return decode(call(call), method.output, "method", method.name);
+    }
+
+    /** Has a task worker, in any language, run a task. Returns its result. */
+    public <T> T task(String name, Class<T> type, Object input, TaskOptions options) {
+        return task(name, TypeRef.of(type), input, options);
+    }
+
+    /** Has a task worker run a task whose result has a generic type. */
+    public <T> T task(String name, TypeRef<T> type, Object input, TaskOptions options) {
+        Frame call = new Frame(Wire.TASK, name).options(options.json).payload(values.encode(input));
+        return decode(call(call), type, "task", name);
+    }
+
+    /** Runs a graph of tasks, written as in the HTTP API. Returns its output. */
+    public <T> T graph(Json graph, Class<T> type, Object input) {
+        Frame call = new Frame(Wire.GRAPH).options("graph", graph).payload(values.encode(input));
+        return decode(call(call), TypeRef.of(type), "the output of", "graph");
+    }
+
+    /** Starts a concurrent branch. It begins when the caller next waits. */
+    public <T> Branch<T> fork(Callable<? extends T> code) {
+        return new Branch<>(execution.fiber(), code);
+    }
+
+    /** Starts a concurrent branch that has no result. */
+    public Branch<Void> fork(Action code) {
+        return fork(Scopes.callable(code));
+    }
+
+    /** Waits until one of the branches has ended, and returns it. The others keep running until you cancel them. */
+    public <B extends Branch<?>> B first(List<B> branches) {
+        return Branch.first(execution.fiber(), List.copyOf(branches));
+    }
+
+    /**
+     * Runs a part of the function, and cancels it at a recorded deadline. A part that still returns keeps its result.
+     *
+     * @throws FlotillaException with {@code TIMED_OUT}, after the part has ended
+     */
+    public <T> T withTimeout(Duration timeout, Callable<T> part) {
+        return withTimeout("timeout", timeout, part);
+    }
+
+    /** Runs a part of the function with a named timeout. */
+    public <T> T withTimeout(String name, Duration timeout, Callable<T> part) {
+        return execution.fiber().callScope(new Frame(Wire.TIMEOUT, name).options("duration", timeout), part);
+    }
+
+    /** Runs a part that has no result with a timeout. */
+    public void withTimeout(Duration timeout, Action part) {
+        withTimeout(timeout, Scopes.callable(part));
+    }
+
+    /** Runs cleanup that no cancellation or timeout interrupts. They reach the first call after it. */
+    public <T> T shielded(Callable<T> part) {
+        return execution.fiber().callScope(new Frame(Wire.SHIELD), part);
+    }
+
+    /** Runs cleanup that has no result. */
+    public void shielded(Action part) {
+        shielded(Scopes.callable(part));
+    }
+
+    /**
+     * Runs a part of the function. If it throws or is cancelled, its undo steps run in reverse order.
+     *
+     * @throws FlotillaException with {@code COMPENSATION_FAILED} if an undo step fails; else what the part threw
+     */
+    public <T> T compensating(Part<Compensation, T> part) {
+        return Compensation.run(execution.fiber(), part);
+    }
+
+    /** Runs a branch for each item, and returns their results in order. The first failure cancels the others. */
+    public <I, T> List<T> map(Collection<I> items, Part<? super I, ? extends T> code) {
+        return this.<I, T>map(items, MapOptions.defaults(), code).get();
+    }
+
+    /**
+     * Runs a branch for each item. Each branch has its own names, so all of them can have a step of one name.
+     *
+     * <p>The elements of a set identify their branches, and run in ascending order. Other items are identified by their
+     * index, and a replay that passes different ones pauses the run.
+     */
+    public <I, T> BranchResults<T> map(Collection<I> items, MapOptions options, Part<? super I, ? extends T> code) {
+        return Scopes.map(execution.fiber(), items, options, code);
+    }
+
+    /** Runs a branch for each entry, in ascending order of the keys, which identify the branches. */
+    public <K, V, T> BranchResults<T> map(
+            Map<K, V> items, MapOptions options, Part<Map.Entry<K, V>, ? extends T> code) {
+        Map<K, Map.Entry<K, V>> entries = new HashMap<>();
+        items.forEach((key, value) -> entries.put(key, new AbstractMap.SimpleImmutableEntry<>(key, value)));
+        return map(entries.keySet(), options, key -> code.run(entries.get(key)));
+    }
+
+    /** Runs different functions as the branches of a map. */
+    public <T> BranchResults<T> branches(MapOptions options, List<? extends Callable<? extends T>> branches) {
+        return Scopes.branches(execution.fiber(), options, List.copyOf(branches));
+    }
+}
