@@ -10,8 +10,8 @@ from .api import Failure
 from .moves import Run
 from .scenarios import Scenario
 
-#: Records whose values are random, or are times.
-_VARYING = ("$now", "$random", "$uuid", "$child/", "token")
+#: Records whose values are random, or depend on timing.
+_VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "token")
 
 
 def _portable(value: Any) -> Any:

@@ -11,7 +11,8 @@ from .programs import Program
 from .scenarios import Scenario
 from .stage import Stage
 
-MODES = ("straight", "worker", "socket", "evict", "kill", "stop", "from-swift", "to-swift")
+#: The slowest comes first, so that the others run meanwhile.
+MODES = ("stop", "straight", "worker", "socket", "evict", "kill", "from-swift", "to-swift")
 
 
 class Play:

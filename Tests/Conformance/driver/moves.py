@@ -31,6 +31,12 @@ class Run:
         """Returns the JSON of a resource, or of the problem with it."""
         return self.stage.request("GET", self.path(target))[1]
 
+    def has_recorded(self, step: str, occurrence: int, attempts: int, child: str = "") -> bool:
+        """Whether a step's result, or this many failed attempts of it, are recorded."""
+        state = self.get(child)
+        outcomes = state["steps"] + [failed for failed in state["failedSteps"] if failed["attempts"] >= attempts]
+        return any(contains(outcome, {"name": step, "occurrence": occurrence}) for outcome in outcomes)
+
     def lines(self) -> list[Line]:
         """Returns the effects of the run and of its children."""
         return [line for line in self.stage.ledger.lines() if line.order.partition("-")[0] == self.id]
@@ -101,13 +107,7 @@ class Step(Effect):
         # A key is EXECUTION/NAME/OCCURRENCE.
         name, _, occurrence = key.partition("/")[2].rpartition("/")
         attempts = len({line.step for line in run.lines() if line.key == key})
-
-        def is_recorded() -> bool:
-            state = run.get(self.child)
-            outcomes = state["steps"] + [step for step in state["failedSteps"] if step["attempts"] >= attempts]
-            return any((step["name"], str(step["occurrence"])) == (name, occurrence) for step in outcomes)
-
-        wait_for(f"the record of the step with the key {key}", is_recorded)
+        wait_for(f"the record of {key}", lambda: run.has_recorded(name, int(occurrence), attempts, self.child))
 
 
 @dataclass(frozen=True)
@@ -181,8 +181,10 @@ class Complete(Move):
 class Work(Move):
     """Takes the task `square` from the run's queue as a worker, and answers it."""
 
+    step: str
     input: object
     answer: object
+    attempt: int = 1
 
     def play(self, run: Run) -> None:
         registration = {"queue": run.id, "tasks": ["square"]}
@@ -193,11 +195,13 @@ class Work(Move):
             for task in run.stage.expect("POST", path, poll)["tasks"]:
                 if task["input"] != self.input:
                     raise Failure(f"the task has the input {task['input']}; expected {self.input}")
-                # An eviction makes an assignment obsolete (409), and the task is then offered again.
-                return run.stage.request("POST", f"/v1/tasks/{task['token']}", self.answer)[0] == 204
-            return False
+                status, problem = run.stage.request("POST", f"/v1/tasks/{task['token']}", self.answer)
+                # After an eviction, 409 can mean that the answer was recorded, or that the task is offered again.
+                if status not in (204, 409):
+                    raise Failure(f"the answer to the task returned {status}: {problem}")
+            return run.has_recorded(self.step, 0, self.attempt)
 
-        wait_for(f"a task with the input {self.input} to accept its answer", is_answered)
+        wait_for(f"the record of the task {self.step}", is_answered)
 
 
 class LoggedOnce(Move):

@@ -33,7 +33,7 @@ class Stage:
 
     def start_worker(self, program: Program, queue: str) -> None:
         """Starts a workflow worker of the node."""
-        settings = ["--workflows", f"--queue={queue}", f"--join=127.0.0.1:{self._http}"]
+        settings = ["--workflows", "--grace-period=1s", f"--queue={queue}", f"--join=127.0.0.1:{self._http}"]
         self._start(program, "worker", settings, {})
 
     def _start(self, program: Program, role: str, settings: list[str], variables: dict[str, str]) -> None:
