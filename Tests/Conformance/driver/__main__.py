@@ -56,6 +56,8 @@ class Suite:
             report.problems.append(f"{mode}: {failure}")
         finally:
             stage.close()
+        if programs.is_closing.is_set():
+            return report
         for play in plays:
             report.runs += 1
             report.histories[play.scenario.name] = play.history
@@ -159,6 +161,8 @@ def main() -> int:
     try:
         results = [suite.check(target) for target in dict.fromkeys(arguments.targets or TARGETS)]
     except KeyboardInterrupt:
+        programs.close_all()
+        shutil.rmtree(suite.folder, ignore_errors=True)
         return 130
     finally:
         programs.close_all()

@@ -63,7 +63,8 @@ def build(language: str) -> Program:
 _taken_ports: set[int] = set()
 _processes: set["Process"] = set()
 _lock = threading.Lock()
-_is_closing = threading.Event()
+#: Set when the suite ends or is interrupted.
+is_closing = threading.Event()
 
 
 def free_port() -> int:
@@ -84,7 +85,7 @@ def free_port() -> int:
 def close_all() -> None:
     """Ends every process that is still running, and prevents new ones."""
     with _lock:
-        _is_closing.set()
+        is_closing.set()
         processes = list(_processes)
     for process in processes:
         process.close()
@@ -99,7 +100,7 @@ class Process:
         environment |= program.environment | {"FLOTILLA_LEDGER": str(folder / "ledger")}
         environment |= {f"FLOTILLA_CONFORMANCE_{name}": value for name, value in variables.items()}
         with _lock, (folder / "log").open("ab") as log:
-            if _is_closing.is_set():
+            if is_closing.is_set():
                 raise Failure("interrupted")
             self._child = subprocess.Popen(
                 [*program.command, role, "run", *settings],
