@@ -4,6 +4,7 @@
 #include <curl/curl.h>
 #include <dlfcn.h>
 #include <limits.h>
+#include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -72,4 +73,9 @@ CURLcode __wrap_curl_easy_getinfo(CURL *handle, CURLINFO info, ...) {
     if (info != CURLINFO_CAPATH) return __real_curl_easy_getinfo(handle, info, result);
     *(const char **)result = certificate_folder();
     return CURLE_OK;
+}
+
+/// Swift's runtime refers to this function, and its version would be the library's only need of glibc 2.35.
+float __wrap_hypotf(float x, float y) {
+    return isinf(x) || isinf(y) ? INFINITY : (float)sqrt((double)x * x + (double)y * y);
 }
