@@ -54,7 +54,9 @@ final class Branches {
     }
 
     static String race(WorkflowContext w) {
-        List<Branch<String>> racers = List.of(w.fork(() -> act(w, "work")), w.fork(() -> w.receive(WORD)), w.fork(() -> {
+        Branch<String> work = w.fork(() -> act(w, "work"));
+        Branch<String> word = w.fork(() -> w.receive(WORD));
+        List<Branch<String>> racers = List.of(work, word, w.fork(() -> {
             w.sleep("slow", HOUR);
             return "slow";
         }));

@@ -44,11 +44,12 @@ final class Messages {
     static final ObjectMethod<Integer, Integer> ADD = ObjectMethod.of("add", Integer.class, Integer.class);
     static final Workflow<Void, Integer> SUM = Workflow.of("sum", 1, Void.class, Integer.class, (none, w) -> sum(w));
 
-    static final Workflow<Integer, Integer> DOUBLE = Workflow.of("double", 1, Integer.class, Integer.class, (value, w) -> {
-        act(w, "double");
-        if (value < 0) throw new Declined("negative");
-        return value * 2;
-    });
+    static final Workflow<Integer, Integer> DOUBLE =
+            Workflow.of("double", 1, Integer.class, Integer.class, (value, w) -> {
+                act(w, "double");
+                if (value < 0) throw new Declined("negative");
+                return value * 2;
+            });
 
     static final DurableObject<Integer> COUNTER = DurableObject.of("counter", 1, Integer.class, 100)
             .on(ADD, (state, amount) -> {
@@ -110,7 +111,8 @@ final class Messages {
         });
         int funded = w.await("funded", Integer.class, () -> balance.get() >= 10 ? balance.get() : null);
         cancelAll(List.of(teller));
-        int rich = w.await("rich", Integer.class, MOMENT, () -> balance.get() >= 1_000 ? balance.get() : null).orElse(-1);
+        int rich = w.await("rich", Integer.class, MOMENT, () -> balance.get() >= 1_000 ? balance.get() : null)
+                .orElse(-1);
         act(w, "end");
         return List.of(funded, rich);
     }

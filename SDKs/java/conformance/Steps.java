@@ -103,7 +103,8 @@ final class Steps {
         }
         results.add(outcome(() -> w.step("exhausted", String.class, quickRetry(2),
                 step -> fail(step, "exhausted-" + step.attempt(), new Declined("busy")))));
-        results.add(outcome(() -> w.step("permanent", String.class, quickRetry(5).retryIf(e -> !(e instanceof Declined)),
+        results.add(outcome(
+                () -> w.step("permanent", String.class, quickRetry(5).retryIf(e -> !(e instanceof Declined)),
                 step -> fail(step, "permanent", new Declined("stolen")))));
         results.add(outcome(() -> w.step("huge", String.class, step -> "x".repeat(100_000))));
         act(w, "end");

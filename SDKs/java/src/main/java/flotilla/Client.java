@@ -78,7 +78,8 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
 
     /** Counts the runs that match a filter. */
     public CompletableFuture<Long> count(RunFilter filter) {
-        return to("GET", "/v1/workflow-count?" + filter.query()).send(json -> Request.whole(json).get("count").asLong());
+        return to("GET", "/v1/workflow-count?" + filter.query())
+                .send(json -> Request.whole(json).get("count").asLong());
     }
 
     /** Completes an awakeable with a value. */

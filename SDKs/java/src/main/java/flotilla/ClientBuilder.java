@@ -66,7 +66,10 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
         return self();
     }
 
-    /** Sets how long a run may wait before it is evicted and releases its threads. The default is one second. */
+    /**
+     * Sets how long a run may wait before it is evicted and releases its threads. The default is 10 seconds with
+     * virtual threads, and 1 second without.
+     */
     public B evictAfter(Duration idle) {
         return option("evictAfter", idle);
     }

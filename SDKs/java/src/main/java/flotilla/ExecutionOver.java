@@ -1,6 +1,8 @@
 package flotilla;
 
-/** Unwinds a branch whose execution has ended on this node. It is an Error so that {@code catch (Exception)} misses it. */
+/**
+ * Unwinds a branch whose execution has ended on this node. It is an Error so that {@code catch (Exception)} misses it.
+ */
 final class ExecutionOver extends Error {
     private static final long serialVersionUID = 1;
 

@@ -47,6 +47,8 @@ final class Host implements Link.Listener {
         closeTimeout = builder.closeTimeout;
         Json hello = builder.hello.with("protocol", 1).with("role", role).with("logLevel", Log.threshold())
                 .with("settings", builder.settings);
+        // Waiting runs hold platform threads, which new runs may need.
+        if (!threads.areVirtual && hello.get("evictAfter").isNull()) hello = hello.with("evictAfter", "1s");
         byte[] first = new Frame(Wire.HELLO).options(registry.describe(hello, values)).encode();
         link = new Link(this);
         link.enqueue(first);

@@ -4,6 +4,7 @@ import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
 import com.fasterxml.jackson.core.json.JsonWriteFeature;
+import com.fasterxml.jackson.core.util.JsonParserDelegate;
 import com.fasterxml.jackson.databind.BeanProperty;
 import com.fasterxml.jackson.databind.DeserializationContext;
 import com.fasterxml.jackson.databind.DeserializationFeature;
@@ -24,6 +25,7 @@ import com.fasterxml.jackson.databind.type.LogicalType;
 import java.io.IOException;
 import java.io.StringWriter;
 import java.lang.reflect.Type;
+import java.math.BigInteger;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -62,8 +64,9 @@ public final class JacksonCodec implements JsonCodec {
     /**
      * Returns a new mapper with the SDK's settings.
      *
-     * <p>It writes {@code java.time} values as ISO 8601 text, and supports {@code Optional} and {@link Json}. It ignores
-     * unknown fields, but does not convert between strings, numbers and booleans. Decoded sets keep their order.
+     * <p>It writes {@code java.time} values as ISO 8601 text, and supports {@code Optional} and {@link Json}. It
+     * ignores unknown fields, but does not convert between strings, numbers and booleans. Decoded sets keep their
+     * order.
      */
     public static ObjectMapper defaultMapper() {
         var module = new SimpleModule("flotilla");
@@ -83,7 +86,8 @@ public final class JacksonCodec implements JsonCodec {
         addText(module, ZoneOffset.class, ZoneOffset::of);
         module.addSerializer(Json.class, new Writer<>((json, out, provider) -> out.writeRawValue(json.toString())));
         module.addSerializer(Optional.class, new Writer<>(
-                (optional, out, provider) -> provider.defaultSerializeValue(((Optional<?>) optional).orElse(null), out)));
+                (optional, out, provider) -> provider.defaultSerializeValue(((Optional<?>) optional).orElse(null),
+                        out)));
         // RFC 3339, which other languages read, requires the seconds that toString may omit.
         module.addSerializer(OffsetDateTime.class, new Writer<>(
                 (time, out, provider) -> out.writeString(DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time))));
@@ -113,7 +117,9 @@ public final class JacksonCodec implements JsonCodec {
 
     @Override
     public Object decode(byte[] json, Type type) throws IOException {
-        return mapper.readValue(json, mapper.constructType(type));
+        try (JsonParser in = new LongParser(mapper.createParser(json))) {
+            return mapper.readValue(in, mapper.constructType(type));
+        }
     }
 
     private static <T> void addText(SimpleModule module, Class<T> type, Function<String, T> parse) {
@@ -131,6 +137,33 @@ public final class JacksonCodec implements JsonCodec {
                 return parse.apply(key);
             }
         });
+    }
+
+    /** Debian 12's jackson-core takes every integer of 19 digits to be too large for a long. */
+    private static final class LongParser extends JsonParserDelegate {
+        LongParser(JsonParser parser) {
+            super(parser);
+        }
+
+        private boolean isLargeLong() throws IOException {
+            return hasToken(JsonToken.VALUE_NUMBER_INT) && getTextLength() >= 19 && getTextLength() <= 20
+                    && new BigInteger(getText()).bitLength() < 64;
+        }
+
+        @Override
+        public long getLongValue() throws IOException {
+            return isLargeLong() ? Long.parseLong(getText()) : super.getLongValue();
+        }
+
+        @Override
+        public Number getNumberValue() throws IOException {
+            return isLargeLong() ? Long.valueOf(getText()) : super.getNumberValue();
+        }
+
+        @Override
+        public NumberType getNumberType() throws IOException {
+            return isLargeLong() ? NumberType.LONG : super.getNumberType();
+        }
     }
 
     private interface Writing<T> {

@@ -63,7 +63,8 @@ final class JsonWriter {
             }
             close(']');
         } else {
-            throw new FlotillaException(ErrorCode.UNENCODABLE, "Json.of cannot convert a " + value.getClass().getName());
+            throw new FlotillaException(ErrorCode.UNENCODABLE, "Json.of cannot convert a " + value.getClass()
+                    .getName());
         }
     }
 

@@ -10,8 +10,8 @@ import java.util.function.Consumer;
 /**
  * A handle of the library, and the thread that waits for its frames.
  *
- * <p>A thread that sends usually exchanges by itself, which saves a hand-off. So the listener runs on any thread, one at
- * a time. It must neither block nor run the user's code.
+ * <p>A thread that sends usually exchanges by itself, which saves a hand-off. So the listener runs on any thread, one
+ * at a time. It must neither block nor run the user's code.
  */
 final class Link {
     interface Listener {
@@ -119,7 +119,6 @@ final class Link {
 
     private void exchangeAndUnlock() {
         try {
-            // Frames that arrive meanwhile wait for the next round, so that no sender is kept here for long.
             for (byte[] frame; (frame = outbox.poll()) != null; ) {
                 int offset = 0;
                 while (frame.length - offset > in.remaining()) {
@@ -129,6 +128,7 @@ final class Link {
                     exchange();
                 }
                 in.put(frame, offset, frame.length - offset);
+                // After a full buffer the rest waits for the next round, so that no sender is kept here for long.
                 if (offset > 0) break;
             }
             exchange();

@@ -24,7 +24,7 @@ final class Names {
         throw new FlotillaException(ErrorCode.UNEXPECTED_ANSWER, name + " is not a known " + type.getSimpleName());
     }
 
-    /** Percent-encodes a path segment or a query value. Dots are encoded too, so that ".." stays a name. */
+    /** Percent-encodes a path segment or a query value. */
     static String escape(String text) {
         var escaped = new StringBuilder();
         for (byte b : text.getBytes(UTF_8)) {

@@ -35,7 +35,9 @@ public final class Run<O> {
         return id;
     }
 
-    /** Waits for the output, for any length of time. Fails with {@code FAILED}, {@code CANCELLED} or {@code TERMINATED}. */
+    /**
+     * Waits for the output, for any length of time. Fails with {@code FAILED}, {@code CANCELLED} or {@code TERMINATED}.
+     */
     public CompletableFuture<O> result() {
         return to("GET", "/result?" + Request.WAIT).untilDone().send(json -> {
             String status = json.get("status").asText();
@@ -69,10 +71,12 @@ public final class Run<O> {
     /** Sends an update with an idempotency key. All updates with one key get the same reply. */
     public <I, R> CompletableFuture<R> update(Update<I, R> update, I input, String updateId) {
         Json body = Json.object("input", host.values.json(input), "id", Objects.requireNonNull(updateId, "updateId"));
-        return to("POST", "/updates/" + Names.escape(update.name) + "?" + Request.WAIT).body(body).untilDone().send(json -> {
+        Request request = to("POST", "/updates/" + Names.escape(update.name) + "?" + Request.WAIT);
+        return request.body(body).untilDone().send(json -> {
             Json failure = json.get("failure");
             if (failure.isNull()) return host.values.result(json.get("output"), update.output);
-            throw host.errors.restore(Json.object("code", "rejected", "message", failure.get("message"), "failure", failure));
+            throw host.errors.restore(
+                    Json.object("code", "rejected", "message", failure.get("message"), "failure", failure));
         });
     }
 
@@ -95,7 +99,8 @@ public final class Run<O> {
 
     /** Returns the values that were recorded under a key so far. Consuming the stream blocks while it fetches pages. */
     public <T> Stream<Recorded<T>> checkpoints(String key, Class<T> type) {
-        return Request.pages(host, path() + "/checkpoints/" + Names.escape(key) + "?limit=100", "checkpoints", "from", null)
+        return Request.pages(host, path() + "/checkpoints/" + Names.escape(key) + "?limit=100", "checkpoints", "from",
+                null)
                 .map(json -> recorded(json, TypeRef.of(type), "number"));
     }
 

@@ -21,7 +21,8 @@ public record RunInfo(String id, String type, int version, RunStatus status, Ins
         Map<String, String> attributes, Json json) {
     static RunInfo of(Json json) {
         return new RunInfo(json.get("id").asText(), json.get("type").asText(), (int) json.get("version").asLong(),
-                Names.parse(RunStatus.class, json.get("status").asText()), Instant.parse(json.get("startedAt").asText()),
+                Names.parse(RunStatus.class, json.get("status").asText()),
+                        Instant.parse(json.get("startedAt").asText()),
                 json.get("attributes").strings(), json);
     }
 

@@ -70,7 +70,8 @@ final class Scopes {
             }
             int index = event.call - event.scope - 1;
             new Fiber(execution, fiber.hasHeard,
-                    branch -> outcomes.set(index, branch.runScope(event.call, () -> code.run(items.get(index))))).wake();
+                    branch -> outcomes.set(index, branch.runScope(event.call, () -> code.run(items.get(index)))))
+                            .wake();
         });
         execution.reserve(items.size());
         Json verdict = Json.wrap(fiber.value(fiber.next()).payload);

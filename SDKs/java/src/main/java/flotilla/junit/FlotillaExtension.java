@@ -10,8 +10,8 @@ import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
- * Gives each test its own {@link Simulation} as a parameter. After the test, it replays every run, and fails the test if
- * a workflow is not deterministic.
+ * Gives each test its own {@link Simulation} as a parameter. After the test, it replays every run, and fails the test
+ * if a workflow is not deterministic.
  *
  * <pre>{@code
  * @RegisterExtension
