@@ -115,11 +115,14 @@ func (c *Client) sendAndWait(ctx context.Context, target string, input any, opts
 		return conclusion{}, err
 	}
 	if o.members["id"] == nil {
-		o.set("id", newID())
+		o.set("id", oneTimeID())
 	}
 	o.set("input", input)
 	return c.await(ctx, "POST", target, &o)
 }
+
+// oneTimeID identifies a message while its request is retried. The prefix lets a long-lived run forget it later.
+func oneTimeID() string { return "~" + newID() }
 
 func newID() string {
 	var random [16]byte
@@ -132,11 +135,7 @@ func newID() string {
 func path(segments ...string) string {
 	target := "/v1"
 	for _, segment := range segments {
-		if segment == "." || segment == ".." {
-			target += "/" + strings.Repeat("%2E", len(segment))
-		} else {
-			target += "/" + url.PathEscape(segment)
-		}
+		target += "/" + url.PathEscape(segment)
 	}
 	return target
 }

@@ -133,7 +133,8 @@ type Job struct {
 	ID string
 	// Method defaults to POST.
 	URL, Method string
-	Headers     map[string]string
+	// Headers are stored encrypted, so they need the setting "payload-keys".
+	Headers map[string]string
 	// Body is sent as JSON unless it is nil.
 	Body any
 	// At or Delay postpone the job.

@@ -86,7 +86,7 @@ type RunInfo struct {
 	Status string
 	// Reason says why the run was paused, cancelled or terminated, and ParkedReason why it is parked.
 	Reason, ParkedReason string
-	// Execution counts the calls of ContinueAsNew.
+	// Execution starts at 1, and grows with each ContinueAsNew.
 	Execution int
 	// Owner is the ID of the node that runs it, and Parent the workflow ID of its parent.
 	Owner                 uint64

@@ -19,7 +19,7 @@ func (w *Context) WorkflowID() string { return w.execution.identity().WorkflowID
 // RunID returns the run's unique ID.
 func (w *Context) RunID() string { return w.execution.identity().RunID }
 
-// ExecutionNumber counts the calls of ContinueAsNew that led to this run.
+// ExecutionNumber starts at 1, and grows with each ContinueAsNew.
 func (w *Context) ExecutionNumber() int { return w.execution.identity().Execution }
 
 // IsReplaying reports whether the function is repeating recorded work or being unwound. Use it only to suppress logs

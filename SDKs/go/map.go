@@ -84,7 +84,7 @@ func fanOut[O any](
 		return result, err
 	}
 	o.set(member, labels)
-	outcomes, heard := make([]Outcome[O], count), make([]bool, count)
+	outcomes := make([]Outcome[O], count)
 	payload, err := w.perform(wire.Frame{Kind: wire.Map, Name: o.nameOr("map"), Payload: items}, &o, func(c *call) {
 		e, hasHeard := w.execution, c.branch.hasHeard
 		e.lastCall += uint32(count)
@@ -93,7 +93,7 @@ func fanOut[O any](
 			e.spawn(s, hasHeard, func(b *branch) {
 				b.runScope(
 					func() (err error) { outcomes[i].Value, err = code(i); return err },
-					func(err error) { outcomes[i].IsFinished, outcomes[i].Err, heard[i] = true, err, b.hasHeard })
+					func(err error) { outcomes[i].IsFinished, outcomes[i].Err = true, err })
 			})
 		}
 	})
@@ -104,14 +104,10 @@ func fanOut[O any](
 	if err != nil {
 		return result, err
 	}
-	caller := w.execution.current
 	for i, counts := range verdict.Results {
 		if counts == nil {
 			outcomes[i] = Outcome[O]{}
-			continue
-		}
-		caller.hasHeard = caller.hasHeard || heard[i]
-		if err == nil {
+		} else if err == nil {
 			err = outcomes[i].Err
 		}
 	}

@@ -55,8 +55,11 @@ func (s Signal[T]) Send(ctx context.Context, c Caller, id string, value T, opts 
 	if err != nil {
 		return err
 	}
+	if o.members["sender"] == nil {
+		Sender(oneTimeID(), 1).apply(&o)
+	}
 	o.set("value", value)
-	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o, o.members["sender"] != nil)
+	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o, true)
 	return err
 }
 
@@ -159,7 +162,7 @@ func (q Query[I, O]) Handle(w *Context, handler func(input I) (O, error)) error 
 		}
 		return encode(output, "the query's answer")
 	}
-	e.write(wire.Frame{Kind: wire.Answers, Name: cut(q.name, messageSizeMax)})
+	e.write(wire.Frame{Kind: wire.Answers, Name: q.name})
 	return nil
 }
 

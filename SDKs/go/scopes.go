@@ -90,7 +90,8 @@ func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error
 // Undo registers an undo step. Call it after the step that it compensates, or before if that step can fail and still
 // have its effect. By default, an undo step is retried until it succeeds.
 //
-// It fails only if it is misused. Invalid arguments also fail the saga, so most callers can ignore the error.
+// It fails only if it is misused. An option that does not apply also fails the saga, so most callers can ignore the
+// error. A retry policy that is out of range pauses the run.
 //
 // Options: Attempts, Retry, Key.
 func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...Option) error {

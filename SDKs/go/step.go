@@ -158,6 +158,8 @@ func Progress[T any](a *Attempt) (progress T, ok bool, err error) {
 type StoredPayload struct {
 	Name string `json:"name"`
 	Size int    `json:"size"`
+	// IsEncoded says that the stored bytes are compressed or encrypted.
+	IsEncoded bool `json:"isEncoded"`
 }
 
 // Store writes bytes that are too large to record to the payload store.
@@ -171,6 +173,6 @@ func (a *Attempt) Store(data []byte) (StoredPayload, error) {
 
 // Load reads bytes from the payload store.
 func (a *Attempt) Load(stored StoredPayload) ([]byte, error) {
-	reference, _ := json.Marshal(stored) // It has only a string and a number.
+	reference, _ := json.Marshal(stored) // Its fields always encode.
 	return a.record(wire.Frame{Kind: wire.Load, Payload: reference})
 }

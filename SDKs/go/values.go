@@ -101,7 +101,15 @@ func durationText(d time.Duration) string {
 	return strconv.FormatInt(int64((d+time.Millisecond-1)/time.Millisecond), 10) + "ms"
 }
 
-func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+// timeText limits the time to what the library can represent in 64 bits of nanoseconds.
+func timeText(t time.Time) string {
+	if earliest := time.Unix(0, 0); t.Before(earliest) {
+		t = earliest
+	} else if latest := time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC); t.After(latest) {
+		t = latest
+	}
+	return t.UTC().Format(time.RFC3339Nano)
+}
 
 // checkFrame rejects what the library would treat as a malformed frame, which closes the handle.
 func checkFrame(f *wire.Frame, tooLarge Code) error {
@@ -116,8 +124,8 @@ func checkFrame(f *wire.Frame, tooLarge Code) error {
 
 // checkName is for frames without a reply, where the library answers an invalid name by pausing the run.
 func checkName(name string) error {
-	if name == "" || !utf8.ValidString(name) {
-		return newError(ErrInvalidName, "%.100q is not a valid name", name)
+	if name == "" || name[0] == '$' || len(name) > 256 || !utf8.ValidString(name) {
+		return newError(ErrInvalidName, "%.100q is not a name of 1 to 256 bytes that does not begin with '$'", name)
 	}
 	return nil
 }

@@ -118,7 +118,8 @@ var cancelledStep = simple("cancelled_step", func(w *flotilla.Context) ([]string
 		}
 		select {
 		case <-flotilla.CurrentAttempt(ctx).RunCancelled():
-			return "noticed", nil
+			// The reference polls, so its result is recorded after the cancellation.
+			return "noticed", pause(ctx, moment)
 		case <-ctx.Done():
 			return "", ctx.Err()
 		}
@@ -152,39 +153,50 @@ var saga = flotilla.NewWorkflow("saga", 1, func(w *flotilla.Context, refundFails
 	})
 })
 
-// describe ignores the error, which is also among the outcomes.
-func describe(result flotilla.MapResult[string], _ error) string {
-	failures := 0
-	for _, outcome := range result.Outcomes {
-		if outcome.Err != nil {
-			failures++
+var maps = simple("maps", func(w *flotilla.Context) (results []string, _ error) {
+	// note returns only errors of the map itself. Those of its branches are counted.
+	note := func(result flotilla.MapResult[string], err error) error {
+		if result.End == "" {
+			return err
 		}
+		failures := 0
+		for _, outcome := range result.Outcomes {
+			if outcome.Err != nil {
+				failures++
+			}
+		}
+		results = append(results, fmt.Sprintf("%s:%s:%d", result.End, strings.Join(result.Values(), ","), failures))
+		return nil
 	}
-	return fmt.Sprintf("%s:%s:%d", result.End, strings.Join(result.Values(), ","), failures)
-}
-
-var maps = simple("maps", func(w *flotilla.Context) ([]string, error) {
-	indexed := describe(flotilla.Map(w, []int{1, 2, 3}, func(w *flotilla.Context, item int) (string, error) {
+	if err := note(flotilla.Map(w, []int{1, 2, 3}, func(w *flotilla.Context, item int) (string, error) {
 		label, err := actAs(w, "item", fmt.Sprint("item-", item))
 		if err == nil && item == 2 {
 			err = &declined{Reason: "even"}
 		}
 		return label, err
-	}, flotilla.Concurrency(2), flotilla.Tolerate(1)))
+	}, flotilla.Concurrency(2), flotilla.Tolerate(1))); err != nil {
+		return nil, err
+	}
 	entries := map[string]int{"b": 2, "a": 1}
-	keyed := describe(flotilla.MapEntries(w, entries, func(w *flotilla.Context, key string, value int) (string, error) {
+	if err := note(flotilla.MapEntries(w, entries, func(w *flotilla.Context, key string, value int) (string, error) {
 		return actAs(w, "entry", fmt.Sprint(key, "-", value))
-	}, flotilla.Named("keyed")))
-	enough := describe(flotilla.Map(w, []int{1, 2}, func(w *flotilla.Context, item int) (string, error) {
+	}, flotilla.Named("keyed"))); err != nil {
+		return nil, err
+	}
+	if err := note(flotilla.Map(w, []int{1, 2}, func(w *flotilla.Context, item int) (string, error) {
 		if item == 1 {
 			return word.Receive(w)
 		}
 		return act(w, "quote")
-	}, flotilla.Named("enough"), flotilla.Until(1)))
-	failed := describe(flotilla.Map(w, []int{1, 2}, func(*flotilla.Context, int) (string, error) {
+	}, flotilla.Named("enough"), flotilla.Until(1))); err != nil {
+		return nil, err
+	}
+	if err := note(flotilla.Map(w, []int{1, 2}, func(*flotilla.Context, int) (string, error) {
 		return "", &declined{Reason: "always"}
-	}, flotilla.Named("failed"), flotilla.Concurrency(1)))
-	return end(w, []string{indexed, keyed, enough, failed})
+	}, flotilla.Named("failed"), flotilla.Concurrency(1))); err != nil {
+		return nil, err
+	}
+	return end(w, results)
 })
 
 var branches = simple("branches", func(w *flotilla.Context) ([]string, error) {

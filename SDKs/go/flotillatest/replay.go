@@ -13,7 +13,7 @@ import (
 var ErrMismatch = errors.New("the code does not repeat the history")
 
 // Replay checks that the given workflows still repeat a history from Client.ExportHistory or from
-// `flotilla workflow export`. No step runs.
+// `flotilla workflow history ID --json`. No step runs.
 func Replay(history []byte, workflows ...flotilla.Definition) error {
 	replayer, err := openReplayer(workflows)
 	if err != nil {

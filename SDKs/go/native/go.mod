@@ -1,0 +1,5 @@
+module flotilla.example/flotilla/native
+
+go 1.19
+
+require flotilla.example/flotilla v0.2.0
