@@ -191,17 +191,21 @@ class Work(Move):
         worker = run.stage.expect("POST", "/v1/workers", registration | {"id": run.id})["id"]
         path, poll = f"/v1/workers/{worker}/poll?wait=1s", registration | {"slots": 1, "running": 0}
 
-        def is_answered() -> bool:
-            for task in run.stage.expect("POST", path, poll)["tasks"]:
-                if task["input"] != self.input:
-                    raise Failure(f"the task has the input {task['input']}; expected {self.input}")
-                status, problem = run.stage.request("POST", f"/v1/tasks/{task['token']}", self.answer)
-                # After an eviction, 409 can mean that the answer was recorded, or that the task is offered again.
-                if status not in (204, 409):
-                    raise Failure(f"the answer to the task returned {status}: {problem}")
+        def is_recorded() -> bool:
             return run.has_recorded(self.step, 0, self.attempt)
 
-        wait_for(f"the record of the task {self.step}", is_answered)
+        def is_answered() -> bool:
+            task = wait_for("a task", lambda: run.stage.expect("POST", path, poll)["tasks"])[0]
+            if not contains(task, {"input": self.input, "attempt": self.attempt}):
+                raise Failure(f"the task is {task}; expected attempt {self.attempt} with the input {self.input}")
+            status, problem = run.stage.request("POST", f"/v1/tasks/{task['token']}", self.answer)
+            if status not in (204, 409):
+                raise Failure(f"the answer to the task returned {status}: {problem}")
+            # After an eviction, 409 can mean that the answer was recorded, or that the task is offered again.
+            return status == 204 or is_recorded()
+
+        wait_for(f"the task {self.step} to accept its answer", is_answered)
+        wait_for(f"the record of the task {self.step}", is_recorded)
 
 
 class LoggedOnce(Move):
