@@ -76,7 +76,7 @@ func TestAWorkflowCallFromAPlainGoroutineOrAStepFailsWithAnExplanation(t *testin
 func TestEvictionRunsDeferredFunctionsOneAtATimeAndRecordsNothing(t *testing.T) {
 	t.Parallel()
 	var effects, unwound journal
-	node, run := start(t, Config{EvictAfter: time.Second}, func(w *Context) (string, error) {
+	node, run := start(t, Config{EvictAfter: 10 * time.Millisecond}, func(w *Context) (string, error) {
 		// The race detector watches this variable.
 		var order []string
 		defer func() { unwound.add(strings.Join(order, "")) }()
@@ -271,4 +271,22 @@ func TestMapsHandleNoItemsGoMapsAndTheErrorsOfTheirBranches(t *testing.T) {
 		})
 		return result.Values(), err
 	}))
+}
+
+func TestAnErrorOfTheFunctionLeavesItsScopesUnchanged(t *testing.T) {
+	unregistered := errors.New("unregistered")
+	must(t, second(runOnce(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
+		for _, want := range []error{unregistered, Declined{[]string{"cannot be compared"}}} {
+			_, got := Go(w, func(w *Context) (None, error) {
+				return Timeout(w, time.Hour, func(w *Context) (None, error) {
+					return Compensating(w, func(w *Context, saga *Saga) (None, error) {
+						saga.Undo("undo", func(context.Context) error { return nil })
+						return none, Shield(w, func(*Context) error { return want })
+					})
+				})
+			}).Get(w)
+			equal(t, got, want)
+		}
+		return none, nil
+	})))
 }

@@ -82,9 +82,9 @@ func TestSignalsKeepTheirOrderAndThoseOfAnotherTypeAreDropped(t *testing.T) {
 	returns(t, []string{"first", "once", "", ""})(run.Result(ctx))
 }
 
-func TestConcurrentUpdatesAndQueriesSeeConsistentState(t *testing.T) {
+func TestConcurrentUpdatesAndQueriesSeeConsistentStateAcrossEvictions(t *testing.T) {
 	deposit, balance := NewUpdate[int, int]("deposit"), NewQuery[int, int]("balance")
-	node, run := start(t, Config{}, func(w *Context) (None, error) {
+	node, run := start(t, Config{EvictAfter: 10 * time.Millisecond}, func(w *Context) (None, error) {
 		total := 0
 		err := balance.Handle(w, func(divisor int) (int, error) { return total / divisor, nil })
 		for err == nil {
@@ -299,4 +299,22 @@ func TestStoredBytesComeBackUnchanged(t *testing.T) {
 	loaded, err := node.Load(ctx, stored)
 	must(t, err)
 	equal(t, string(loaded) == string(data), true)
+}
+
+func TestFollowingAFinishedRunYieldsAllOfALongStream(t *testing.T) {
+	numbers := NewStream[int]("numbers")
+	node, run := start(t, Config{}, func(w *Context) (_ None, err error) {
+		for i := 0; i < 1200 && err == nil; i++ {
+			err = numbers.Emit(w, i)
+		}
+		return none, err
+	})
+	must(t, second(run.Result(limited(t))))
+	next := 0
+	must(t, numbers.Follow(limited(t), node, run.ID, "", func(event StreamEvent[int]) error {
+		equal(t, event.Value, next)
+		next++
+		return nil
+	}))
+	equal(t, next, 1200)
 }

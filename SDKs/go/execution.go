@@ -160,9 +160,8 @@ func (e *execution) takeInput() bool {
 	switch {
 	case e.isOver.Load():
 	case len(e.queries) > 0:
-		query := e.queries[0]
-		e.queries = e.queries[1:]
-		e.chore(func() { e.answerQuery(query) })
+		// The query stays in the list until its chore runs, so that it is refused if the execution ends first.
+		e.chore(e.answerQuery)
 	case e.hasTurn:
 		for i := range e.events {
 			e.apply(e.events[i])

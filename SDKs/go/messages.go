@@ -166,7 +166,11 @@ func (q Query[I, O]) Handle(w *Context, handler func(input I) (O, error)) error 
 	return nil
 }
 
-func (e *execution) answerQuery(f wire.Frame) {
+func (e *execution) answerQuery() {
+	e.mutex.Lock()
+	f := e.queries[0]
+	e.queries = e.queries[1:]
+	e.mutex.Unlock()
 	var answer []byte
 	protectThen(e.log,
 		func() (err error) { answer, err = e.handlers[f.Name](f.Payload); return err },

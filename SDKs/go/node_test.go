@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -88,6 +90,34 @@ func TestAWorkerRunsTheFunctionsOfANode(t *testing.T) {
 	must(t, worker.Close())
 }
 
+func TestTheDeathOfTheSubprocessEndsStepsAndRequestsWithAReason(t *testing.T) {
+	// This stands in for the command, and reveals its process ID.
+	folder := t.TempDir()
+	command := filepath.Join(filepath.Dir(os.Getenv("FLOTILLA_LIBRARY")), "flotilla")
+	script := fmt.Sprintf("#!/bin/sh\necho $$ >'%s/pid'\nexec '%s' host\n", folder, command)
+	must(t, os.WriteFile(folder+"/flotilla", []byte(script), 0o700))
+	t.Setenv("FLOTILLA_LIBRARY", folder+"/libflotilla.so")
+	contexts := make(chan context.Context, 1)
+	workflow := simple(func(w *Context) (None, error) {
+		return none, Do(w, "hang", func(ctx context.Context) error { contexts <- ctx; <-ctx.Done(); return ctx.Err() })
+	})
+	node, err := Open(limited(t), Config{Memory: true, Subprocess: true, LogLevel: LevelError}, workflow)
+	must(t, err)
+	defer node.Close()
+	run, err := workflow.Start(limited(t), node, "", none)
+	must(t, err)
+	step := <-contexts
+
+	text, err := os.ReadFile(folder + "/pid")
+	must(t, err)
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	must(t, err)
+	must(t, syscall.Kill(pid, syscall.SIGKILL))
+	fails(t, second(run.Result(limited(t))), ErrStopped, "killed")
+	fails(t, node.Close(), ErrStopped, "killed")
+	fails(t, step.Err(), context.Canceled, "")
+}
+
 // status returns a number from /proc/self/status.
 func status(t *testing.T, name string) (value int) {
 	text, err := os.ReadFile("/proc/self/status")
@@ -122,7 +152,7 @@ func TestResourcesDoNotGrowWithFinishedEvictedCancelledAndTerminatedRuns(t *test
 	if err != nil {
 		total = 1000
 	}
-	// Many callers wait for evictions at once, since each takes a second.
+	// Many callers wait for evictions at once, since a busy node evicts in batches.
 	callers := 200
 	if total >= 20_000 {
 		callers = 1000
@@ -140,7 +170,7 @@ func TestResourcesDoNotGrowWithFinishedEvictedCancelledAndTerminatedRuns(t *test
 		}
 		return word.Receive(w)
 	})
-	node := openNode(t, Config{EvictAfter: time.Second, Log: func(LogRecord) {}, Settings: map[string]any{
+	node := openNode(t, Config{EvictAfter: 10 * time.Millisecond, Log: func(LogRecord) {}, Settings: map[string]any{
 		"keep-finished": kept, "keep-failed": kept, "max-remembered-ids": 1000,
 	}}, workflow)
 	one := func(ctx context.Context, i int64) (got, want error) {

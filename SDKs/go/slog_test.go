@@ -17,7 +17,7 @@ func TestSlogGetsEachRecordOfAWorkflowOnceAndThoseOfTheNode(t *testing.T) {
 	t.Parallel()
 	var output journal
 	logger := slog.New(slog.NewTextHandler(&output, nil))
-	node, run := start(t, Config{Log: Slog(logger), EvictAfter: time.Second}, func(w *Context) (string, error) {
+	node, run := start(t, Config{Log: Slog(logger), EvictAfter: 10 * time.Millisecond}, func(w *Context) (string, error) {
 		defer output.add("unwound")
 		w.Logger(logger).WithGroup("cart").With("items", 2).Info("waiting")
 		_ = Do(w, "step", output.step("step"))

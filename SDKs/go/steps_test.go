@@ -171,7 +171,7 @@ func TestAnOperatorsRetryRedoesOnlyTheStepThatFailedTheRun(t *testing.T) {
 func TestTheWorkflowLogIsSilentInReplays(t *testing.T) {
 	t.Parallel()
 	var log journal
-	node, run := start(t, Config{Log: log.log, EvictAfter: time.Second}, func(w *Context) (string, error) {
+	node, run := start(t, Config{Log: log.log, EvictAfter: 10 * time.Millisecond}, func(w *Context) (string, error) {
 		defer log.add("unwound")
 		defer w.Log(LevelInfo, "after")
 		w.Log(LevelInfo, "before", "n", 1)

@@ -151,3 +151,47 @@ func TestTheEndOfATestFindsAWorkflowThatReadsTheClock(t *testing.T) {
 		t.Errorf("the kit reported %q", r.failures)
 	}
 }
+
+func TestTheFinalReplayAcceptsRunsInEveryState(t *testing.T) {
+	word := flotilla.NewSignal[string]("word")
+	counter := flotilla.NewObject("counter", 1, 0)
+	add := flotilla.NewMethod(counter, "add", func(total *int, n int) (int, error) { *total += n; return *total, nil })
+	child := monthly(1, "bill", new(atomic.Int64))
+	workflow := flotilla.NewWorkflow("states", 1, func(w *flotilla.Context, _ int) (int, error) {
+		return flotilla.Compensating(w, func(w *flotilla.Context, saga *flotilla.Saga) (int, error) {
+			saga.Undo("undo", func(context.Context) error { return nil })
+			branch := flotilla.Go(w, func(w *flotilla.Context) (int, error) { return child.RunChild(w, 1) })
+			if err := flotilla.Do(w, "busy", func(context.Context) error { return errBusy }); !errors.Is(err, errBusy) {
+				return 0, err
+			}
+			if _, err := add.CallFrom(w, "key", 1); err != nil {
+				return 0, err
+			}
+			switch next, err := word.Receive(w); next {
+			case "failed":
+				return 0, errBusy
+			case "continued":
+				return 0, flotilla.ContinueAsNew(w, 1)
+			case "completed":
+				return branch.Get(w)
+			default:
+				return 0, err
+			}
+		})
+	})
+	sim := flotillatest.New(t, flotillatest.Options{}, workflow, child, counter)
+	for _, id := range []string{"completed", "failed", "continued", "cancelled", "terminated", "paused", "running"} {
+		_, err := workflow.Start(ctx, sim, id, 0)
+		must(t, err)
+	}
+	sim.Advance(time.Second)
+	for _, id := range []string{"completed", "failed", "continued"} {
+		must(t, word.Send(ctx, sim, id, id))
+	}
+	must(t, sim.Cancel(ctx, "cancelled", ""))
+	must(t, sim.Terminate(ctx, "terminated", ""))
+	must(t, sim.Pause(ctx, "paused", ""))
+	_, err := workflow.Attach(sim, "completed").Result(ctx)
+	must(t, err)
+	must(t, sim.ReplayAll())
+}
