@@ -4,9 +4,8 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from support import HOUR, MOMENT, Broken, Declined, act, effect, or_none, outcome, quick_retry, word
-
 import flotilla
+from support import HOUR, MOMENT, Broken, Declined, act, effect, or_none, outcome, quick_retry, word
 
 
 @flotilla.workflow

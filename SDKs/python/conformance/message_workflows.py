@@ -2,9 +2,8 @@
 
 import asyncio
 
-from support import HOUR, MOMENT, Declined, act, append_to_ledger, or_none, outcome, quick_retry
-
 import flotilla
+from support import HOUR, MOMENT, Declined, act, append_to_ledger, or_none, outcome, quick_retry
 
 number = flotilla.Signal("number", int)
 deposit = flotilla.Update("deposit", int, int)

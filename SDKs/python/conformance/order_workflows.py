@@ -3,9 +3,8 @@
 import asyncio
 from typing import TypedDict
 
-from support import append_to_ledger
-
 import flotilla
+from support import append_to_ledger
 
 
 class Item(TypedDict):

@@ -5,9 +5,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from support import HOUR, MOMENT, RUNS_OLD_CODE, Broken, Declined, act, effect, is_open, outcome, quick_retry
-
 import flotilla
+from support import HOUR, MOMENT, RUNS_OLD_CODE, Broken, Declined, act, effect, is_open, outcome, quick_retry
 
 
 @dataclass

@@ -52,8 +52,9 @@ class Call(asyncio.Future[None]):
 
     def resolve(self, kind: int, flags: int, name: bytes, payload: bytes) -> None:
         """Takes the reply."""
-        self.kind, self.flags, self.name, self.payload = kind, flags, name, payload
-        self.set_result(None)
+        if not self.done():
+            self.kind, self.flags, self.name, self.payload = kind, flags, name, payload
+            self.set_result(None)
 
     async def reply(self) -> bytes:
         """Waits for the reply, and returns its payload or raises its error."""

@@ -154,7 +154,8 @@ def _class(kind: Any, arguments: tuple[Any, ...]) -> Decoder:
 
 
 def _whole(value: float) -> int:
-    if value != int(value):
+    # A larger float has lost digits.
+    if type(value) is float and (value != int(value) or abs(value) > 2**53):
         raise _mismatch("int", value)
     return int(value)
 
@@ -220,11 +221,13 @@ class _Record:
         self._resolved: dict[str, Decoder] | None = None
         self._optional: list[str] = []
         self._late: list[str] = []
+        self._required: set[str] = set()
 
     def _fields(self) -> dict[str, Decoder]:
         # Resolved at first use, because a class may refer to itself.
         if self._resolved is None:
-            hints = typing.get_type_hints(self._kind, localns={self._kind.__name__: self._kind})
+            names = {self._kind.__name__: self._kind}
+            hints = typing.get_type_hints(self._kind, localns=names)
             if dataclasses.is_dataclass(self._kind):
                 fields = dataclasses.fields(self._kind)
                 hints = {field.name: hints[field.name] for field in fields}
@@ -234,6 +237,15 @@ class _Record:
                     for field in fields
                     if field.default is field.default_factory and types.NoneType in get_args(hints[field.name])
                 ]
+            elif hasattr(self._kind, "__required_keys__"):
+                # That attribute misses the marks in annotations that are strings.
+                marked = typing.get_type_hints(self._kind, localns=names, include_extras=True)
+                self._required = {
+                    name
+                    for name, hint in marked.items()
+                    if get_origin(hint) is typing.Required
+                    or (name in self._kind.__required_keys__ and get_origin(hint) is not typing.NotRequired)
+                }
             self._resolved = {name: decoder(_substitute(hint, self._bindings)) for name, hint in hints.items()}
         return self._resolved
 
@@ -255,7 +267,7 @@ class _Record:
                     members[name] = convert(decode, value[name])
                 except DecodingError as error:
                     raise DecodingError(f"{kind.__name__}.{name}: {error}") from None
-        if missing := getattr(kind, "__required_keys__", frozenset[str]()) - members.keys():
+        if missing := self._required - members.keys():
             raise DecodingError(f"{kind.__name__} lacks {', '.join(sorted(missing))}")
         late = {name: members.pop(name) for name in self._late if name in members}
         record = kind(**members)

@@ -212,17 +212,17 @@ class Execution(WorkflowLoop):
             self.post(frames.EXIT, scope.number)
             return
         problem = _failures.decisive(problem)
-        cause, is_unchanged = _failures.origin(problem)
-        if type(problem) is TimeoutError and not cause and self.last_expired:
-            cause, problem = self.last_expired, TimedOut(str(problem) or "'timeout' timed out")
+        cause, is_unchanged = _failures.origin(problem, self.last_expired)
+        if _failures.is_expiry(problem):
+            problem = TimedOut("a timeout has expired")
         flags = frames.UNCHANGED if is_unchanged else 0
         self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem))
 
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)
         if self.is_over:
-            outcome_of(branch)
-        elif branch is self._main or self._leftovers is not None:
+            return
+        if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 
     def _finish(self, ended: Branch) -> None:

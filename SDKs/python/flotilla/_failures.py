@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import signal
 import traceback
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
@@ -126,7 +127,20 @@ def set_origin(problem: BaseException, call: int) -> None:
     vars(problem)[_ORIGIN] = call
 
 
-def origin(problem: BaseException) -> tuple[int, bool]:
+def is_expiry(problem: BaseException) -> bool:
+    """Whether an exception comes from `asyncio.timeout` or `asyncio.wait_for`."""
+    return type(problem) is TimeoutError and isinstance(problem.__cause__, asyncio.CancelledError)
+
+
+def is_interrupt(problem: BaseException) -> bool:
+    """Whether an exception is meant for the process, and only happened to hit the code that was running."""
+    if not isinstance(problem, SystemExit):
+        return isinstance(problem, KeyboardInterrupt)
+    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in signal.Signals}
+    return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(problem.__traceback__))
+
+
+def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:
     """Returns the call whose failure led to an exception, or 0, and whether the exception is that failure."""
     link: BaseException | None = problem
     seen = set()
@@ -135,6 +149,8 @@ def origin(problem: BaseException) -> tuple[int, bool]:
         link = decisive(link)
         if call := vars(link).get(_ORIGIN):
             return call, link is problem
+        if is_expiry(link):
+            return last_expired, False
         link = link.__cause__ or link.__context__
     return 0, False
 

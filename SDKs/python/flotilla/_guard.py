@@ -60,9 +60,8 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
     while frame is not None and frame.f_code is not WorkflowLoop.run.__code__:
         package = str(frame.f_globals.get("__name__")).partition(".")[0]
         # The collector may run the finalizers of unrelated objects at any time.
-        if package in _HARMLESS or package.startswith(("pydevd", "_pydev")) or frame.f_code.co_name == "__del__":
-            return
-        if package == "weakref":
+        is_finalizer = frame.f_code.co_name == "__del__" or package == "weakref"
+        if is_finalizer or package in _HARMLESS or package.startswith(("pydevd", "_pydev")):
             return
         frame = frame.f_back
     raise WorkflowCodeError(

@@ -98,6 +98,8 @@ class Host(Connection):
         try:
             frame = frames.pack(frames.DONE, call, payload=handler())
         except (Exception, SystemExit, asyncio.CancelledError) as problem:
+            if _failures.is_interrupt(problem):
+                raise
             if not isinstance(problem, FlotillaError):
                 log.info("a query handler or an object's method has raised an exception", exc_info=problem)
             frame = frames.pack(frames.FAILED, call, payload=_failures.describe(problem))

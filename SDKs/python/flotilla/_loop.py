@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from contextvars import Context
 from typing import Any, NoReturn
 
+from ._failures import is_interrupt
 from .errors import WorkflowCodeError
 
 log = logging.getLogger("flotilla")
@@ -178,13 +179,14 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             log.error("in a workflow: %s", context["message"], exc_info=problem)
 
     def call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
+        handle = asyncio.Handle(callback, args, self, context)
+        # Even if it is refused below, or the task behind it could never end.
+        self._ready.append(handle)
         if not self.is_in_turn and not self.is_over:
             raise WorkflowCodeError(
                 "a workflow can only be woken by its own code; do not share events, locks, queues or futures with "
                 "steps or other runs, and send a signal instead"
             )
-        handle = asyncio.Handle(callback, args, self, context)
-        self._ready.append(handle)
         return handle
 
     def create_future(self) -> asyncio.Future[Any]:
@@ -212,6 +214,9 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Runs before any other callback of a finished task."""
         del self.branches[branch.number]
         branch.pass_on_hearing()
+        if self.is_replaying and not branch.cancelled():
+            # If nothing retrieves its exception, the first execution has already logged that.
+            branch.exception()
 
     def run(self, function: Callable[[], None]) -> None:
         """Calls a function with this loop as the running one."""
@@ -240,11 +245,12 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             for _ in range(len(ready)):
                 handle = ready.popleft()
                 if not handle._cancelled:
-                    try:  # noqa: SIM105
+                    try:
                         handle._run()
-                    except SystemExit:
+                    except SystemExit as problem:
                         # Its task has failed with it, which must not end the node.
-                        pass
+                        if is_interrupt(problem):
+                            raise
         return False
 
     def unwind(self) -> None:

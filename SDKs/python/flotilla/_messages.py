@@ -185,7 +185,7 @@ async def condition(
             if returns is None:
                 return b"true" if value else None
             return None if value is None else encode(value)
-        except (Exception, SystemExit) as problem:
+        except Exception as problem:
             failures.append(problem)
             call.withdraw()
             return None

@@ -52,15 +52,15 @@ class Work:
             if self.is_aborted:
                 raise asyncio.CancelledError
             result = await function()
-        except (KeyboardInterrupt, GeneratorExit):
-            self._is_interrupted = True
-            raise
         except asyncio.CancelledError as problem:
             if self.is_aborted:
                 self.fail(problem)
             else:
                 self._cancelled_by_others(problem)
         except BaseException as problem:
+            if isinstance(problem, GeneratorExit) or _failures.is_interrupt(problem):
+                self._is_interrupted = True
+                raise
             self.fail(problem)
         else:
             self.succeed(result)

@@ -126,7 +126,7 @@ class StartOptions:
     key: str | None = None
     priority: int | None = None
     delay: Duration | None = None
-    #: Waits until no further start of this ID has come for so long.
+    #: A delay that also cancels the previous debounced run of this key, unless that has started.
     debounce: Duration | None = None
     #: Cancels the run after so long.
     timeout: Duration | None = None

@@ -1,0 +1,102 @@
+"""What the tests share."""
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+import textwrap
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from pathlib import Path
+from typing import Any, TypeVar
+
+import flotilla
+
+T = TypeVar("T")
+
+SDK = Path(__file__).parent.parent
+REPOSITORY = SDK.parent.parent
+ENVIRONMENT = os.environ | {"PYTHONPATH": str(Path(flotilla.__file__).parent.parent), "PYTHONUNBUFFERED": "1"}
+
+
+@contextlib.asynccontextmanager
+async def node_with(*definitions: Any, **settings: Any) -> AsyncIterator[flotilla.Node]:
+    """Opens a node in memory, and limits the test's time."""
+    async with asyncio.timeout(20), flotilla.Node(definitions, memory=True, **settings) as node:
+        yield node
+
+
+async def result_of(workflow: flotilla.Workflow[Any, T], input: object = None, **settings: Any) -> T:
+    """Runs a workflow, and checks that its history replays."""
+    async with node_with(workflow, **settings) as node:
+        run = await node.start(workflow, input)
+        result = await run.result()
+        history = await run.history()
+    await flotilla.testing.replay([workflow], history)
+    return result
+
+
+async def until(check: Callable[[], Awaitable[T]]) -> T:
+    """Waits until an async function returns something true."""
+    async with asyncio.timeout(30):
+        while not (value := await check()):
+            await asyncio.sleep(0.01)
+    return value
+
+
+async def until_waiting(run: flotilla.Run[Any], count: int = 1) -> None:
+    """Waits until a run has so many waits."""
+
+    async def check() -> bool:
+        return len((await run.describe())["waits"]) >= count
+
+    await until(check)
+
+
+async def until_paused(run: flotilla.Run[Any]) -> str:
+    """Waits until a run is paused, and returns the reason."""
+
+    async def check() -> str:
+        description = await run.describe()
+        return description.get("reason", "") if description["status"] == "paused" else ""
+
+    return await until(check)
+
+
+def eventually(check: Callable[[], T | None]) -> T:
+    """Waits until a function returns something true."""
+    deadline = time.monotonic() + 30
+    while not (value := check()):
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+    return value
+
+
+def python(code: str, directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Runs a program to its end."""
+    (directory / "program.py").write_text(textwrap.dedent(code))
+    command = [sys.executable, "program.py", *arguments]
+    return subprocess.run(command, cwd=directory, env=ENVIRONMENT, capture_output=True, text=True, timeout=60)
+
+
+@contextlib.contextmanager
+def started(code: str, directory: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
+    """Starts a program, and kills it at the end."""
+    (directory / "program.py").write_text(textwrap.dedent(code))
+    command = [sys.executable, "program.py", *arguments]
+    with subprocess.Popen(command, cwd=directory, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@flotilla.step
+async def echo(value: Any) -> Any:
+    return value
+
+
+@flotilla.step
+async def hang() -> None:
+    await asyncio.Event().wait()

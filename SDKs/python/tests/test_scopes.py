@@ -1,0 +1,125 @@
+"""Compensation, shields and maps, combined with asyncio's cancellation."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+import flotilla
+from support import echo, hang, node_with, result_of, until_waiting
+
+pytestmark = pytest.mark.flotilla
+
+
+async def recorded_steps(run: flotilla.Run[Any]) -> list[str]:
+    return [step["name"] for step in (await run.describe())["steps"] if step["name"][0] != "$"]
+
+
+async def test_an_exception_leaves_scopes_as_itself() -> None:
+    @flotilla.workflow
+    async def raising() -> list[bool]:
+        error = KeyError("mine")
+
+        async def fail(item: int = 0) -> None:
+            raise error
+
+        async def in_saga() -> None:
+            async with flotilla.compensating() as saga:
+                saga.undo(echo, "undone")
+                await fail()
+
+        async def in_map() -> None:
+            (await flotilla.map(fail, [1])).get()
+
+        outcomes = await asyncio.gather(in_saga(), flotilla.shield(fail()), in_map(), return_exceptions=True)
+        return [outcome is error for outcome in outcomes]
+
+    assert await result_of(raising) == [True] * 3
+
+
+async def test_a_timeout_works_inside_a_shield_and_one_outside_waits_for_it() -> None:
+    async def cleanup(events: list[str]) -> None:
+        try:
+            await asyncio.wait_for(hang(), 0.1)
+        except TimeoutError:
+            events.append(await echo("inner"))
+
+    @flotilla.workflow
+    async def shielding() -> list[str]:
+        events: list[str] = []
+        try:
+            async with asyncio.timeout(0.01):
+                await flotilla.shield(cleanup(events))
+                await hang()
+        except TimeoutError:
+            events.append("outer")
+        return events
+
+    for replay_always in (False, True):
+        assert await result_of(shielding, replay_always=replay_always, step_grace_period="50ms") == ["inner", "outer"]
+
+
+async def test_a_map_wakes_and_compensates_the_branches_that_it_cancels() -> None:
+    async def branch(item: str) -> str:
+        async with flotilla.compensating() as saga:
+            saga.undo(echo.options(name="undo"), item)
+            if item == "event":
+                await asyncio.Event().wait()
+            elif item == "tasks":
+                await asyncio.gather(hang(), asyncio.sleep(3_600))
+            await asyncio.sleep(0.05)
+            return item
+
+    @flotilla.workflow
+    async def racing() -> list[str]:
+        return (await flotilla.map(branch, ["event", "tasks", "winner"], key=str, until=1)).get()
+
+    async with node_with(racing) as node:
+        run = await node.start(racing)
+        assert await run.result() == ["winner"]
+        assert sorted(await recorded_steps(run)) == ["map#0[event]/undo", "map#0[tasks]/undo"]
+        await flotilla.testing.replay([racing], await run.history())
+
+
+async def test_a_timeout_around_a_large_map_cancels_it() -> None:
+    @flotilla.workflow
+    async def mapping() -> int:
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.05):
+                await flotilla.map(lambda _: hang(), range(500), concurrency=50)
+        return sum((await flotilla.map(echo, range(500))).get())
+
+    assert await result_of(mapping) == sum(range(500))
+
+
+async def test_cancelling_a_run_compensates_every_gathered_saga() -> None:
+    async def book(name: str) -> None:
+        async with flotilla.compensating() as saga:
+            saga.undo(echo.options(name=f"undo {name}"), name)
+            await asyncio.sleep(3_600)
+
+    @flotilla.workflow
+    async def trip() -> None:
+        await asyncio.gather(book("hotel"), book("flight"))
+
+    async with node_with(trip) as node:
+        run = await node.start(trip)
+        await until_waiting(run, 2)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+        assert sorted(await recorded_steps(run)) == ["undo flight", "undo hotel"]
+        await flotilla.testing.replay([trip], await run.history())
+
+
+async def test_a_run_of_short_steps_does_not_swallow_its_cancellation() -> None:
+    @flotilla.workflow
+    async def busy() -> None:
+        while True:
+            await asyncio.wait_for(echo(1), 60)
+
+    async with node_with(busy) as node:
+        for run in [await node.start(busy) for _ in range(10)]:
+            await run.cancel()
+            with pytest.raises(flotilla.RunCancelled):
+                await run.result()
