@@ -2,6 +2,7 @@ package flotilla;
 
 import java.util.ArrayDeque;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
@@ -10,6 +11,7 @@ import java.util.function.Consumer;
 final class Fiber implements Runnable {
     /** Enough for the SDK's own code and the JVM's guard pages. */
     private static final long STACK_NEEDED = 192 << 10;
+    private static final int FRAMES_MAX = 50_000;
     private static final int UNWINDS_MAX = 1_000;
     private static final ThreadLocal<Fiber> CURRENT = new ThreadLocal<>();
 
@@ -38,6 +40,12 @@ final class Fiber implements Runnable {
     /** Throws early, because an overflow inside the SDK could lose the baton or half a frame. */
     static void checkStack() {
         if (Native.stackLeft() < STACK_NEEDED) throw new StackOverflowError("too little stack is left for Flotilla");
+        // A virtual thread moves its frames to the heap when it waits, so a recursion through calls would fill the
+        // heap. Counting frames is slow, so only a sample of the calls does it.
+        if (Threads.hasVirtual() && ThreadLocalRandom.current().nextInt(256) == 0
+                && StackWalker.getInstance().walk(frames -> frames.skip(FRAMES_MAX).findAny().isPresent())) {
+            throw new StackOverflowError("the stack has more than " + FRAMES_MAX + " frames");
+        }
     }
 
     static boolean isInWorkflowCode() {

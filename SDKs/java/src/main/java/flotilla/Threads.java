@@ -56,6 +56,10 @@ final class Threads implements Executor {
         }
     }
 
+    static boolean hasVirtual() {
+        return VIRTUAL != null;
+    }
+
     static ThreadFactory platform(String name) {
         var count = new AtomicInteger();
         return task -> {
