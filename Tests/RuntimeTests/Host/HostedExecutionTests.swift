@@ -140,6 +140,45 @@ import Testing
         }
     }
 
+    @Test(
+        "an error comes out of a scope as itself, and a retry redoes the step that threw it and not its twin",
+        arguments: [Frame.Kind.branch, .shield, .compensating, .timeout])
+    func scopes(kind: Frame.Kind) async throws {
+        try await hosted { _ in
+            var (isMended, attempts, replies) = (false, [String](), [Frame.Kind]())
+            func step(_ execution: TestHost.Execution, _ name: String, then: @escaping (Frame) -> Void) {
+                let error: JSONValue = ["type": "Down", "message": "no answer"]
+                let run: (Frame) -> Frame? = { _ in
+                    attempts.append(name)
+                    return isMended ? .done(1) : Frame(kind: .failed, payload: error.canonicalBytes)
+                }
+                execution.step(name, run: run, then: then)
+            }
+            func rethrow(_ execution: TestHost.Execution, _ failure: Frame) {
+                execution.call(kind, "scope", kind == .timeout ? ["duration": "1h"] : nil) { event in
+                    let isInside = event.kind == .enter
+                    if !isInside { replies.append(event.kind) }
+                    let (scope, origin) = isInside ? (event.call, failure.call) : (0, event.call)
+                    execution.send(Frame(kind: .throw, flags: .unchanged, call: scope, scope: origin))
+                }
+            }
+            let twins: TestHost.Function = { execution, _ in
+                step(execution, "first") { first in
+                    step(execution, "second") { _ in
+                        if first.kind == .value { execution.finish(1) } else { rethrow(execution, first) }
+                    }
+                }
+            }
+            let host = try TestHost(["role": "simulation", "nodes": 1], ["twins": twins])
+            try host.start("twins", "t")
+            try #require(try host.result("t")["failure"]?["type"] == "Down" && replies == [.rethrow])
+            isMended = true
+            try host.request("POST /v1/workflows/t/retry", [:])
+            try #require(
+                try host.result("t")["output"] == 1 && attempts == ["first", "second", "first"], "\(attempts)")
+        }
+    }
+
     @Test("a wait for a result skips a year's sleep, and names a wait that nothing ends")
     func skipping() async throws {
         try await hosted { _ in

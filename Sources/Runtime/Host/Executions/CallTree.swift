@@ -17,9 +17,15 @@ struct CallTree {
         let owner: UInt32
         let branch: BranchScope
         let compensation: CompensationScope?
-        let exit: UnsafeContinuation<Frame, any Error>
+        let exit: UnsafeContinuation<Exit, Never>
         var calls: Set<UInt32> = []
         var isCancelled = false
+    }
+
+    /// Not a `Result`: a generic throw puts the error into a new box, and the engine tells equal errors apart by their boxes.
+    enum Exit {
+        case returned(Frame)
+        case threw(any Error)
     }
 
     static let root: UInt32 = 0

@@ -11,8 +11,8 @@ extension HostedExecution {
         do {
             switch item.kind {
             case .cancel: cancel(state.withLock { $0.tree.cancel([item.call]) })
-            case .exit: try exit(item.call, .success(item))
-            case .throw: try exit(item.call, .failure(thrown(item)))
+            case .exit: try exit(item.call, .returned(item))
+            case .throw: try exit(item.call, .threw(thrown(item)))
             case .mismatch: pause(String(decoding: item.payload, as: UTF8.self))
             case .found: try find(item)
             case .checked:
@@ -36,7 +36,7 @@ extension HostedExecution {
     private func pause(_ reason: String) {
         let error = execution.mismatch(reason.cut(1_000))
         // The run began under semantics that do not pause.
-        if !execution.isOver { try? exit(CallTree.root, .failure(error)) }
+        if !execution.isOver { try? exit(CallTree.root, .threw(error)) }
     }
 
     private func cancel(_ tasks: [Task<Void, Never>]) {
@@ -89,18 +89,15 @@ extension HostedExecution {
         let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
             let call = state.tree.remove(item.call)
             if let failure {
-                if let thrown = call?.thrown, Self.isSame(thrown, failure) { reply.kind = .rethrow }
+                if let thrown = call?.thrown, WorkflowFailure(thrown) == WorkflowFailure(failure) {
+                    reply.kind = .rethrow
+                }
                 if !(failure is CancellationError) { state.handles.failures[item.call] = failure }
             }
             state.post(reply)
             return state.tree.calls.isEmpty ? state.tree.finishing.take() : nil
         }
         finishing?.resume()
-    }
-
-    /// An `any Error` is a reference to a box, which rethrowing keeps.
-    private static func isSame(_ one: any Error, _ other: any Error) -> Bool {
-        unsafeBitCast(one as any Error, to: UInt.self) == unsafeBitCast(other as any Error, to: UInt.self)
     }
 
     /// Cancels the calls that are open when the function returns, and waits for them, as a task group does.
@@ -121,7 +118,9 @@ extension HostedExecution {
             )
         }
         cancel(tasks)
-        for (_, scope) in scopes.sorted(by: { $0.key < $1.key }) { scope.exit.resume(throwing: CancellationError()) }
+        for (_, scope) in scopes.sorted(by: { $0.key < $1.key }) {
+            scope.exit.resume(returning: .threw(CancellationError()))
+        }
         for (_, check) in checks.sorted(by: { $0.key < $1.key }) { check.resume(throwing: CancellationError()) }
     }
 
@@ -134,8 +133,8 @@ extension HostedExecution {
     func serve(
         scope number: UInt32, of owner: UInt32, compensation: CompensationScope? = nil, announcedBy begin: Frame? = nil
     ) async throws -> Frame {
-        try await withTaskCancellationHandler {
-            try await withUnsafeThrowingContinuation { exit in
+        let exit = await withTaskCancellationHandler {
+            await withUnsafeContinuation { (exit: UnsafeContinuation<CallTree.Exit, Never>) in
                 let scope = CallTree.Scope(owner: owner, branch: .current, compensation: compensation, exit: exit)
                 let isEntered = state.withLock { state in
                     guard !state.hasReturned, state.tree.scopes[number] == nil else { return false }
@@ -143,11 +142,15 @@ extension HostedExecution {
                     state.post(begin ?? Frame(kind: .enter, call: number, scope: owner))
                     return true
                 }
-                guard isEntered else { return exit.resume(throwing: CancellationError()) }
+                guard isEntered else { return exit.resume(returning: .threw(CancellationError())) }
                 if Task.isCancelled { cancel(scope: number) }
             }
         } onCancel: {
             cancel(scope: number)
+        }
+        switch exit {
+        case .returned(let frame): return frame
+        case .threw(let error): throw error
         }
     }
 
@@ -161,15 +164,15 @@ extension HostedExecution {
         cancel(tasks)
     }
 
-    private func exit(_ number: UInt32, _ result: Result<Frame, any Error>) throws {
+    private func exit(_ number: UInt32, _ result: CallTree.Exit) throws {
         let closed = state.withLock { state in
             let closed = state.tree.close(number)
-            if case .failure(let error) = result { state.tree.calls[number]?.thrown = error }
+            if case .threw(let error) = result { state.tree.calls[number]?.thrown = error }
             return closed
         }
         guard let closed else { throw ProtocolError("its scope is not open") }
         cancel(closed.cancelled)
-        closed.scope.exit.resume(with: result)
+        closed.scope.exit.resume(returning: result)
     }
 
     /// An error keeps its identity where it can, because the engine tells from that what an operator's retry redoes.
