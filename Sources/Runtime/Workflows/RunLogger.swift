@@ -8,7 +8,7 @@ extension WorkflowContext {
     public var logger: FlotillaLogger {
         let (logger, execution) = (execution.environment.logger, execution)
         return FlotillaLogger(level: logger.level) { level, message, metadata in
-            guard !execution.isOver, execution.replay == nil, execution.hasCaughtUp else { return }
+            guard !execution.isOver, !execution.isReplaying else { return }
             logger.log(level, "run \(execution.key): \(message)", metadata)
         }
     }

@@ -153,7 +153,7 @@ extension HostedExecution: ExecutionGate {
     }
 
     private func openTurn() {
-        let isReplaying = execution.replay != nil || !execution.hasCaughtUp
+        let isReplaying = execution.isReplaying
         // An exported history has the start of its run in microseconds.
         let time = withUnsafeBytes(of: (execution.toldTime / 1_000 * 1_000).littleEndian) { Array($0) }
         state.withLock { state in

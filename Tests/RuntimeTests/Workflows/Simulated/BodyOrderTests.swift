@@ -275,6 +275,8 @@ private final class World: Sendable {
             context.logger.info("goes on")
             try await context.setAttributes(["stage": "two"])
             try await context.sleep(for: .seconds(40))
+            context.logger.info("waits")
+            _ = try await context.receive(WorkflowSignal<Int>("go"))
             context.logger.info("ends")
             world.note("\(before) \(try await context.attributes)")
         }
@@ -287,12 +289,15 @@ private final class World: Sendable {
         }
         try await withSimulation(seed: 1, nodes: 1, workflows: [quiet], configure: listen) { simulation in
             let run = try await simulation.submit(quiet, id: "quiet", input: 0)
+            // The run is evicted during its sleep, and again during its wait.
+            await simulation.advance(by: .seconds(100))
+            try await simulation.node(1).signal("quiet", WorkflowSignal<Int>("go"), 1)
             #expect(try await run.result() == NoOutput())
         }
         #expect(
             world.all == [
-                "run default/quiet: begins", "run default/quiet: goes on", "run default/quiet: ends",
-                "[:] [\"stage\": \"two\"]",
+                "run default/quiet: begins", "run default/quiet: goes on", "run default/quiet: waits",
+                "run default/quiet: ends", "[:] [\"stage\": \"two\"]",
             ])
     }
 

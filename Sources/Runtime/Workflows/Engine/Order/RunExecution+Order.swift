@@ -129,6 +129,11 @@ extension RunExecution {
         }
     }
 
+    /// Whether an earlier execution has been here: something is recorded, or was waited for, behind this point.
+    package var isReplaying: Bool {
+        replay != nil || !hasCaughtUp || hasStartedCalls && !progress.withLock { $0.startedCalls.isEmpty }
+    }
+
     // MARK: What happens
 
     /// Something was recorded. On the loop, in the order of the record.
