@@ -145,7 +145,8 @@ struct ReferenceTests {
             ["flotilla_group_\($0[0])", "gauge", $0[1]]
         }
         let names = Set(found.map { $0[0] })
-        for literal in try matches(#""(flotilla_\w*[a-z])""#, under: "") {
+        let functions = try matches(#"@_cdecl\("(\w+)""#, under: "")
+        for literal in try matches(#""(flotilla_\w*[a-z])""#, under: "") where !functions.contains(literal) {
             #expect(names.contains(literal[0]), "\(literal[0]) is declared in a way that this test does not recognize")
         }
         func section(_ heading: String, isProxy: Bool) -> String {
