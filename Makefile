@@ -34,7 +34,7 @@ TRACE ?=
 
 RUN = .build/$(CONFIGURATION)
 
-.PHONY: help setup demo check check-python test docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
+.PHONY: help setup demo check check-python check-sdks test library wheel go-module jar conformance bench-languages docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
 
 help: ## what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -53,14 +53,35 @@ check: setup ## the quick tests: no optimization, simulated fleets or processes;
 	env -u FLOTILLA_OPTIMIZED_TESTS $(if $(ONLY),FLOTILLA_ONLY_TESTS=$(ONLY),FLOTILLA_QUICK_TESTS=1) FLOTILLA_FEWER_SEEDS=1 \
 	    swift test --scratch-path .build/check -debug-info-format none
 
-check-python: setup ## ruff, mypy and the tests of the Python worker, also against real nodes
+check-python: library ## ruff, mypy and the tests of the Python SDK and worker
 	@scripts/setup python3-venv golang-go
 	swift build --product flotilla
 	scripts/check-python
 
+check-sdks: check-python ## the same, and the linters and tests of the C library and the Go and Java SDKs
+	scripts/check-library
+	scripts/check-go
+	scripts/check-java
+
 test: setup ## build and run all tests
 	swift build --build-tests
 	scripts/test
+
+library: setup ## libflotilla.so, flotilla.h and the command, into .build/library
+	@CONFIGURATION=$(CONFIGURATION) scripts/library
+
+wheel: library ## the Python package, into .build/wheel
+	@scripts/wheel
+
+go-module: library ## the Go modules with the library inside; see SDKs/go/README.md
+	@scripts/go-module
+
+jar: library ## the Java package with its sources, Javadoc and POM; see SDKs/java/README.md
+	@scripts/jar
+
+conformance: library ## one suite of scenarios in Swift, Python, Go and Java; ONLY=python for one language
+	swift build --product flotilla-conformance
+	@scripts/conformance $(ONLY)
 
 docs: setup ## the documentation of the public API with its tutorial, into .build/docs
 	@scripts/docs
@@ -87,6 +108,10 @@ bench-peers: setup ## the goals, measured beside five other systems in turns: OU
 	@Benchmarks/Peers/setup
 	@$(MAKE) --no-print-directory executables CONFIGURATION=release
 	@Benchmarks/Goals/measure "$(OUT)" $(ROUNDS)
+
+bench-languages: library ## steps in each language, beside DBOS and Temporal's development server
+	@swift build --configuration release --product flotilla
+	@Benchmarks/Languages/measure
 
 allocations: setup ## fail where a proposal, an entry or a command allocates more than is recorded
 	@swift build --configuration $(CONFIGURATION) --product flotilla-bench
