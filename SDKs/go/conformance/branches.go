@@ -214,3 +214,17 @@ var countdown = flotilla.NewWorkflow("countdown", 1, func(w *flotilla.Context, l
 	}
 	return w.ExecutionNumber(), err
 })
+
+var scopes = simple("scopes", func(w *flotilla.Context) (caught []string, _ error) {
+	note := func(scope string, err error) {
+		if errors.Is(err, errBroken) {
+			caught = append(caught, scope)
+		}
+	}
+	_, err := flotilla.Timeout(w, time.Hour, func(*flotilla.Context) (int, error) { return 0, errBroken })
+	note("timeout", err)
+	note("shield", flotilla.Shield(w, func(*flotilla.Context) error { return errBroken }))
+	_, err = flotilla.Compensating(w, func(*flotilla.Context, *flotilla.Saga) (int, error) { return 0, errBroken })
+	note("compensating", err)
+	return end(w, caught)
+})
