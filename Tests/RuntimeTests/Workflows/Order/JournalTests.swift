@@ -13,11 +13,12 @@ import Testing
         RecordedOutcome(place: EventPosition(time: time, kind: key.kind, key: key.key), outcome: .done)
     }
 
-    private static func journal(end: EndRequest = EndRequest()) -> Journal {
-        let run = Run(
+    private static func journal(end: EndRequest = EndRequest(), semantics: SemanticsVersion = .v1) -> Journal {
+        var run = Run(
             sequence: 1, runID: RunID(high: 0, low: 1), type: WorkflowType("w", version: 1),
             contentType: "application/json",
             input: [], startedAt: 0, status: .running)
+        run.semantics = semantics
         return Journal(run, end: end, isReplay: false)
     }
 
@@ -54,6 +55,28 @@ import Testing
             Issue.record("the call waits for an outcome that has passed")
             return
         }
+    }
+
+    @Test("a waiting body is not evicted between its cancellation and the delivery")
+    func evictionWaitsForCancellation() async {
+        let (shared, key) = (Lock(Self.journal(semantics: .v2)), Self.step("wait"))
+        let task = await Self.wait(shared, key, .wait) { _, _ in }
+        shared.withLock { journal in
+            _ = journal.next()
+            _ = journal.wait(key, until: nil)
+            #expect(journal.rest.isWaiting)
+            journal.end.request()
+            #expect(!journal.rest.isWaiting)
+            _ = journal.next()
+            #expect(journal.end.isBeingRecorded && !journal.rest.isWaiting)
+            journal.end.record(Array("[]".utf8), at: 10)
+            #expect(!journal.rest.isWaiting)
+            // Cleanup may wait for long, so it is evicted like any other code.
+            journal.end.isHeard = true
+            #expect(journal.rest.isWaiting)
+        }
+        for waiter in shared.withLock({ $0.removeAll() }) { waiter.resume(throwing: CancellationError()) }
+        await task.value
     }
 
     @Test("of the outcomes that it waits for the body is told the earliest, one at a time, in whatever order it asked")

@@ -285,6 +285,8 @@ extension Journal {
     /// Whether the body does nothing but wait, as far as the context knows, and when the first wait is over by itself.
     package var rest: (isWaiting: Bool, until: Int64?) {
         guard asks.count > 0, lookUps == 0 else { return (false, nil) }
+        // Nothing would wake a run that is evicted between its cancellation and the delivery to the body.
+        guard end.isSilent || semantics == .v1 && listener(end.named) == nil else { return (false, nil) }
         var isWaiting = true
         asks.visit { _, ask in
             guard isWaiting, !mutated(.restsBesideSteps) else { return }
