@@ -137,6 +137,30 @@ async def branches() -> list[str]:
 
 
 @flotilla.workflow
+async def scopes() -> list[str]:
+    async def fail() -> None:
+        raise Broken
+
+    async def inside(block: contextlib.AbstractAsyncContextManager[object]) -> None:
+        async with block:
+            await fail()
+
+    parts: dict[str, Callable[[], Awaitable[None]]] = {
+        "timeout": lambda: inside(asyncio.timeout(HOUR)),
+        "shield": lambda: flotilla.shield(fail()),
+        "compensating": lambda: inside(flotilla.compensating()),
+    }
+    caught = []
+    for name, part in parts.items():
+        try:
+            await part()
+        except Broken:
+            caught.append(name)
+    await act("end")
+    return caught
+
+
+@flotilla.workflow
 async def countdown(left: int) -> int:
     await act("tick", f"tick-{left}")
     if left > 0:

@@ -75,8 +75,7 @@ class Call(asyncio.Future[None]):
     def _error(self) -> BaseException:
         error = _failures.from_payload(self.payload)
         if isinstance(error, asyncio.CancelledError):
-            self.branch.owed = 0
-            return error
+            return self.branch.take_cancellation()
         _failures.set_origin(error, self.number)
         if self.traceback:
             _failures.add_note(error, f"\nThe step's last attempt:\n{self.traceback}")

@@ -11,6 +11,7 @@ import types
 import typing
 from collections import abc
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from datetime import date, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
@@ -23,6 +24,7 @@ _parse = json.JSONDecoder().decode
 _decoders: dict[tuple[object, str], Decoder] = {}
 # Classes that are defined inside functions must not accumulate.
 _DECODERS_MAX = 2_000
+_accepts_null = ContextVar("flotilla.accepts_null", default=False)
 
 _COLLECTIONS: dict[object, Callable[[Any], object]] = {
     **dict.fromkeys([list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable], list),
@@ -50,6 +52,15 @@ def convert(decode: Decoder, value: Any) -> Any:
         raise
     except Exception as error:
         raise DecodingError(f"{type(error).__name__}: {error}") from error
+
+
+def convert_output(decode: Decoder, value: Any) -> Any:
+    """Like `convert`, for a client. A finished run cannot be fixed, so a None that it returned is passed on."""
+    token = _accepts_null.set(True)
+    try:
+        return convert(decode, value)
+    finally:
+        _accepts_null.reset(token)
 
 
 def name_of(hint: object) -> str:
@@ -86,6 +97,8 @@ def _mismatch(expected: str, value: object) -> DecodingError:
 def _from(kinds: tuple[type, ...], hint: object, make: Decoder = unchanged) -> Decoder:
     def decode(value: Any) -> Any:
         if type(value) not in kinds:
+            if value is None and _accepts_null.get():
+                return None
             raise _mismatch(name_of(hint), value)
         return make(value)
 
@@ -276,6 +289,19 @@ class _Record:
         return record
 
 
+async def _async_placeholder() -> None: ...
+
+
+def _placeholder() -> None: ...
+
+
+def _is_placeholder(function: object) -> bool:
+    """Whether a function's whole code is `...`, so that it returns None whatever its annotation says."""
+    code = getattr(function, "__code__", None)
+    empty = (_placeholder.__code__, _async_placeholder.__code__)
+    return code is not None and any((code.co_code, code.co_consts) == (each.co_code, each.co_consts) for each in empty)
+
+
 class Annotation:
     """One annotation of a function. It is resolved at first use, since it may name a class that is defined later."""
 
@@ -313,5 +339,7 @@ class Annotation:
                 ) from None
             if get_origin(hint) in (abc.Awaitable, abc.Coroutine):
                 hint = get_args(hint)[-1]
+            if self._name == "return" and _is_placeholder(self._function):
+                hint = None
             self._decode, self._locals = decoder(hint), {}
         return self._decode

@@ -93,6 +93,9 @@ class Execution(WorkflowLoop):
                     self.post(frames.FOUND, number, payload=value)
                     del self.conditions[number]
 
+    def awaits_cancellation(self) -> bool:
+        return not self.is_over and any(isinstance(call, Call) and call.branch.owed for call in self.calls.values())
+
     def _check(self, number: int, payload: bytes) -> None:
         problem = ""
         if isinstance(call := self.calls.get(number), Call) and call.decode is not None:

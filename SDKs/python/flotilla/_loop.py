@@ -62,6 +62,7 @@ class Branch(asyncio.Task[Any]):
     was_cancelled = False
     #: The engine started this task for a scope, and decides when to cancel it.
     is_scope = False
+    _reason: tuple[object, ...] = ()
 
     def __init__(self, coroutine: Any, loop: "WorkflowLoop", name: str | None, context: Context | None) -> None:
         self._watchers: list[tuple[object, Branch]] = []
@@ -74,6 +75,7 @@ class Branch(asyncio.Task[Any]):
 
     def cancel(self, msg: Any = None) -> bool:
         self.was_cancelled = self.was_cancelled or not self.done()
+        self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
 
     def uncancel(self) -> int:
@@ -87,13 +89,17 @@ class Branch(asyncio.Task[Any]):
         if self.owed and not self.done():
             self.owed = 0
             super().uncancel()
-            super().cancel()
+            super().cancel(*self._reason)
 
     def raise_owed(self) -> None:
         """Raises such a cancellation, before the task makes another call."""
         if self.owed:
-            self.owed = 0
-            raise asyncio.CancelledError
+            raise self.take_cancellation()
+
+    def take_cancellation(self) -> asyncio.CancelledError:
+        """Returns the error for a cancellation. It has the message of `cancel`, by which anyio knows its own."""
+        self.owed = 0
+        return asyncio.CancelledError(*self._reason)
 
     # `gather`, `wait` and `TaskGroup` all wait through callbacks. So these show which task waits for this one.
 
@@ -236,11 +242,15 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             self._generators_max = 64 + 2 * len(self._generators)
         self._generators.append(generator)
 
+    def awaits_cancellation(self) -> bool:
+        """Whether a cancelled task needs another turn to end. anyio spins until it has, so this turn must not wait."""
+        return False
+
     def drain(self) -> bool:
         """Runs callbacks until every task waits. Returns false if that does not happen."""
         ready = self._ready
-        for _ in range(_ROUNDS_MAX):
-            if not ready:
+        for rounds in range(_ROUNDS_MAX):
+            if not ready or (rounds % 1_000 == 999 and self.awaits_cancellation()):
                 return True
             for _ in range(len(ready)):
                 handle = ready.popleft()

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 from . import _frames as frames
 from ._connection import LOG_LEVELS, node_log
-from ._decoding import Decoder, convert, parse
+from ._decoding import Decoder, convert_output, parse
 from ._encoding import duration, encode, moment, options, present
 from ._execution import running
 from ._host import Definition, Host
@@ -36,7 +36,7 @@ def path(*segments: str) -> str:
 def decoded(decode: Decoder, value: Any, what: str) -> Any:
     """Decodes a value of a response, or raises `UndecodableResult`."""
     try:
-        return convert(decode, value)
+        return convert_output(decode, value)
     except ValueError as error:
         raise UndecodableResult(f"{what} does not decode: {error}") from None
 

@@ -8,6 +8,7 @@ import random
 from collections.abc import AsyncIterator
 from typing import Any
 
+import anyio
 import pytest
 
 import flotilla
@@ -152,6 +153,16 @@ async def test_a_cancellation_that_a_step_outlives_reaches_the_next_wait_so_that
 
     assert await result_of(saga) == "timed out"
     assert undone == ["charged"]
+
+
+async def test_a_cancel_scope_of_anyio_interrupts_a_step() -> None:
+    @flotilla.workflow
+    async def impatient() -> list[bool]:
+        with anyio.move_on_after(0.02) as scope:
+            await hang()
+        return [scope.cancelled_caught, await echo(True)]
+
+    assert await result_of(impatient) == [True, True]
 
 
 async def test_a_cancelled_task_waits_until_its_step_has_cleaned_up() -> None:

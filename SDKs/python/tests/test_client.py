@@ -184,8 +184,8 @@ async def test_a_queue_limits_runs_and_a_timeout_cancels_them() -> None:
 async def test_setting_a_schedule_twice_replaces_it() -> None:
     async with node_with(same) as node:
         await asyncio.gather(*(node.set_schedule("tick", same, 1, every=timedelta(days=1)) for _ in range(3)))
-        await node.set_schedule("tick", same, 2, cron="0 0 1 1 *", overlap="allow")
-        assert [each["input"] async for each in node.list_schedules()] == [2]
+        assert (await node.set_schedule("tick", same, 2, cron="0 0 1 1 *", overlap="allow"))["input"] == 2
+        assert [each["name"] async for each in node.list_schedules()] == ["tick"]
         assert (await node.control_schedule("tick", "pause"))["paused"]
         await node.delete_schedule("tick")
         with pytest.raises(flotilla.NotFound):

@@ -1,6 +1,7 @@
 """Compensation, shields and maps, combined with asyncio's cancellation."""
 
 import asyncio
+import time
 from typing import Any
 
 import pytest
@@ -123,3 +124,24 @@ async def test_a_run_of_short_steps_does_not_swallow_its_cancellation() -> None:
             await run.cancel()
             with pytest.raises(flotilla.RunCancelled):
                 await run.result()
+
+
+async def test_a_cancellation_that_races_with_an_eviction_is_not_lost() -> None:
+    @flotilla.workflow
+    async def waiting() -> None:
+        await echo(1)
+        await flotilla.Signal("never").receive()
+
+    async with node_with(waiting, evict_after=0.3) as node:
+        runs = [await node.start(waiting) for _ in range(5)]
+        for run in runs:
+            await until_waiting(run)
+        cancelling = asyncio.gather(*(run.cancel() for run in runs))
+        for _ in range(2):
+            await asyncio.sleep(0)
+        # The requests are sent. The node now looks for idle runs before this loop can pass the cancellations on.
+        time.sleep(1.5)
+        await cancelling
+        for run in runs:
+            with pytest.raises(flotilla.RunCancelled):
+                await run.result(timeout=5)

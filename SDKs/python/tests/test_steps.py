@@ -240,10 +240,11 @@ async def test_bad_arguments_raise_in_the_workflow() -> None:
     ]
 
 
-async def test_a_result_that_does_not_match_its_annotation_pauses_the_run() -> None:
+@pytest.mark.parametrize("value", ["seven", None])
+async def test_a_result_that_does_not_match_its_annotation_pauses_the_run(value: object) -> None:
     @flotilla.step
     async def lie() -> int:
-        result: int = await echo("seven")
+        result: int = await echo(value)
         return result
 
     @flotilla.workflow

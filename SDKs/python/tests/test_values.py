@@ -138,6 +138,17 @@ async def test_an_input_of_another_type_fails_the_run_and_names_the_member(input
         await result_of(walk, input)
 
 
+async def test_a_sketch_whose_step_is_only_an_ellipsis_runs() -> None:
+    @flotilla.step
+    async def charge(item: str) -> str: ...  # type: ignore[empty-body]
+
+    @flotilla.workflow
+    async def order(item: str) -> list[str]:
+        return [await charge(item)]
+
+    assert str(await result_of(order, "kettle")) == "[None]"
+
+
 async def test_a_value_larger_than_the_exchange_buffer_arrives_whole() -> None:
     @flotilla.workflow
     async def repeat(text: str) -> str:
