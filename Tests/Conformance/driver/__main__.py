@@ -39,7 +39,7 @@ class Suite:
         self.modes = chosen_modes
         self.jobs = jobs
         self.program = cache(programs.build)
-        self.reference = cache(self._reference)
+        self._reference_reports = cache(self._run_reference)
 
     def _run(self, language: str, mode: str, scenarios: list[Scenario], is_reference: bool = False) -> Report:
         began, report = time.monotonic(), Report()
@@ -77,12 +77,16 @@ class Suite:
         print(f"  {name}: {report.runs} runs, {time.monotonic() - began:.0f} s, {verdict}", file=sys.stderr)
         return report
 
-    def _reference(self) -> dict[str, list[str]]:
-        """Returns Swift's history for each scenario."""
+    def _run_reference(self) -> list[Report]:
         restarting = [scenario for scenario in self.scenarios if scenario.needs_restart]
         reports = [self._run("swift", "straight", self.scenarios, is_reference=True)]
         if restarting and {"from-swift", "to-swift"} & set(self.modes):
             reports.append(self._run("swift", "from-swift", restarting, is_reference=True))
+        return reports
+
+    def reference(self) -> dict[str, list[str]]:
+        """Returns Swift's history for each scenario. Swift runs only once, even if it fails."""
+        reports = self._reference_reports()
         if problems := [problem for report in reports for problem in report.problems]:
             raise Failure("the Swift reference failed\n" + "\n".join(problems))
         return {name: lines for report in reports for name, lines in report.histories.items()}
