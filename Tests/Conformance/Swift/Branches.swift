@@ -130,3 +130,13 @@ let countdown = Workflow("countdown", version: 1) { (left: Int, context: Workflo
     if left > 0 { try await context.continueAsNew(left - 1) }
     return context.executionNumber
 }
+
+/// An error of the function's own leaves a scope as itself, even if its type is not registered.
+let scopes = Workflow("scopes", version: 1) { (context: WorkflowContext) -> [String] in
+    var caught: [String] = []
+    do { try await context.withTimeout(hour) { throw Broken() } } catch is Broken { caught.append("timeout") }
+    do { try await context.shielded { throw Broken() } } catch is Broken { caught.append("shield") }
+    do { try await context.compensating { _ in throw Broken() } } catch is Broken { caught.append("compensating") }
+    try await context.act("end")
+    return caught
+}

@@ -8,7 +8,7 @@ enum Main {
             workflows: [
                 values, steps, attempts, errors, stepTimeouts, atMostOnce, recordedValues, records, payloads, repair,
                 patch, mismatch,
-                parallel, race, timeouts, cancellation, cancelledStep, saga, maps, branches, countdown,
+                parallel, race, timeouts, cancellation, cancelledStep, saga, maps, branches, countdown, scopes,
                 sum, account, awakeables, double, children, parent, parentSwift, onlySwift, counter, objects, tasks,
                 orderProcessing, benchmarkSteps,
             ], services: [beacon])
