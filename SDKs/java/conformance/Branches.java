@@ -26,6 +26,8 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BiConsumer;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /** Concurrency, cancellation and the scopes of a function. */
@@ -41,6 +43,7 @@ final class Branches {
         texts("branches", w -> w.<String>branches(
                 MapOptions.defaults(), List.of(() -> act(w, "north"), () -> act(w, "south"))).get()),
         Workflow.of("countdown", 1, Integer.class, Long.class, Branches::countdown),
+        texts("scopes", Branches::scopes),
     };
 
     private Branches() {}
@@ -146,5 +149,27 @@ final class Branches {
         act(w, "tick", "tick-" + left);
         if (left > 0) w.continueAsNew(left - 1);
         return w.executionNumber();
+    }
+
+    /** An error of the function's own leaves a scope as itself, even if its type is not registered. */
+    static List<String> scopes(WorkflowContext w) {
+        RuntimeException error = broken();
+        Supplier<String> fail = () -> {
+            throw error;
+        };
+        List<String> caught = new ArrayList<>();
+        BiConsumer<String, Runnable> attempt = (name, scope) -> {
+            try {
+                scope.run();
+            } catch (RuntimeException thrown) {
+                if (thrown != error) throw thrown;
+                caught.add(name);
+            }
+        };
+        attempt.accept("timeout", () -> w.withTimeout(HOUR, () -> fail.get()));
+        attempt.accept("shield", () -> w.shielded(() -> fail.get()));
+        attempt.accept("compensating", () -> w.compensating(scope -> fail.get()));
+        act(w, "end");
+        return caught;
     }
 }

@@ -217,6 +217,9 @@ BRANCHES = [
         returns(["completed:item-1,item-3:1", "completed:a-1,b-2:0", "enoughSucceeded:quote:0", "tooManyFailed::1"]),
     ),
     Scenario("map_cancelled", "maps", [Step("item-2"), Together(Step("item-3"), CANCEL), Step("item-1")], CANCELLED),
+    Scenario(
+        "scopes", "scopes", [Until({"status": "running"}), Step("end")], returns(["timeout", "shield", "compensating"])
+    ),
     Scenario("branches", "branches", steps("south", "north"), returns(["north", "south"])),
     Scenario(
         "continue_as_new",
