@@ -124,6 +124,8 @@ def main() -> None:
     for variable in [name for name in os.environ if name.startswith("FLOTILLA_") and name != "FLOTILLA_PYTHON"]:
         del os.environ[variable]
     os.environ["FLOTILLA_LIBRARY"] = str(library / "libflotilla.so")
+    # The conformance program otherwise limits the JIT compiler, to start sooner.
+    os.environ["FLOTILLA_JAVA_OPTIONS"] = ""
     subprocess.run([HERE / "setup", library, *options.only], check=True, stdout=sys.stderr)
     if options.mode == "speed":
         measure_speed(options)
