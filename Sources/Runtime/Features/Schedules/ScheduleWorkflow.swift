@@ -16,7 +16,7 @@ package enum ScheduleWorkflow {
     package static let workflow = Workflow<ScheduleState, ScheduleState>(typeName, version: 1) { state, context in
         let known = context.variable(state)
         context.answer(description) { _ in known.value.description }
-        var keeper = ScheduleKeeper(state: state, context: context)
+        var keeper = ScheduleKeeper(state: state, published: known, context: context)
         for _ in 0..<eventsMax {
             try await keeper.handleEvent()
             known.set(keeper.state)
@@ -50,6 +50,8 @@ package enum ScheduleWorkflow {
 /// What a schedule's body does. All that it decides by is recorded.
 package struct ScheduleKeeper {
     package var state: ScheduleState
+    /// What queries read.
+    package let published: RunVariable<ScheduleState>
     package let context: WorkflowContext
 
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
@@ -178,6 +180,8 @@ package struct ScheduleKeeper {
         } catch let error as WorkflowError where error.code == .invalidInput {
             return try await request.reject(error.message)
         }
+        // The caller may read the schedule as soon as the reply is recorded.
+        published.set(state)
         try await request.reply(state.description)
     }
 
