@@ -89,7 +89,7 @@ func (e *execution) log(level Level, message string, fields ...any) {
 }
 
 // Log writes a record with the workflow's ID, unless the function is being replayed or unwound. The fields are
-// alternating names and values. A line that no record follows yet can appear again after an eviction or a failover.
+// alternating names and values. A line that no record follows yet can appear again after a failover.
 func (w *Context) Log(level Level, message string, fields ...any) {
 	if !w.IsReplaying() {
 		w.execution.log(level, message, fields...)

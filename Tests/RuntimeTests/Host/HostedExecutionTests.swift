@@ -24,7 +24,8 @@ import Testing
             case 2 where branch == 0: execution.call(.step, "$reserved", then: next)
             default:
                 let before = JSONValue.string(seen)
-                execution.step("work", run: { _ in .done(before) }) { reply in
+                let work: (Frame) -> Frame? = { _ in .done(before) }
+                execution.step("work", run: work) { reply in
                     if reply.json != before { seen += "!" }
                     next(reply)
                 }
