@@ -126,13 +126,13 @@ class Fleet:
 
 
 @contextlib.contextmanager
-def fleet_of(program: Sequence[str], size: int, folder: Path) -> Iterator[Fleet]:
+def fleet_of(program: Sequence[str], size: int, folder: Path, settings: Sequence[str] = ()) -> Iterator[Fleet]:
     """Starts nodes with new data in `folder`, and kills them when the block ends."""
     ports = free_ports(2 * size)
     with contextlib.ExitStack() as stack:
         nodes = []
         for number, (listen, api) in enumerate(zip(ports[:size], ports[size:], strict=True), start=1):
-            words = [f"--id={number}", f"--listen=127.0.0.1:{listen}", f"--http=127.0.0.1:{api}"]
+            words = [f"--id={number}", f"--listen=127.0.0.1:{listen}", f"--http=127.0.0.1:{api}", *settings]
             words += [f"--data={folder}/{number}", "--bootstrap" if number == 1 else f"--join=127.0.0.1:{ports[0]}"]
             process = stack.enter_context(running([*program, "node", "run", *words], folder / f"node-{number}.log"))
             nodes.append(stack.enter_context(contextlib.closing(Node(api, process.pid))))

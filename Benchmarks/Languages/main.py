@@ -40,12 +40,13 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--warmup", type=float, default=1.5, help="seconds of load before it; six times that for Java")
     parser.add_argument("--steps", type=int, default=1_000_000, help="for memory: steps of long runs")
     parser.add_argument("--runs", type=int, default=100_000, help="for memory: runs of one step")
+    parser.add_argument("--keep", type=int, default=100_000, help="for memory: finished runs that the node retains")
     parser.add_argument("--swift", default=".build/release/flotilla", help="the Swift executable")
     parser.add_argument("--library", default=".build/library", help="the result of scripts/library")
     parser.add_argument("--out", default=".build/languages/speed.json", help="the file for the figures of each round")
     options = parser.parse_args()
     options.only = list(dict.fromkeys(options.only or (LABELS if options.mode == "speed" else ["python"])))
-    if min(options.rounds, options.seconds, options.warmup, options.steps, options.runs) <= 0:
+    if min(options.rounds, options.seconds, options.warmup, options.steps, options.runs, options.keep) <= 0:
         parser.error("counts and times must be positive")
     if options.mode == "memory" and {"dbos", "temporal"} & set(options.only):
         parser.error("memory is only measured for Flotilla")
@@ -133,7 +134,7 @@ def main() -> None:
     for name in options.only:
         print(f"\n{LABELS[name]}\n")
         with tempfile.TemporaryDirectory(prefix="flotilla-languages-") as folder:
-            memory.measure(program(name, options), options.steps, options.runs, Path(folder))
+            memory.measure(program(name, options), options.steps, options.runs, options.keep, Path(folder))
 
 
 if __name__ == "__main__":

@@ -30,9 +30,9 @@ def finish_runs(node: Node, numbers: range) -> None:
                 raise BenchmarkError(f"a run has not completed: {result}")
 
 
-def measure(program: Sequence[str], steps: int, runs: int, folder: Path) -> None:
+def measure(program: Sequence[str], steps: int, runs: int, kept: int, folder: Path) -> None:
     print("| steps | finished runs | resident, MiB | anonymous, MiB | threads |\n| ---: | ---: | ---: | ---: | ---: |")
-    with fleet_of(program, 1, folder) as fleet:
+    with fleet_of(program, 1, folder, [f"--keep-finished={kept}"]) as fleet:
         node = fleet.leader
         show(node, 0, 0)
         owners = {f"long-{number}": node.start(f"long-{number}", ENDLESS) for number in range(WORKFLOWS)}
