@@ -154,12 +154,15 @@ class WorkerTests(unittest.TestCase):
                     ended.set()
                     raise
 
-            node.beaten.clear()
-            threading.Timer(0.2, lambda: node.cancelled.append("a")).start()
-            self.run_until(worker, ended.is_set)
-            self.assertEqual(node.told, {})
-            beats = [body for path, body, _ in node.requests if path.endswith("/heartbeat")]
-            self.assertEqual(beats[0]["assignments"], [{"token": "a", "progress": {"done": 1}}])
+            def cancel_after_progress():
+                # The first heartbeat may precede the handler's first report.
+                beats = [body["assignments"] for path, body, _ in node.requests if path.endswith("/heartbeat")]
+                if [{"token": "a", "progress": {"done": 1}}] in beats and not node.cancelled:
+                    node.cancelled.append("a")
+                return ended.is_set()
+
+            self.run_until(worker, cancel_after_progress)
+            self.assertEqual((node.cancelled, node.told), (["a"], {}))
 
     def test_what_is_not_done_is_given_back(self):
         with Node([task("a", "long")]) as node:
