@@ -84,7 +84,8 @@ def python(code: str, directory: Path, *arguments: str) -> subprocess.CompletedP
 def started(code: str, directory: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
     """Starts a program, and kills it at the end."""
     (directory / "program.py").write_text(textwrap.dedent(code))
-    command = [sys.executable, "program.py", *arguments]
+    # A shell's background jobs ignore SIGINT, and the program would inherit that.
+    command = ["env", "--default-signal=INT", sys.executable, "program.py", *arguments]
     with subprocess.Popen(command, cwd=directory, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield process
