@@ -16,6 +16,8 @@ static csimulation_enqueue enqueue_in_world;
 static enqueue_hook previous_hook;
 
 static SWIFT_CC void catch_job(void *job, enqueue_original original) {
+  // Pairs with the store in csimulation_install, because the runtime reads the hook with a plain load.
+  (void)__atomic_load_n(&swift_task_enqueueGlobal_hook, __ATOMIC_ACQUIRE);
   if (current_world != NULL) {
     enqueue_in_world(current_world, job);
   } else if (previous_hook != NULL) {
