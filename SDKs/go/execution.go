@@ -12,7 +12,7 @@ import (
 // execution is one pass of a workflow function from its start.
 //
 // Its branches are goroutines, of which only the one with the baton runs. A branch that waits passes the baton on,
-// first in, first out. If no branch can go on, it ends the turn and puts the baton down. The dispatcher picks it up
+// first in, first out. If no branch can run, it ends the turn and puts the baton down. The dispatcher picks it up
 // for the next turn, for a query, or to unwind the branches.
 type execution struct {
 	session *session

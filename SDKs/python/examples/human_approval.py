@@ -1,4 +1,4 @@
-"""A payment that waits up to three days for a person. Whoever has the token can answer, also over HTTP."""
+"""A payment that waits up to three days for a person. Anyone with the token can answer, also over HTTP."""
 
 import asyncio
 from dataclasses import dataclass

@@ -89,7 +89,7 @@ class ContextEnded(FlotillaError):
 
 
 class StepFailed(FlotillaError):
-    """A step has failed for good. `failure` describes its last attempt."""
+    """A step has failed permanently. `failure` describes its last attempt."""
 
     code = "stepFailed"
 
@@ -125,7 +125,7 @@ class OutboxFull(FlotillaError):
 
 
 class CompensationFailed(FlotillaError):
-    """An undo step has failed for good. `failure` is what caused the compensation."""
+    """An undo step has failed permanently. `failure` is what caused the compensation."""
 
     code = "compensationFailed"
 

@@ -4,7 +4,7 @@ import FlotillaWorkflows
 
 /// The library's end of a conversation with its host: the executions that run there, and the work that it owes.
 final class HostLink: Sendable {
-    /// Where the host's work may call back to.
+    /// The target of the calls that the host's work makes.
     enum Origin: Sendable {
         case step(WorkflowContext, StepContext, BranchScope)
         case instance(HostedInstance)
@@ -64,7 +64,7 @@ final class HostLink: Sendable {
 
     // MARK: Work
 
-    /// Has the host do something, and waits for its answer. Cancellation sends `abort`, and the wait goes on, as it does
+    /// Sends work to the host, and waits for its answer. Cancellation sends `abort`, and the wait continues, as it does
     /// for a Swift closure.
     /// - Returns: the `done` frame.
     func perform(
@@ -111,7 +111,7 @@ final class HostLink: Sendable {
 
     func origin(of work: UInt32) -> Origin? { state.withLock { $0.works[work]?.origin } }
 
-    /// What the host is busy with. It takes time in proportion to that, so it is for simulations.
+    /// The host's open turns and work. Reading it takes linear time, so only simulations do.
     var activity: (isInTurn: Bool, isWorking: Bool) {
         let (executions, works) = state.withLock { ($0.executions.values, $0.works.values) }
         var activity = (isInTurn: executions.contains(where: \.isInTurn), isWorking: false)

@@ -2,7 +2,7 @@ import FlotillaIO
 import FlotillaValues
 import FlotillaWorkflows
 
-/// What a handle is for. Each role has one type.
+/// The purpose of a handle. Each role has one type.
 protocol HostRole: Sendable {
     /// Serves the host's requests.
     var target: any RequestTarget { get }

@@ -25,7 +25,7 @@ type transport interface {
 
 // Conn is one handle of the library.
 //
-// It has no writer goroutine. Whoever has frames writes them, together with those that others have queued, which
+// It has no writer goroutine. Each sender writes its frames, together with those that others have queued, which
 // saves two goroutine switches per step.
 type Conn struct {
 	transport transport

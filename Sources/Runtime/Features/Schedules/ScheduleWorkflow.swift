@@ -50,7 +50,7 @@ package enum ScheduleWorkflow {
 /// What a schedule's body does. All that it decides by is recorded.
 package struct ScheduleKeeper {
     package var state: ScheduleState
-    /// What queries read.
+    /// The state that queries read.
     package let published: RunVariable<ScheduleState>
     package let context: WorkflowContext
 

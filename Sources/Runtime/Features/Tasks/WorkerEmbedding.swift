@@ -1,6 +1,6 @@
 package import FlotillaIO
 
-/// What a worker inside another program has in place of signals and a terminal.
+/// The replacements for signals and a terminal, for a worker inside another program.
 package struct WorkerEmbedding: Sendable {
     let stop: Promise<Void>
     let logger: FlotillaLogger

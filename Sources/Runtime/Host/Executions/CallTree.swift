@@ -7,7 +7,7 @@ struct CallTree {
         var scope: UInt32
         var task: Task<Void, Never>
         var isCancelled = false
-        /// What the host threw out of the scope that this call opened.
+        /// The error that the host threw out of the scope that this call opened.
         var thrown: (any Error)?
     }
 

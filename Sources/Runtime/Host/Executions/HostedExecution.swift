@@ -13,7 +13,7 @@ final class HostedExecution: Sendable {
     struct State {
         /// The host is running the function.
         var isInTurn = false
-        /// What the host has sent in this turn or the last, and how much of it has been started.
+        /// The frames that the host sent in this turn or the last, and how many have been started.
         var items: [Frame] = []
         var startedItems = 0
         var allowsShortcut = false
@@ -32,7 +32,7 @@ final class HostedExecution: Sendable {
         mutating func post(_ frame: Frame) { if !hasReturned { outbox.append(frame) } }
     }
 
-    /// What later frames refer to by the number of its call.
+    /// The objects that later frames refer to by call number.
     struct Handles {
         var failures: [UInt32: any Error] = [:]
         var awaitables: [UInt32: @Sendable (Duration?) async throws -> JSONText?] = [:]

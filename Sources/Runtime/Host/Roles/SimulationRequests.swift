@@ -9,7 +9,7 @@ import FlotillaWorkflows
 /// The requests of a test: the HTTP API of the first running node, and faults under /host/simulation/.
 struct SimulationRequests: RequestTarget {
     private static let prefix = "/host/simulation/"
-    /// Of every request, so that time also passes for a test that polls.
+    /// The latency of every request, so that time also passes for a test that polls.
     private static let latency: Duration = .milliseconds(10)
     /// How long a wait for a result simulates every moment before it looks for a deadline to skip to.
     private static let round: Duration = .seconds(2)

@@ -62,7 +62,7 @@ enum ErrorJSON {
         return code.rawValue
     }
 
-    /// What the host has thrown. A malformed description is still an error, so this never fails.
+    /// Decodes the error that the host threw. A malformed description is still an error, so this never fails.
     static func error(_ payload: [UInt8]) -> any Error {
         let members = (try? JSONText(parsing: payload))?.members ?? [:]
         func text(_ name: String) -> String? { (try? members[name]?.value)?.text }

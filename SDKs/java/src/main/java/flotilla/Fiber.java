@@ -115,7 +115,7 @@ final class Fiber implements Runnable {
                 try {
                     attempt.getAndSet(null).run();
                 } catch (Throwable e) {
-                    // Not even the failure could be sent. Without the baton, this thread must not go on.
+                    // Not even the failure could be sent. Without the baton, this thread must not continue.
                     execution.host.link.end(e);
                 }
                 isInAttempt = false;

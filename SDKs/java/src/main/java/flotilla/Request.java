@@ -128,7 +128,7 @@ final class Request {
                     String position = next == null ? "" : "&" + cursor + "=" + Names.escape(next);
                     Json json = whole(await(new Request(host, "GET", target + position).json()));
                     page = json.get(member).elements().iterator();
-                    // Only a stream has "ended". It goes on while it has no next position yet.
+                    // Only a stream has "ended". It continues while it has no next position yet.
                     hasMore = json.get("ended").isNull() ? !json.get("next").isNull() : !json.get("ended").isTrue();
                     if (!json.get("next").isNull()) next = json.get("next").asText();
                 }

@@ -54,7 +54,7 @@ public final class Retry {
         return with("jitter", fraction);
     }
 
-    /** Limits one attempt. At the deadline its thread is interrupted, and the step goes on without waiting for it. */
+    /** Limits one attempt. At the deadline its thread is interrupted, and the step resumes without waiting for it. */
     public Retry attemptTimeout(Duration timeout) {
         return with("attemptTimeout", timeout);
     }
