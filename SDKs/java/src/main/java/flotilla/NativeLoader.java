@@ -40,14 +40,14 @@ final class NativeLoader {
             if (failure != null) throw problem("cannot load " + library + ": " + failure, null);
             hasLibrary = true;
         } catch (IOException | UnsatisfiedLinkError e) {
-            throw problem("cannot load Flotilla's native libraries: " + e + ". They need glibc, and a folder that"
-                    + " allows execution; choose one with -Dflotilla.cache=FOLDER", e);
+            throw problem("cannot load Flotilla's native libraries: " + e + ". They need glibc, and a writable"
+                    + " folder that allows execution; choose one with -Dflotilla.cache=FOLDER", e);
         }
     }
 
-    private static Path cache() throws IOException {
+    static Path cache() throws IOException {
         String chosen = System.getProperty("flotilla.cache");
-        if (chosen != null) return privateFolder(Path.of(chosen).toAbsolutePath());
+        if (chosen != null) return chosenCache(Path.of(chosen).toAbsolutePath());
         String base = System.getenv("XDG_CACHE_HOME");
         Path home = base == null || base.isEmpty() ? Path.of(System.getProperty("user.home"), ".cache") : Path.of(base);
         try {
@@ -55,7 +55,23 @@ final class NativeLoader {
         } catch (IOException e) {
             Log.LOGGER.log(Level.DEBUG, "the user's cache folder is unusable", e);
         }
-        return privateFolder(Path.of(System.getProperty("java.io.tmpdir"), "flotilla-java-" + user()).toAbsolutePath());
+        return folderOfUser(Path.of(System.getProperty("java.io.tmpdir")).toAbsolutePath());
+    }
+
+    private static Path chosenCache(Path chosen) throws IOException {
+        try {
+            return privateFolder(chosen);
+        } catch (IOException e) {
+            // A container's volume is often writable by everyone. Another user's folder or link could be a trap.
+            if (!Files.isDirectory(chosen, LinkOption.NOFOLLOW_LINKS)) throw e;
+            int owner = (int) Files.getAttribute(chosen, "unix:uid", LinkOption.NOFOLLOW_LINKS);
+            if (owner == 0 || owner == user()) return folderOfUser(chosen);
+            throw e;
+        }
+    }
+
+    private static Path folderOfUser(Path shared) throws IOException {
+        return privateFolder(shared.resolve("flotilla-java-" + user()));
     }
 
     private static int user() throws IOException {

@@ -76,6 +76,23 @@ class ProjectTest {
     }
 
     @Test
+    void aChosenCacheThatOthersCanWriteToGetsAPrivateFolder(@TempDir Path folder) throws IOException {
+        String before = System.setProperty("flotilla.cache", folder.toString());
+        try {
+            assertEquals(folder, NativeLoader.cache());
+            Files.setPosixFilePermissions(folder, PosixFilePermissions.fromString("rwxrwxrwx"));
+            Path cache = NativeLoader.cache();
+            assertEquals(folder, cache.getParent());
+            assertEquals("rwx------", PosixFilePermissions.toString(Files.getPosixFilePermissions(cache)));
+            System.setProperty("flotilla.cache", Files.createSymbolicLink(folder.resolve("link"), folder).toString());
+            assertThrows(IOException.class, NativeLoader::cache);
+        } finally {
+            if (before == null) System.clearProperty("flotilla.cache");
+            else System.setProperty("flotilla.cache", before);
+        }
+    }
+
+    @Test
     void theManualsCodeIsFromTheTestedExamples() throws IOException {
         var examples = new StringBuilder();
         try (Stream<Path> files = Files.list(Path.of("SDKs/java/examples"))) {
