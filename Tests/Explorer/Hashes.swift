@@ -14,7 +14,10 @@ enum Hashes {
 
     static func record() async throws {
         var hashes: [(ScenarioCase, UInt64)] = []
-        for instance in RecordedHashes.cases { hashes.append((instance, try await hash(of: instance))) }
+        for instance in RecordedHashes.cases {
+            let hash = try await hash(of: instance)
+            hashes.append((instance, hash))
+        }
         try RecordFile.hashes.write(RecordedHashes.text(hashes))
         Terminal.writeLine("The trace hashes of \(hashes.count) histories are recorded.")
     }

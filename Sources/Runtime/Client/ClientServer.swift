@@ -38,7 +38,8 @@ package actor ClientServer {
     ) async throws(NetworkError) -> (server: ClientServer, address: String) {
         let server = ClientServer(
             loop: loop, identity: ClientHello(node: node.rawValue, cluster: cluster), handler: handler)
-        return (server, try await server.listen(on: address, network))
+        let bound = try await server.listen(on: address, network)
+        return (server, bound)
     }
 
     private func listen(on address: String, _ network: any Network) throws(NetworkError) -> String {

@@ -178,13 +178,11 @@ extension NodeServices {
         for cluster in clusters {
             for node in cluster.members.keys { questions[node, default: []].append(cluster.group) }
         }
-        await withTaskGroup(of: (NodeID, [GroupInspection]?).self) { group in
-            for (node, groups) in questions.sorted(by: { $0.key < $1.key }) {
-                group.addTask { (node, await self.inspect(groups, on: node)) }
-            }
-            for await (node, inspections) in group {
-                if let inspections { view.add(inspections, of: node) }
-            }
+        let asked = questions.sorted { $0.key < $1.key }
+        for (question, inspections) in zip(
+            asked, await concurrently(asked) { await self.inspect($0.value, on: $0.key) })
+        {
+            if let inspections { view.add(inspections, of: question.key) }
         }
         return view
     }

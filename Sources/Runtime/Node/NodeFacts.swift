@@ -32,13 +32,11 @@ extension NodeServices {
 
     fileprivate func gatherFacts() async -> FleetFacts {
         let state = directory.state
-        let answers = await withTaskGroup(of: (NodeID, Answers?).self) { group in
-            for node in Set(state.nodes.keys).union([core.node]).sorted() {
-                let groups = state.clusters(on: node).map(\.group)
-                group.addTask { (node, await self.answers(of: node, about: groups)) }
-            }
-            return await group.reduce(into: [NodeID: Answers]()) { $0[$1.0] = $1.1 }
-        }.sorted { $0.key < $1.key }
+        let asked = Set(state.nodes.keys).union([core.node]).sorted()
+        let replies = await concurrently(asked) {
+            await self.answers(of: $0, about: state.clusters(on: $0).map(\.group))
+        }
+        let answers = zip(asked, replies).compactMap { node, reply in reply.map { (key: node, value: $0) } }
         // Observed afterwards: nodes that share no group exchange heartbeats rarely, and would appear silent.
         var view = FleetView(state: state, observation: await core.observe(state))
         view.management = try? await core.hosted[ManagementState.group]?.membership()

@@ -81,15 +81,13 @@ extension NodeServices {
     func askEach<Request: RemoteRequest>(
         _ nodes: [NodeID], _ request: (NodeID) -> Request
     ) async -> [(node: NodeID, reply: Result<Request.Reply, any Error>)] {
-        await withTaskGroup(of: (node: NodeID, reply: Result<Request.Reply, any Error>).self) { group in
-            for node in nodes {
-                group.addTask { [request = request(node)] in
-                    do { return (node, .success(try await self.ask(request, of: node))) } catch {
-                        return (node, .failure(error))
-                    }
-                }
+        let nodes = nodes.sorted()
+        let replies = await concurrently(nodes.map { Keyed($0, request($0)) }) {
+            question -> Result<Request.Reply, any Error> in
+            do { return .success(try await self.ask(question.value, of: question.key)) } catch {
+                return .failure(error)
             }
-            return await group.reduce(into: []) { $0.append($1) }.sorted { $0.node < $1.node }
         }
+        return zip(nodes, replies).map { ($0, $1) }
     }
 }

@@ -28,7 +28,8 @@ extension Node: NodeOperations {
         try Self.checkNamespace(namespace)
         let reply = try await router.startWithInfo(start, id: id)
         if let info = reply.info { return (info, true) }
-        return (try await describe(reply.started.workflowID).info, !reply.started.existed)
+        let info = try await describe(reply.started.workflowID).info
+        return (info, !reply.started.existed)
     }
 
     func describeWorkflow(_ id: String, namespace: String) async throws -> WorkflowDescription? {
@@ -64,7 +65,8 @@ extension Node: NodeOperations {
     ) async throws -> (info: WorkflowInfo, isNew: Bool) {
         try Self.checkNamespace(namespace)
         let started = try await fork(id, from: step, occurrence: occurrence, id: newID)
-        return (try await describe(started.workflowID).info, !started.existed)
+        let info = try await describe(started.workflowID).info
+        return (info, !started.existed)
     }
 
     func streamWorkflow(

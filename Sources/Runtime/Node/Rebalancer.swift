@@ -73,16 +73,10 @@ actor Rebalancer {
     /// Adds the leaders, and the mean load of the nodes that answer.
     private func askNodes(_ state: ManagementState, _ observation: inout FleetObservation) async {
         let nodes = state.nodes.keys.filter { !observation.isLost($0, state.policy) }.sorted()
-        var replies: [NodeID: InspectNode.Reply] = [:]
-        await withTaskGroup(of: (NodeID, InspectNode.Reply?).self) { [services] group in
-            for node in nodes {
-                group.addTask { (node, try? await services.ask(InspectNode(), of: node)) }
-            }
-            for await (node, reply) in group { replies[node] = reply }
-        }
-        for node in nodes {
-            guard let reply = replies[node] else { continue }
-            observation.load += reply.load / Double(replies.count)
+        let replies = await concurrently(nodes) { [services] in try? await services.ask(InspectNode(), of: $0) }
+        let count = replies.count { $0 != nil }
+        for case (let node, let reply?) in zip(nodes, replies) {
+            observation.load += reply.load / Double(count)
             for group in reply.led ?? [] { observation.leaders[group] = node }
         }
     }
@@ -93,13 +87,13 @@ actor Rebalancer {
     ) async -> [ClusterID: Set<NodeID>] {
         let clusters = state.clusters.sorted().map(\.value).filter { !$0.learners.isEmpty }
         var known: [ClusterID: Set<NodeID>] = [:]
-        await withTaskGroup(of: (ClusterID, Set<NodeID>).self) { group in
+        await withTaskGroup(of: Keyed<ClusterID, Set<NodeID>>.self) { group in
             for (position, cluster) in clusters.enumerated() {
-                if position >= Self.questionsMax, let (id, nodes) = await group.next() { known[id] = nodes }
+                if position >= Self.questionsMax, let nodes = await group.next() { known[nodes.key] = nodes.value }
                 let voters = cluster.voters.filter { !observation.isLost($0, state.policy) }
-                group.addTask { (cluster.id, await self.caughtUp(in: cluster, asking: voters)) }
+                group.addTask { Keyed(cluster.id, await self.caughtUp(in: cluster, asking: voters)) }
             }
-            for await (id, nodes) in group { known[id] = nodes }
+            for await nodes in group { known[nodes.key] = nodes.value }
         }
         return known
     }

@@ -163,16 +163,3 @@ extension ShardProxy {
         return map.newID(in: shard, at: loop.wallNow, using: &generator)
     }
 }
-
-/// Runs `body` for all inputs at the same time.
-/// - Returns: the outputs in the order of the inputs.
-func concurrently<Input: Sendable, Output: Sendable>(
-    _ inputs: [Input], _ body: @escaping @Sendable (Input) async -> Output
-) async -> [Output] {
-    await withTaskGroup(of: (Int, Output).self) { group in
-        for (index, input) in inputs.enumerated() { group.addTask { (index, await body(input)) } }
-        var outputs: [(Int, Output)] = []
-        for await output in group { outputs.append(output) }
-        return outputs.sorted { $0.0 < $1.0 }.map(\.1)
-    }
-}

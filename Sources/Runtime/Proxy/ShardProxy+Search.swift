@@ -81,12 +81,13 @@ extension ShardProxy {
     private func search(
         _ request: ShardRequest, in places: [String], for name: String
     ) async -> Result<(shard: String, answer: OutgoingAnswer)?, Problem> {
-        await withTaskGroup(of: (String, ShardClient.Outcome).self) { group in
-            for place in places { group.addTask { [self] in (place, await client(place).outcome(of: request)) } }
+        await withTaskGroup(of: Keyed<String, ShardClient.Outcome>.self) { group in
+            for place in places { group.addTask { [self] in Keyed(place, await client(place).outcome(of: request)) } }
             defer { group.cancelAll() }
             var doubt: Problem?
-            for await (place, outcome) in group {
-                switch outcome {
+            for await outcome in group {
+                let place = outcome.key
+                switch outcome.value {
                 case .success(let answer) where answer.status == 404: break
                 case .success(let answer) where answer.status > 500 || [401, 403].contains(answer.status):
                     doubt = doubt ?? Problem(answer, from: place)

@@ -151,12 +151,8 @@ extension WorkflowRouter {
     ) async -> [(group: GroupID, answer: Answer)] {
         var answers: [GroupID: Answer] = [:]
         for start in stride(from: 0, to: groups.count, by: Self.breadth) {
-            await withTaskGroup(of: (GroupID, Answer).self) { tasks in
-                for group in groups[start..<min(groups.count, start + Self.breadth)] {
-                    tasks.addTask { (group, await body(group)) }
-                }
-                for await (group, answer) in tasks { answers[group] = answer }
-            }
+            let batch = groups[start..<min(groups.count, start + Self.breadth)]
+            for (group, answer) in zip(batch, await concurrently(batch, body)) { answers[group] = answer }
         }
         return answers.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }

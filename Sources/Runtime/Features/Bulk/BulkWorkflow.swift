@@ -193,13 +193,13 @@ private struct BulkRunner {
     private func outcomes(of targets: ArraySlice<Target>) async throws -> [Outcome] {
         let router = try router
         return try await CommandPrincipal.$current.withValue(state.principal) {
-            try await withThrowingTaskGroup(of: (Int, Outcome).self) { group in
+            try await withThrowingTaskGroup(of: Keyed<Int, Outcome>.self) { group in
                 for (index, target) in targets.enumerated() {
-                    group.addTask { (index, try await outcome(of: target, router)) }
+                    group.addTask { Keyed(index, try await outcome(of: target, router)) }
                 }
-                var outcomes: [(Int, Outcome)] = []
+                var outcomes: [Keyed<Int, Outcome>] = []
                 for try await outcome in group { outcomes.append(outcome) }
-                return outcomes.sorted { $0.0 < $1.0 }.map(\.1)
+                return outcomes.sorted { $0.key < $1.key }.map(\.value)
             }
         }
     }

@@ -171,13 +171,13 @@ struct FormerJobRoutes: Sendable {
                 JobFilter(status: status), isRecurring: false, after: nil, limit: Self.listLimit)
             for start in stride(from: 0, to: page.jobs.count, by: Self.breadth) {
                 let portion = page.jobs[start..<min(page.jobs.count, start + Self.breadth)]
-                states += try await withThrowingTaskGroup(of: (Int, JSONValue?).self) { group in
+                states += try await withThrowingTaskGroup(of: Keyed<Int, JSONValue?>.self) { group in
                     for (index, job) in zip(portion.indices, portion) {
-                        group.addTask { (index, try await state(of: job.id)) }
+                        group.addTask { Keyed(index, try await state(of: job.id)) }
                     }
-                    var found: [(Int, JSONValue?)] = []
+                    var found: [Keyed<Int, JSONValue?>] = []
                     for try await state in group { found.append(state) }
-                    return found.sorted { $0.0 < $1.0 }.compactMap(\.1)
+                    return found.sorted { $0.key < $1.key }.compactMap(\.value)
                 }
             }
         }

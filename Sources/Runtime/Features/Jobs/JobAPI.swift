@@ -219,7 +219,7 @@ enum JobRoutes {
         var answers: [JSONValue] = []
         var held: Entry?
         while answers.count < documents.count {
-            answers += await withTaskGroup(of: (Int, JSONValue).self) { group in
+            answers += await withTaskGroup(of: Keyed<Int, JSONValue>.self) { group in
                 var ids: Set<JSONText> = []
                 for (index, document) in documents[answers.count...].prefix(breadth).enumerated() {
                     let entry = held.take() ?? Entry(document)
@@ -228,11 +228,11 @@ enum JobRoutes {
                         held = entry
                         break
                     }
-                    group.addTask { (index, await answer(entry, by: jobs, trace: trace)) }
+                    group.addTask { Keyed(index, await answer(entry, by: jobs, trace: trace)) }
                 }
-                var made: [(Int, JSONValue)] = []
+                var made: [Keyed<Int, JSONValue>] = []
                 for await answer in group { made.append(answer) }
-                return made.sorted { $0.0 < $1.0 }.map(\.1)
+                return made.sorted { $0.key < $1.key }.map(\.value)
             }
         }
         return answers

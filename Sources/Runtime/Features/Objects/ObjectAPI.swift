@@ -24,7 +24,8 @@ extension WorkflowRouter: ObjectOperations {
         _ object: String, _ key: String, _ method: String, input: JSONValue, callID: String?, wait: Duration
     ) async throws -> (id: String, answer: ObjectCall.Answer?) {
         let (id, request) = (callID ?? randomName(), ObjectCall(method: method, input: input))
-        return (id, try await call(object, version: nil, key, request, callID: id, timeout: wait))
+        let answer = try await call(object, version: nil, key, request, callID: id, timeout: wait)
+        return (id, answer)
     }
 }
 

@@ -1,3 +1,4 @@
+import FlotillaIO
 import FlotillaRaft
 import FlotillaValues
 import FlotillaWorkflows
@@ -65,14 +66,15 @@ package struct ServiceLogQuery: Sendable {
     ) async throws -> ServiceLog {
         var log = ServiceLog()
         var next = positions ?? [:]
-        await withTaskGroup(of: (NodeID, ReadServiceLog.Reply?).self) { group in
+        await withTaskGroup(of: Keyed<NodeID, ReadServiceLog.Reply?>.self) { group in
             for node in nodes {
                 let after = positions.map { $0[node] ?? 0 }
                 let request = ReadServiceLog(service: service, instance: instance, limit: limit, after: after)
-                group.addTask { (node, try? await ask(request, node)) }
+                group.addTask { Keyed(node, try? await ask(request, node)) }
             }
-            for await (node, reply) in group {
-                guard let reply else {
+            for await answer in group {
+                let node = answer.key
+                guard let reply = answer.value else {
                     log.missingNodes.append(node.rawValue)
                     continue
                 }

@@ -80,10 +80,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     func askAll<Request: TaskRequest>(
         _ request: Request, of nodes: [NodeID]
     ) async -> [(node: NodeID, reply: Request.Reply?)] {
-        await withTaskGroup(of: (NodeID, Request.Reply?).self) { group in
-            for node in nodes { group.addTask { (node, try? await self.ask(request, of: node)) } }
-            return await group.reduce(into: []) { $0.append($1) }
-        }
+        let replies = await concurrently(nodes) { try? await self.ask(request, of: $0) }
+        return zip(nodes, replies).map { ($0, $1) }
     }
 
     // MARK: Queues

@@ -45,7 +45,8 @@ extension RunMigrator {
         }
         var verdicts: [(moving: Moving, isAccepted: Bool)] = []
         for (moving, result) in zip(runs, try await send(runs, of: group, to: target)) {
-            verdicts.append((moving, try await isAccepted(moving, by: result, of: group, view)))
+            let isAccepted = try await isAccepted(moving, by: result, of: group, view)
+            verdicts.append((moving, isAccepted))
         }
         let away = verdicts.filter { $0.isAccepted && !$0.moving.isHome }.map(\.moving)
         try await tellHomes(of: away, isFirst: false, view) { $0.addressAfterMove(target) }

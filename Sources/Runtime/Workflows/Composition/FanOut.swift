@@ -55,7 +55,7 @@ struct FanOut {
             execution.semantics == .v2 && !isInStep && !BranchScope.current.isShielded
             && (hearing == nil || hearing == .owed)
         var (next, succeeded, failed, isCancelled) = (0, 0, 0, false)
-        let end = try await withThrowingTaskGroup(of: (Int, Result<Value, any Error>).self) {
+        let end = try await withThrowingTaskGroup(of: Keyed<Int, Result<Value, any Error>>.self) {
             group -> BranchResults<Value>.End in
             defer { group.cancelAll() }
             func begin() {
@@ -66,7 +66,9 @@ struct FanOut {
                 next += 1
                 group.addTask {
                     await BranchScope.with({ $0.prefix = prefix }) {
-                        do { return (index, .success(try await body(item))) } catch { return (index, .failure(error)) }
+                        do { return Keyed(index, .success(try await body(item))) } catch {
+                            return Keyed(index, .failure(error))
+                        }
                     }
                 }
             }
@@ -74,9 +76,9 @@ struct FanOut {
                 return end
             }
             for _ in 0..<min(concurrency ?? items.count, items.count) { begin() }
-            while let (index, result) = try await group.next() {
-                results[index] = result
-                switch result {
+            while let branch = try await group.next() {
+                results[branch.key] = branch.value
+                switch branch.value {
                 case .success: succeeded += 1
                 case .failure(let error) where execution.isCancelled && execution.isCancellation(error):
                     guard execution.semantics == .v2 else { throw error }

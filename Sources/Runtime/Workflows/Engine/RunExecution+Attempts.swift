@@ -17,7 +17,8 @@ extension RunExecution {
         let first = Int(tried?.effort.attempt ?? 0) + 1
         if call.runs == .atMostOnce, hasBegun(attempt: first, at: step) {
             let unknown = Self.unknownOutcome(of: step, "had begun when its owner was lost")
-            return (try await end(step, with: failure(unknown, StepEffort(attempt: UInt32(clamping: first)), nil)), nil)
+            let reply = try await end(step, with: failure(unknown, StepEffort(attempt: UInt32(clamping: first)), nil))
+            return (reply, nil)
         }
         if let nextAt = tried?.nextAt, nextAt > environment.loop.wallNow.nanoseconds {
             let reply = try await nextAttempt(at: step, nextAt)
@@ -35,7 +36,10 @@ extension RunExecution {
                 begunAt = begunAt ?? environment.loop.wallNow.nanoseconds
                 stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
             }
-            if let stop { return (try await end(step, with: stop), nil) }
+            if let stop {
+                let reply = try await end(step, with: stop)
+                return (reply, nil)
+            }
             let deadline = call.policy?.deadline(from: begunAt)
             let here = try self.heart(of: step, attempt: attempt, after: heart)
             heart = here
@@ -46,7 +50,8 @@ extension RunExecution {
                 submit(
                     .recordStep(address, step, value: bytes, effort, keeping: keeping),
                     refused: { [self] in submitFailure(failure($0, effort, nil), of: step) })
-                return (try await nextReply(to: RecordKey(.step, step)), nil)
+                let reply = try await nextReply(to: RecordKey(.step, step))
+                return (reply, nil)
             case .failure(let error):
                 let reply = try await fail(error, of: step, effort, here.unrecordedProgress, call, until: deadline)
                 guard case .begin = reply else { return (reply, error) }

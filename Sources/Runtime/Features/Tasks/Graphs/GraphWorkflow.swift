@@ -43,7 +43,7 @@ extension WorkflowContext {
         try execution.checkOutsideStep("a graph")
         var progress = try await begin(graph, input: GraphValue(input))
         var errors: [any Error] = []
-        try await withThrowingTaskGroup(of: (name: String, result: Result<GraphValue, any Error>).self) { group in
+        try await withThrowingTaskGroup(of: Keyed<String, Result<GraphValue, any Error>>.self) { group in
             var ready = progress.first
             while true {
                 while !ready.isEmpty {
@@ -54,15 +54,18 @@ extension WorkflowContext {
                         ready += progress.end(name, outcome)
                     case .run(let input):
                         board.begin(name)
-                        group.addTask { (name, await result { try await perform(graph, name, input, step: name) }) }
+                        group.addTask {
+                            Keyed(name, await result { try await perform(graph, name, input, step: name) })
+                        }
                     case .runEach(let inputs):
                         board.begin(name, count: inputs.count)
-                        group.addTask { (name, await result { try await performAll(graph, name, inputs, board) }) }
+                        group.addTask { Keyed(name, await result { try await performAll(graph, name, inputs, board) }) }
                     }
                 }
-                guard let (name, result) = try await group.next() else { break }
+                guard let ended = try await group.next() else { break }
+                let name = ended.key
                 let outcome: GraphProgress.Outcome
-                switch result {
+                switch ended.value {
                 case .success(let value): outcome = .done(value)
                 case .failure(let error):
                     // The run is to end, or goes on elsewhere.
@@ -114,17 +117,17 @@ extension WorkflowContext {
     private func performAll(
         _ graph: TaskGraph, _ name: String, _ inputs: [GraphValue], _ board: GraphBoard
     ) async throws -> GraphValue {
-        try await withThrowingTaskGroup(of: (Int, Result<GraphValue, any Error>).self) { group in
+        try await withThrowingTaskGroup(of: Keyed<Int, Result<GraphValue, any Error>>.self) { group in
             for (number, input) in inputs.enumerated() {
                 group.addTask {
-                    (number, await result { try await perform(graph, name, input, step: "\(name)[\(number)]") })
+                    Keyed(number, await result { try await perform(graph, name, input, step: "\(name)[\(number)]") })
                 }
             }
             var (results, failures) = ([Int: GraphValue](), [any Error]())
-            for try await (number, result) in group {
-                switch result {
+            for try await ended in group {
+                switch ended.value {
                 case .success(let value):
-                    results[number] = value
+                    results[ended.key] = value
                     board.advance(name)
                 case .failure(let error):
                     failures.append(error)
