@@ -84,6 +84,7 @@ public final class Node: Sendable {
             phase.withLock { $0 = .ended }
         }
         try configuration.validate()
+        if let fault = SwiftRuntime.fault { throw NodeError(.invalidConfiguration, fault) }
         if givenEnvironment == nil, !Embedding.isEmbedded { OpenFiles.raiseLimit() }
         let security = try configuration.certificates.map { files throws(NodeError) in
             try NodeSecurity(files, node: id, logger: configuration.logger)

@@ -26,6 +26,12 @@ import Testing
         #expect(try lines(containing: ["Glibc", "\"/proc/", "\"/sys/"], outside: "IO/Platform/") == [])
     }
 
+    @Test("the engine leaves casts of the runtime's objects to SwiftRuntime, which a node verifies at its start")
+    func runtime() throws {
+        let casts = try lines(containing: ["unsafeBitCast"], outside: "Runtime/Simulation/")
+        #expect(casts.filter { $0.hasPrefix("Runtime/") } == [])
+    }
+
     @Test("only FlotillaIO calls the C library")
     func posix() throws {
         #expect(try lines(containing: ["FlotillaPOSIX", "CPlatform"], outside: "IO/") == [])

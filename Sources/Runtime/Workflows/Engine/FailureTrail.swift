@@ -86,7 +86,7 @@ struct FailureTrail {
     }
 
     private mutating func add(_ entry: Entry) {
-        byAddress[Self.address(of: entry.error)] = entries.count
+        byAddress[SwiftRuntime.identity(of: entry.error)] = entries.count
         byDescription[WorkflowFailure(entry.error)] = entries.count
         entries.append(entry)
         isLastUnanswered = true
@@ -95,14 +95,8 @@ struct FailureTrail {
     /// Finds the entry behind an error: the same error, else an equal one, else the failure that the code wrapped in an
     /// error of its own without doing anything else.
     private func index(of error: any Error) -> Int? {
-        byAddress[Self.address(of: error)] ?? byDescription[WorkflowFailure(error)]
+        byAddress[SwiftRuntime.identity(of: error)] ?? byDescription[WorkflowFailure(error)]
             ?? (isLastUnanswered ? entries.indices.last : nil)
-    }
-
-    /// An `any Error` is a reference to a box, which rethrowing keeps. It tells equal errors of two steps apart.
-    private static func address(of error: any Error) -> UInt {
-        // The coercion keeps Swift from passing the value inside the box.
-        unsafeBitCast(error as any Error, to: UInt.self)
     }
 }
 

@@ -37,6 +37,7 @@ package struct HistoryReplay {
 
     /// - Returns: nil where the code does what is recorded.
     package func difference() async throws -> Difference? {
+        if let fault = SwiftRuntime.fault { throw NodeError(.invalidConfiguration, fault) }
         let notes = ReplayNotes()
         let journal = CheckpointJournal.standAlone()
         let (key, run) = try record(in: journal)

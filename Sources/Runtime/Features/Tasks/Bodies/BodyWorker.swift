@@ -20,6 +20,7 @@ package struct BodyWorker: Sendable {
     package init(_ workflows: [any RegisterableWorkflow], codec: PayloadCoding, loop: any Loop, logger: FlotillaLogger)
         throws
     {
+        if let fault = SwiftRuntime.fault { throw NodeError(.invalidConfiguration, fault) }
         definitions = try WorkflowEngine.definitions(of: workflows)
         (self.codec, self.loop, self.logger) = (codec, loop, logger)
         executor = LoopTaskExecutor(loop)

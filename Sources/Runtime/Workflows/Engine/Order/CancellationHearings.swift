@@ -1,3 +1,5 @@
+import FlotillaIO
+
 /// Which tasks of a body have heard that the run was cancelled. A task that has not heard gets the error at its next
 /// call; the calls of a task that has heard are cleanup, and run.
 ///
@@ -14,29 +16,20 @@ package struct CancellationHearings {
         case late
     }
 
-    /// By the job's description, which has the task's ID. Its address would not do, because addresses are reused.
+    /// By task ID.
     private var tasks: [String: Hearing] = [:]
 
     /// Code that runs outside of the run's executor has no job, and counts as one task.
     subscript(job: UnownedJob?) -> Hearing? {
-        get { tasks[job?.description ?? ""] }
-        set { tasks[job?.description ?? ""] = newValue }
+        get { tasks[job.map(SwiftRuntime.taskID) ?? ""] }
+        set { tasks[job.map(SwiftRuntime.taskID) ?? ""] = newValue }
     }
 
     mutating func pass(from source: UnownedJob, to target: UnownedJob) {
         // The parent of a cancelled task discards its error, as after a race, and so has not heard.
-        guard let heard = self[source], heard != .owed, !source.isCancelledTask else { return }
+        guard let heard = self[source], heard != .owed, !SwiftRuntime.isCancelled(source) else { return }
         // A task that is owed the error counts as told only if work that went on after the position threw it.
         let known = self[target]
         if known == nil || known == .owed && heard == .late { self[target] = heard }
-    }
-}
-
-extension UnownedJob {
-    /// Call it only while the job runs. `Task.isCancelled` does not work here: the runtime clears the current task before
-    /// an ending task wakes its parent.
-    fileprivate var isCancelledTask: Bool {
-        // Only a task's job has an ID, and that job is the task object.
-        description.contains(where: \.isNumber) && unsafeBitCast(self, to: UnsafeCurrentTask.self).isCancelled
     }
 }
