@@ -25,7 +25,7 @@ package final class ByteStream {
     /// - Returns: no bytes at the end.
     package func read(upTo count: Int) throws(FileError) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
-        let read = try call("read") { FlotillaPOSIX.read(descriptor, &bytes, count) }
+        let read = try call("read", until: POLLIN) { FlotillaPOSIX.read(descriptor, &bytes, count) }
         bytes.removeLast(count - read)
         return bytes
     }
@@ -33,7 +33,7 @@ package final class ByteStream {
     package func write(_ bytes: [UInt8]) throws(FileError) {
         var rest = bytes[...]
         while !rest.isEmpty {
-            let written = try call("write") {
+            let written = try call("write", until: POLLOUT) {
                 rest.withUnsafeBytes { FlotillaPOSIX.write(descriptor, $0.baseAddress, $0.count) }
             }
             rest = rest.dropFirst(written)
@@ -42,14 +42,12 @@ package final class ByteStream {
 
     /// Makes a file durable. It does nothing for a pipe or a device.
     package func sync() throws(FileError) {
-        _ = try call("sync") { fsync(descriptor) == 0 || errno == EINVAL ? 0 : -1 }
+        _ = try call("sync", until: POLLOUT) { fsync(descriptor) == 0 || errno == EINVAL ? 0 : -1 }
     }
 
-    private func call(_ operation: String, _ body: () -> Int) throws(FileError) -> Int {
-        while true {
-            let result = body()
-            if result >= 0 { return result }
-            guard errno == EINTR else { throw FileError(operation: operation, path: name, errno: errno) }
-        }
+    private func call(_ operation: String, until event: Int32, _ body: () -> Int) throws(FileError) -> Int {
+        let result = blockingCall(on: descriptor, until: event, body)
+        guard result >= 0 else { throw FileError(operation: operation, path: name, errno: errno) }
+        return result
     }
 }

@@ -13,7 +13,7 @@ extension String {
     }
 
     /// The same lines, with the characters that a terminal would obey written as JSON escapes. JSON keeps its meaning.
-    var escapedForTerminals: String {
+    package var escapedForTerminals: String {
         guard utf8.contains(where: { $0 < 0x20 && $0 != 0x0A || $0 >= 0x7F }) else { return self }
         var text = ""
         for scalar in unicodeScalars {

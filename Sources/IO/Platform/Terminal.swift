@@ -39,19 +39,44 @@ package enum Terminal {
         writeRaw(text.escapedForTerminals, to: stream)
     }
 
-    /// Writes this program's own text, which may have colors. What the reader no longer takes is dropped.
+    /// Writes this program's own text, which may have colors. `checkOutput` reports a failure of standard output.
     package static func writeRaw(_ text: String, to stream: Stream = .output) {
+        // Output with a hole would look complete.
+        if stream == .output, outputError.withLock({ $0 }) != nil { return }
         var text = text
         text.withUTF8 { buffer in
             var written = 0
             while written < buffer.count {
-                let count = Glibc.write(
-                    stream.rawValue, buffer.baseAddress! + written, buffer.count - written)
-                if count < 0 && errno == EINTR { continue }
-                guard count > 0 else { return }
+                let count = blockingCall(on: stream.rawValue, until: POLLOUT) {
+                    Glibc.write(stream.rawValue, buffer.baseAddress! + written, buffer.count - written)
+                }
+                guard count > 0 else { return noteFailure(count == 0 ? EIO : errno, of: stream) }
                 written += count
             }
         }
+    }
+
+    /// Some of the standard output has not been written.
+    package struct LostOutput: Error, CustomStringConvertible {
+        let errno: Int32
+
+        /// The reader has closed the pipe, as `head` does.
+        package var isUnwanted: Bool { errno == EPIPE }
+        package var description: String { "cannot write to standard output: \(systemErrorText(errno))" }
+    }
+
+    /// - Throws: if anything that was written to standard output has been lost.
+    package static func checkOutput() throws(LostOutput) {
+        // A network file system may report a failed write only when a descriptor is closed.
+        let copy = fcntl(Stream.output.rawValue, F_DUPFD_CLOEXEC, 3)
+        if copy >= 0, close(copy) != 0, errno != EINTR { noteFailure(errno, of: .output) }
+        if let number = outputError.withLock({ $0 }) { throw LostOutput(errno: number) }
+    }
+
+    private static let outputError = Lock<Int32?>(nil)
+
+    private static func noteFailure(_ number: Int32, of stream: Stream) {
+        if stream == .output { outputError.withLock { $0 = $0 ?? number } }
     }
 
     package static func writeLine(_ line: String, to stream: Stream = .output) {

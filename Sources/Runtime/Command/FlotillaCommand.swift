@@ -16,6 +16,7 @@ public enum FlotillaCommand {
     /// Runs the command in the process's arguments, and exits the process.
     ///
     /// The exit status is 0 on success, 1 on failure, 64 for invalid arguments, and 130 if the command was interrupted.
+    /// A command whose output could not be written has failed.
     /// - Parameter workflows: the workflows that a node of this executable can run.
     public static func main(workflows: [any RegisterableWorkflow]) async -> Never {
         await main(workflows: workflows, services: [])
@@ -43,7 +44,11 @@ public enum FlotillaCommand {
     private static func run(_ words: [String], _ table: CommandTable) async -> Int32 {
         do {
             try await dispatch(words, table)
+            try Terminal.checkOutput()
             return 0
+        } catch let error as Terminal.LostOutput where error.isUnwanted {
+            // As if SIGPIPE had ended the process, which it does unless it is ignored.
+            return 141
         } catch let error as UsageError {
             Terminal.writeLine(LogLines.remark("\(error)", level: .error), to: .error)
             return UsageError.exitCode

@@ -36,6 +36,7 @@ enum HistoryCommands {
                     Terminal.writeLine("\(event["position"]?.cell ?? "")  \(event["value"]?.cell ?? "")")
                 }
             }
+            try Terminal.checkOutput()
             after = page["next"]?.text ?? after
             if page["ended"] == .bool(true) { return }
         }

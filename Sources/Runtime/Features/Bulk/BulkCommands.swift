@@ -106,7 +106,7 @@ package enum BulkCommands {
                 "\(cell("done")) of \(cell("total")) done, \(cell("skipped")) skipped, \(cell("failed")) failed"
             guard operation["finishedAt"] != nil else {
                 let now = cell("status") == "paused" ? "the operation is paused" : operation["problem"]?.text
-                if let now, now != problem { progress.line("Waiting: \(now)") }
+                if let now, now != problem { progress.line("Waiting: \(now.escapedForTerminals)") }
                 problem = now
                 progress.update(counts)
                 continue

@@ -165,6 +165,7 @@ enum ServiceCommands {
             } else if cursor == nil || !lines.isEmpty {
                 Terminal.writeJSON(page)
             }
+            try Terminal.checkOutput()
             let silent = (page["missingNodes"]?.elements ?? []).map(\.cell).joined(separator: ", ")
             let warning = "lines may be missing, because these nodes did not respond: \(silent)"
             guard options.has("follow") else {
