@@ -33,7 +33,9 @@ enum BackupCommands {
         let path = options.arguments[0]
         let contents = try await reading(path) { try BackupContents(reading: $0) }
         Terminal.write(text(of: contents))
-        guard contents.incompleteRuns.isEmpty else { throw CommandError(incompleteText(contents)) }
+        if let text = BackupError.text(ofIncompleteRuns: contents.incompleteRuns) {
+            throw CommandError("the backup can be restored, but is incomplete: " + text)
+        }
         Terminal.writeLine("The backup is complete, and every checksum matches.")
     }
 
@@ -63,7 +65,9 @@ enum BackupCommands {
         }
         await environment.shutdown()
         Terminal.write(text(of: contents))
-        if !contents.incompleteRuns.isEmpty { Terminal.writeLine("Warning: " + incompleteText(contents), to: .error) }
+        if let text = BackupError.text(ofIncompleteRuns: contents.incompleteRuns) {
+            Terminal.writeLine("Warning: the backup is incomplete: " + text, to: .error)
+        }
         Terminal.write(
             """
             Restored to \(directory), as a new fleet that is on hold. Next:
@@ -104,12 +108,6 @@ enum BackupCommands {
         table.add(["size", size(contents.byteCount)])
         for (number, lack) in manifest.lacks.enumerated() { table.add([number == 0 ? "not included" : "", lack]) }
         return table.text
-    }
-
-    private static func incompleteText(_ contents: BackupContents) -> String {
-        let ids = contents.incompleteRuns
-        return "the history of \(ids.count) runs was incomplete on the node that it came from; run 'flotilla storage "
-            + "verify' on the leaders. The first is \(ids[0].debugDescription)"
     }
 
     static func size(_ bytes: Int) -> String {

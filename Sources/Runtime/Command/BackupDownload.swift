@@ -23,70 +23,98 @@ struct BackupDownload {
     init(client: APIClient, path: String) { (self.client, self.path) = (client, path) }
 
     func run() async throws {
-        let files = PosixFileSystem()
-        guard path == "-" || !files.exists(path) else {
-            throw CommandError("\(path) exists, and a backup replaces nothing: name a new file")
-        }
+        guard path == "-" || !PosixFileSystem().exists(path) else { throw nameIsTaken }
         defer { progress.clear() }
+        let start = ContinuousClock.now
         for attempt in 1... {
             do {
-                let summary = path == "-" ? try await download(to: ByteStream(creating: path)) : try await save(files)
+                let contents = path == "-" ? try await stream() : try await save()
                 progress.clear()
-                return Terminal.write(summary, to: path == "-" ? .error : .output)
+                return Terminal.write(summary(of: contents, since: start), to: path == "-" ? .error : .output)
             } catch let error as Interruption {
                 guard path != "-", attempt < Self.attemptsMax else {
                     throw CommandError("the backup was interrupted: \(error.reason). Run the command again")
                 }
-                progress.line("Starting over: \(error.reason)")
+                progress.line("Starting over: \(error.reason.escapedForTerminals)")
             }
         }
     }
 
+    private var nameIsTaken: CommandError {
+        CommandError("\(path) exists, and a backup replaces nothing: name a new file")
+    }
+
+    private func stream() async throws -> BackupContents {
+        let output = try ByteStream(creating: "-")
+        let contents = try await download(to: output)
+        try output.sync()
+        if let text = BackupError.text(ofIncompleteRuns: contents.incompleteRuns) {
+            throw CommandError("the backup is incomplete: " + text)
+        }
+        return contents
+    }
+
     /// The file gets its name only when it is complete and durable.
-    private func save(_ files: PosixFileSystem) async throws -> String {
-        let partial = "\(path).\(String(UInt32.random(in: .min ... .max), radix: 16)).partial"
-        let output = try ByteStream(creating: partial)
+    private func save() async throws -> BackupContents {
+        let file = try NewFile(for: path)
+        let contents = try await download(to: file.stream)
+        try readBack(file.partialPath)
+        if let text = BackupError.text(ofIncompleteRuns: contents.incompleteRuns) {
+            // It may be the last copy of all the other runs.
+            let isKept = try file.publish(as: path + ".incomplete")
+            throw CommandError(
+                "the backup is incomplete: \(text)" + (isKept ? ". The rest is in \(path).incomplete" : ""))
+        }
+        guard try file.publish(as: path) else { throw nameIsTaken }
+        return contents
+    }
+
+    /// The checksums are chained, so this shows that the file holds the bytes that were verified.
+    private func readBack(_ partial: String) throws {
+        var reader = BackupReader()
+        let input = try ByteStream(reading: partial)
         do {
-            let summary = try await download(to: output)
-            try files.rename(partial, to: path)
-            try files.syncDirectory(path.lastIndex(of: "/").map { String(path[...$0]) } ?? ".")
-            return summary
-        } catch {
-            try? files.remove(partial)
-            throw error
+            while case let bytes = try input.read(upTo: 1 << 20), !bytes.isEmpty {
+                try Task.checkCancellation()
+                _ = try reader.read(bytes)
+            }
+            try reader.finish()
+        } catch let error as BackupError {
+            throw CommandError("the file that was written for \(path) \(error)")
         }
     }
 
-    /// - Returns: the summary for the user.
-    private func download(to output: ByteStream) async throws -> String {
+    /// Writes a part only after it has been verified, so that a backup that fails a check has no end.
+    private func download(to output: ByteStream) async throws -> BackupContents {
         let start = ContinuousClock.now
         let backup = try APIClient.parse(try client.send("POST", "/v1/backups").body)
         guard let id = backup["id"]?.text else { throw CommandError("the node's answer names no backup") }
         let location = "/v1/backups/" + PercentEncoding.encode(id)
         defer { _ = try? client.send("DELETE", location) }
-        let total = String(decoding: backup["runs"]?.canonicalBytes ?? [], as: UTF8.self)
-        var (reader, runs, entries) = (BackupReader(), 0, 0)
+        let total = String(decoding: backup["runs"]?.canonicalBytes ?? [], as: UTF8.self).escapedForTerminals
+        var decoder = BackupDecoder()
         do {
             for number in 0... {
-                guard let bytes = try await part(at: "\(location)/parts/\(number)") else { break }
-                for record in try reader.read(bytes) {
-                    if record.kind == .state { runs += Int(record.count) } else { entries += Int(record.count) }
-                }
+                guard !decoder.isAtEnd, let bytes = try await part(at: "\(location)/parts/\(number)") else { break }
+                try decoder.check(bytes)
                 try output.write(bytes)
                 guard start.duration(to: .now) > .milliseconds(300) else { continue }
+                let (runs, entries) = decoder.counts
                 progress.update(
-                    "\(runs) of \(total) runs, \(entries) history entries, \(BackupCommands.size(reader.byteCount))")
+                    "\(runs) of \(total) runs, \(entries) history entries, \(BackupCommands.size(decoder.byteCount))")
             }
-            try reader.finish()
+            return try decoder.finish()
         } catch let error as BackupError {
+            if case .tooNew = error { throw CommandError("the fleet's backup \(error)") }
             throw Interruption(reason: "what the node sent \(error)")
         }
-        try output.sync()
-        let tenths = start.duration(to: .now).clampedNanoseconds / 100_000_000
-        let lacks = (backup["lacks"]?.elements ?? []).compactMap(\.text).map { "  - \($0)\n" }
+    }
+
+    private func summary(of contents: BackupContents, since start: ContinuousClock.Instant) -> String {
+        let (runs, tenths) = (contents.runCount, start.duration(to: .now).clampedNanoseconds / 100_000_000)
         return "Backed up \(runs) run\(runs == 1 ? "" : "s") to \(path == "-" ? "standard output" : path): "
-            + "\(BackupCommands.size(reader.byteCount)) in \(tenths / 10).\(tenths % 10) s. Not included:\n"
-            + lacks.joined()
+            + "\(BackupCommands.size(contents.byteCount)) in \(tenths / 10).\(tenths % 10) s. Not included:\n"
+            + contents.manifest.lacks.map { "  - \($0)\n" }.joined()
     }
 
     private func part(at location: String) async throws -> [UInt8]? {

@@ -28,7 +28,8 @@ extension NodeServices {
                 \.node)
             let id = environment.random()
             do {
-                return (id, try await capture(id, on: nodes))
+                let manifest = try await capture(id, on: nodes)
+                return (id, manifest)
             } catch {
                 await keepCapture(id, on: nodes, isWanted: false)
                 guard core.loop.now < deadline else {
@@ -63,19 +64,22 @@ extension NodeServices {
         if let group = fleet.required.first(where: { leaders[$0] == nil })?.group {
             throw Miss(description: "cluster \(directory.name(of: group)) has no reachable leader" + failure)
         }
-        var (groups, runCount) = ([manager: [ManagementState.group]], 0)
+        var (groups, announced) = ([manager: [ManagementState.group]], [ManagementState.group: 0])
         for group in fleet.required + fleet.sealed {
             guard let leader = leaders[group] else { continue }
             groups[leader.node, default: []].append(group.group)
-            runCount += leader.runCount
+            announced[group.group] = leader.runCount
         }
+        let runCount = announced.values.reduce(0, +)
         let holders = groups.keys.sorted()
         let others = nodes.filter { groups[$0] == nil }
         async let released: Void = keepCapture(id, on: others, isWanted: false)
         let confirmations = await askEach(holders) { ConfirmCapture(capture: id, groups: groups[$0] ?? []) }
         await released
-        if let node = confirmations.first(where: { (try? $0.reply.get()) != true })?.node {
-            throw Miss(description: "the groups that \(node) leads kept changing leaders or members")
+        for (node, reply) in confirmations {
+            guard try reply.get() else {
+                throw Miss(description: "the groups that \(node) leads kept changing leaders or members")
+            }
         }
         let manifest = BackupManifest(
             version: "\(FlotillaVersion.current)", createdAt: time.rfc3339, cluster: ClusterName.text(identity.cluster),
@@ -83,12 +87,12 @@ extension NodeServices {
             tokenOffset: identity.tokenOffset, managementFormat: ManagementStateMachine.formatVersion,
             workflowFormat: WorkflowSnapshot.formatVersion)
         let sections: [(kind: BackupRecord.Kind, node: NodeID)] =
-            [(.management, manager)] + holders.map { (.state, $0) } + holders.map { (.history, $0) }
+            [(.management, manager)] + [.state, .history, .end].flatMap { kind in holders.map { (kind, $0) } }
         let now = core.loop.now
         backups.add(
             .init(
-                reads: groups.mapValues { _ in 0 }, sections: sections.reversed(), manifest: manifest, usedAt: now,
-                keptAt: now),
+                reads: groups.mapValues { _ in 0 }, sections: sections.reversed(), manifest: manifest,
+                announced: announced, usedAt: now, keptAt: now),
             as: id)
         logger.info("a backup has begun", ["runs": "\(runCount)"])
         return manifest
@@ -128,13 +132,29 @@ extension NodeServices {
     private func nextRecords(of id: UInt64, _ progress: inout BackupDesk.Progress) async throws -> [BackupRecord] {
         if let manifest = progress.manifest.take() { return [BackupRecord(.manifest, try JSONCoding.encode(manifest))] }
         while let (kind, node) = progress.sections.last {
-            let records = try await read(
-                ReadCapture(capture: id, kind: kind, number: progress.reads[node] ?? 0), on: node)
+            let request = ReadCapture(capture: id, kind: kind, number: progress.reads[node] ?? 0)
+            var records: [BackupRecord] = []
+            do {
+                records = try await read(request, on: node)
+            } catch let error as WorkflowError where kind == .end && error.code == .notFound {
+                progress.fault = progress.fault ?? error
+            }
             progress.reads[node, default: 0] += 1
+            for record in records where record.kind != .history {
+                let group = record.kind == .management ? ManagementState.group : GroupID(record.group)
+                progress.relayed[group, default: 0] += Int(record.count)
+            }
             guard records.isEmpty else { return records }
             progress.sections.removeLast()
         }
-        guard !exchange(&progress.hasEnded, with: true) else { return [] }
+        // Without its end, nobody takes the parts for a backup.
+        guard progress.relayed == progress.announced else {
+            throw WorkflowError(.notFound, "the backup is incomplete: the leaders did not send all that they captured")
+        }
+        guard !exchange(&progress.hasEnded, with: true) else {
+            if let fault = progress.fault { throw fault }
+            return []
+        }
         await keepCapture(id, on: progress.reads.keys.sorted(), isWanted: false)
         return [BackupRecord(.end, [])]
     }

@@ -13,6 +13,12 @@ final class BackupDesk: Sendable {
         var sections: [(kind: BackupRecord.Kind, node: NodeID)]
         /// Until it is written.
         var manifest: BackupManifest?
+        /// The number of runs in each captured group, as its leader announced it.
+        var announced: [GroupID: Int]
+        /// The same, for the records that have been relayed.
+        var relayed: [GroupID: Int] = [:]
+        /// Why the backup is not complete although it can be restored. It is the answer after the last part.
+        var fault: WorkflowError?
         var hasEnded = false
         var writer = BackupWriter()
         /// A client that has lost the answer can ask for the latest part again.

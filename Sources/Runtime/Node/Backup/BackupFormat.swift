@@ -28,7 +28,7 @@ package struct BackupRecord: Codable, Sendable {
 
     package var kind: Kind
     package var group: UInt64
-    /// How many runs or history entries it holds, to show progress.
+    /// How many runs or history entries begin in it.
     package var count: UInt32
     var size: UInt32
     @Base64 var stored: [UInt8]
@@ -58,6 +58,8 @@ package enum BackupError: Error, Hashable, CustomStringConvertible {
     case notABackup
     case truncated(bytes: Int)
     case damaged(String)
+    /// Every byte is as it was written, but the fleet had more.
+    case incomplete(String)
     case tooNew(String)
 
     package var description: String {
@@ -65,8 +67,18 @@ package enum BackupError: Error, Hashable, CustomStringConvertible {
         case .notABackup: "is not a Flotilla backup; if it was compressed or encrypted afterwards, undo that first"
         case .truncated(let bytes): "is truncated: it ends after \(bytes) bytes, before the end of the backup"
         case .damaged(let reason): "is corrupted: \(reason)"
+        case .incomplete(let reason): "is incomplete, and cannot be restored: \(reason)"
         case .tooNew(let what): "needs a newer version of Flotilla: it has \(what)"
         }
+    }
+
+    /// - Returns: nil if there are none.
+    package static func text(ofIncompleteRuns ids: [String]) -> String? {
+        guard let first = ids.first else { return nil }
+        let others = ids.count == 1 ? "" : " and \(ids.count - 1) more"
+        return
+            "a leader lacks some history of the run \(first.debugDescription)\(others). Run 'flotilla storage verify' "
+            + "on the leaders, or prune these runs"
     }
 }
 
@@ -114,6 +126,7 @@ package struct BackupReader {
     package init() {}
 
     package var byteCount: Int { offset + buffer.count }
+    package var isAtEnd: Bool { lastKind == .end }
 
     /// - Returns: the records that these bytes complete.
     package mutating func read(_ bytes: [UInt8]) throws(BackupError) -> [BackupRecord] {
@@ -135,7 +148,7 @@ package struct BackupReader {
 
     /// Call it after the last byte.
     package func finish() throws(BackupError) {
-        guard lastKind == .end else { throw .truncated(bytes: byteCount) }
+        guard isAtEnd else { throw .truncated(bytes: byteCount) }
     }
 
     private mutating func next(in bytes: inout ArraySlice<UInt8>) throws(BackupError) -> BackupRecord? {

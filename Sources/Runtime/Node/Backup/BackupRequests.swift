@@ -39,6 +39,7 @@ struct CaptureGroups: RemoteRequest {
 }
 
 /// Ends the pause, and says whether the groups were unchanged until now. Only these groups are kept.
+/// It fails unless the node has captured all of them.
 struct ConfirmCapture: RemoteRequest {
     typealias Reply = Bool
     static let name = "confirmCapture"
@@ -47,7 +48,7 @@ struct ConfirmCapture: RemoteRequest {
     var groups: [GroupID]
 }
 
-/// Reads the next records of one kind; none after the last.
+/// Reads the next records of one kind; none after the last. A read of `end` fails if some history was missing.
 struct ReadCapture: RemoteRequest {
     typealias Reply = [BackupRecord]
     static let name = "readCapture"

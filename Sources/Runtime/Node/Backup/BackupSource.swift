@@ -70,7 +70,13 @@ final class BackupSource: Sendable {
             let scans = try await checkpoints.scan(groups, isOnDisk: hasHistory)
             // It expires soon unless it is confirmed, because the coordinator may have given up.
             let usedAt = core.loop.now.advanced(by: .seconds(5) - Self.idleLimit)
-            entries.withLock { $0[id] = Entry(pause: pause, captures: captures, scans: scans, usedAt: usedAt) }
+            try entries.withLock { entries in
+                // A repeated request must not replace the capture that the coordinator has heard of.
+                guard entries[id] == nil else {
+                    throw WorkflowError(.conflict, "\(core.node) has this capture already")
+                }
+                entries[id] = Entry(pause: pause, captures: captures, scans: scans, usedAt: usedAt)
+            }
             return CaptureGroups.Reply(captures)
         } catch {
             pause.end()
@@ -81,6 +87,9 @@ final class BackupSource: Sendable {
     private func confirm(_ request: ConfirmCapture) async throws -> Bool {
         let (entry, groups) = (try use(request.capture), Set(request.groups))
         let captures = entry.captures.filter { groups.contains($0.group.identity.group) }
+        guard captures.count == groups.count, entry.stream == nil else {
+            throw WorkflowError(.notFound, "\(core.node) has not captured all of these groups")
+        }
         let isUnchanged = await entry.pause.confirm(captures)
         entry.pause.end()
         let stream = Lock(CaptureStream(captures, entry.scans.filter { groups.contains($0.key) }))
@@ -149,70 +158,5 @@ extension CaptureGroups.Reply {
             }
             self.fleet = fleet
         }
-    }
-}
-
-/// The records of a node's captured groups that have not been read yet.
-private struct CaptureStream {
-    private var management: ManagementState?
-    private var managementBytes: ArraySlice<UInt8> = []
-    private var states: [(group: GroupID, pieces: SnapshotPieces)] = []
-    private var scans: [(key: GroupID, value: HistoryScan)]
-    private var last: (number: Int, records: [BackupRecord]) = (-1, [])
-
-    init(_ captures: [GroupPause.Capture], _ scans: [GroupID: HistoryScan]) {
-        for capture in captures {
-            if let state = capture.view as? ManagementState { management = state }
-            if let snapshot = capture.view as? WorkflowSnapshot {
-                states.append((capture.group.identity.group, SnapshotPieces(snapshot)))
-            }
-        }
-        self.scans = scans.sorted { $0.key > $1.key }
-    }
-
-    /// Blocks.
-    mutating func read(_ request: ReadCapture) throws -> [BackupRecord] {
-        if request.number == last.number { return last.records }
-        guard request.number == last.number + 1 else {
-            throw WorkflowError(.conflict, "read \(request.number) of a backup does not follow read \(last.number)")
-        }
-        // After an error the position is unknown, so no read may follow.
-        last.number = .min
-        var (records, size) = ([BackupRecord](), 0)
-        while size < BackupRecord.targetSize, let record = try next(request.kind) {
-            records.append(record)
-            size += Int(record.size)
-        }
-        last = (request.number, records)
-        return records
-    }
-
-    private mutating func next(_ kind: BackupRecord.Kind) throws -> BackupRecord? {
-        let size = BackupRecord.targetSize
-        switch kind {
-        case .management:
-            if let state = management.take() { managementBytes = state.serialize()[...] }
-            defer { managementBytes = managementBytes.dropFirst(size) }
-            return managementBytes.isEmpty ? nil : BackupRecord(kind, Array(managementBytes.prefix(size)))
-        case .state:
-            while let group = states.last?.group {
-                if let (bytes, count) = states[states.count - 1].pieces.next(bytesMax: size) {
-                    return BackupRecord(kind, group: group.rawValue, count: count, bytes)
-                }
-                states.removeLast()
-            }
-        case .history:
-            while let (group, scan) = scans.last {
-                let changes = try scan.next(bytesMax: size)
-                var writer = ProtobufWriter()
-                for change in changes { writer.bytes(1, change.encoded) }
-                if !changes.isEmpty {
-                    return BackupRecord(kind, group: group.rawValue, count: changes.count, writer.bytes)
-                }
-                scans.removeLast()
-            }
-        case .manifest, .end: break
-        }
-        return nil
     }
 }

@@ -9,8 +9,8 @@ extension Node {
     ///
     /// The backup holds the state of one instant, with everything that was acknowledged before this call.
     /// - Parameter write: receives the backup in order, in parts of about a megabyte at most.
-    /// - Throws: `WorkflowError` if a group has no leader, or a leader fails during the backup; any error of `write`.
-    ///   Discard the bytes then, and try again.
+    /// - Throws: `WorkflowError` if a group has no leader, a leader fails during the backup, or the backup would be
+    ///   incomplete; any error of `write`. Discard the bytes then, and try again.
     @discardableResult
     public func backUp(_ write: ([UInt8]) async throws -> Void) async throws -> BackupManifest {
         let (id, manifest) = try await beginBackup()

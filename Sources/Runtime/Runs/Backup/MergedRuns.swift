@@ -25,8 +25,7 @@ package struct MergedRuns {
     }
 
     package private(set) var state = WorkflowState()
-    /// For each series of the history that is still incomplete, the number after its last record.
-    private var missing: [CheckpointKey: UInt64] = [:]
+    private var expected = ExpectedHistory()
     /// The histories of the copies that were kept.
     private var histories: Set<CheckpointRun> = []
 
@@ -37,7 +36,7 @@ package struct MergedRuns {
         }
         for (group, source) in groups.sorted(by: { $0.key < $1.key }) {
             state.knownTypes.formUnion(source.knownTypes)
-            state.rememberedIDs.merge(source.rememberedIDs)
+            state.rememberedIDs.merge(source.rememberedIDs, ignoring: source.slotsWithStaleIDs(among: groups.values))
             for (key, run) in source.runs.newestFirst() { add(Copy(key: key, run: run, group: group, isFrozen: false)) }
             for (id, transfer) in source.transfers.outgoing
             where groups[id.target]?.transfers.inboxes[group]?.hasImported(id.number) != true {
@@ -62,24 +61,20 @@ package struct MergedRuns {
         // The former fleet may have run its steps after the backup, so no owner counts as its first.
         run.epoch = max(run.epoch, 1)
         state.restore(run, for: copy.key)
-        guard run.hasHistory else { return }
-        let owner = run.checkpointRun(copy.key, in: copy.group)
-        histories.insert(owner)
-        for series in run.historySeries where series.end > 0 {
-            missing[CheckpointKey(run: owner, name: series.name)] = series.end
-        }
+        if run.hasHistory { histories.insert(run.checkpointRun(copy.key, in: copy.group)) }
+        expected.expect(run, copy.key, in: copy.group)
     }
 
     /// Returns a record of the backup's history as the new group stores it, or nil if it belongs to a discarded copy.
     package mutating func adopt(_ change: CheckpointChange, into group: GroupID) -> CheckpointChange? {
         guard case .append(var key, let record) = change, histories.contains(key.run) else { return nil }
-        if let end = missing[key], record.sequence >= end - 1 { missing[key] = nil }
+        expected.note(change)
         key.run.group = group
         return .append(key, record)
     }
 
     /// The workflow IDs of the runs whose history has not been adopted to its end.
-    package var incompleteRuns: [String] { Set(missing.keys.map(\.run.run.workflowID.text)).sorted() }
+    package var incompleteRuns: [String] { expected.incompleteRuns }
 }
 
 extension Transfers.Inbox {

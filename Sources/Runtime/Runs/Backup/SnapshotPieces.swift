@@ -1,5 +1,6 @@
 import FlotillaActors
 import FlotillaIO
+package import FlotillaRaft
 import FlotillaValues
 
 /// Serializes a snapshot piece by piece. The pieces together are a state that `WorkflowSnapshot` reads.
@@ -17,14 +18,18 @@ package struct SnapshotPieces: Sendable {
     }
 
     /// Not for a loop.
+    /// - Parameter history: receives the history that the piece's runs have in `group`.
     /// - Returns: the next piece and the number of runs that begin in it; nil after the last piece.
-    package mutating func next(bytesMax: Int) -> (bytes: [UInt8], runCount: Int)? {
+    package mutating func next(bytesMax: Int, of group: GroupID, expecting history: inout ExpectedHistory) -> (
+        bytes: [UInt8], runCount: Int
+    )? {
         if let (rest, all) = snapshot.take() { (pending, runs) = (rest.serialize()[...], all.newestFirst()) }
         var count = 0
         if pending.count < bytesMax {
             var writer = ProtobufWriter(reservingCapacity: bytesMax)
             while writer.bytes.count + pending.count < bytesMax, let (key, run) = runs.popLast() {
                 writer.message(3) { run.value.write(key, to: &$0) }
+                history.expect(run.value, key, in: group)
                 count += 1
             }
             pending = (Array(pending) + writer.bytes)[...]

@@ -137,6 +137,87 @@ import Testing
         }
     }
 
+    /// The same backup with some records left out, and with valid checksums.
+    private func rewritten(_ backup: [UInt8], without isDropped: (BackupRecord) -> Bool) throws -> [UInt8] {
+        var (reader, writer) = (BackupReader(), BackupWriter())
+        return writer.encode(try reader.read(backup).filter { !isDropped($0) })
+    }
+
+    @Test("a backup with valid checksums is refused as incomplete if it lacks runs, a cluster or the management state")
+    func incomplete() async throws {
+        let backup = try await smallBackup()
+        #expect(throws: BackupError.incomplete("it holds 0 runs, but the fleet had 1")) {
+            try read(rewritten(backup) { $0.kind == .state })
+        }
+        #expect(throws: BackupError.incomplete("it has no management state")) {
+            try read(rewritten(backup) { $0.kind != .manifest && $0.kind != .end })
+        }
+        #expect(try read(rewritten(backup) { $0.kind == .history }).incompleteRuns == ["a"])
+
+        let empty = try await withSimulation(seed: 1, nodes: 1, workflows: []) { try await Self.backUp($0.node(1)) }
+            .value
+        #expect(try read(empty).runCount == 0)
+        let error = #expect(throws: BackupError.self) { try read(rewritten(empty) { $0.kind == .state }) }
+        #expect(error?.description.contains("lacks the state of cluster") == true)
+    }
+
+    @Test("a node confirms only the groups that it has captured, and only once")
+    func confirmation() async throws {
+        try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
+            try await simulation.untilFormed()
+            let services = try await simulation.node(1).running()
+            var confirmed = 0
+            for node in [1, 2, 3].map({ NodeID($0) }) {
+                let led = try await services.ask(CaptureGroups(capture: 5), of: node).groups.map(\.group)
+                await #expect(throws: WorkflowError.self) {
+                    try await services.ask(CaptureGroups(capture: 5), of: node)
+                }
+                await #expect(throws: WorkflowError.self) {
+                    try await services.ask(ConfirmCapture(capture: 5, groups: led + [GroupID(999)]), of: node)
+                }
+                #expect(try await services.ask(ConfirmCapture(capture: 5, groups: led), of: node))
+                await #expect(throws: WorkflowError.self) {
+                    try await services.ask(ConfirmCapture(capture: 5, groups: led), of: node)
+                }
+                confirmed += led.count
+            }
+            #expect(confirmed == 2)
+        }
+    }
+
+    @Test("a backup gets no end if a leader sends less than it has announced")
+    func skippedState() async throws {
+        try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
+            _ = try await simulation.submit(Self.approval, id: "a", input: 10)
+            let services = try await simulation.node(2).running()
+            let id = try await services.beginBackup().id
+            try await services.backups.with(id) { $0.sections.removeAll { $0.kind == .state } }
+            var reader = BackupReader()
+            let error = await #expect(throws: WorkflowError.self) {
+                for number in 0..<10 {
+                    _ = try reader.read(await services.ask(ReadBackup(backup: id, part: number), of: NodeID(2)).bytes)
+                }
+            }
+            #expect(error?.message.contains("the backup is incomplete") == true && !reader.isAtEnd)
+        }
+    }
+
+    @Test("a backup fails by the run's name if a leader has lost history, although its bytes can be restored")
+    func lostHistory() async throws {
+        let backup = try rewritten(await smallBackup()) { $0.kind == .history }
+        try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
+            try await simulation.restore(backup)
+            simulation.addNode(workflows: Self.workflows)
+            await simulation.advance(by: .seconds(3))
+            var bytes: [UInt8] = []
+            let error = await #expect(throws: WorkflowError.self) {
+                try await simulation.node(1).backUp { bytes += $0 }
+            }
+            #expect(error?.message.contains("lacks some history of the run \"a\"") == true)
+            #expect(try read(bytes).incompleteRuns == ["a"])
+        }
+    }
+
     @Test("no node starts on a restore that lost power at any write, and a finished one has everything")
     func interruptedRestore() async throws {
         let backup = try await smallBackup()
