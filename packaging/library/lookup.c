@@ -64,14 +64,14 @@ CURL *__wrap_curl_easy_init(void) {
     return handle;
 }
 
-/// Reports the default folder, which stays trusted when a node is given further authorities.
+/// Reports the default bundle and folder, which stay trusted when a node is given further authorities.
 CURLcode __wrap_curl_easy_getinfo(CURL *handle, CURLINFO info, ...) {
     va_list arguments;
     va_start(arguments, info);
     void *result = va_arg(arguments, void *);
     va_end(arguments);
-    if (info != CURLINFO_CAPATH) return __real_curl_easy_getinfo(handle, info, result);
-    *(const char **)result = certificate_folder();
+    if (info != CURLINFO_CAINFO && info != CURLINFO_CAPATH) return __real_curl_easy_getinfo(handle, info, result);
+    *(const char **)result = info == CURLINFO_CAINFO ? certificate_file() : certificate_folder();
     return CURLE_OK;
 }
 

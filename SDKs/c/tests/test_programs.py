@@ -151,6 +151,16 @@ class CommandTests(ProgramTest):
         self.assertTrue(self.delivers_to(system))
         self.assertTrue(self.delivers_to(further))
 
+    def test_further_authorities_leave_a_system_bundle_without_hashed_names_trusted(self) -> None:
+        system, further, unknown = map(self.make_certificate, ["system", "further", "unknown"])
+        self.start_node(f"--jobs-ca-file={further}", SSL_CERT_FILE=str(system), SSL_CERT_DIR=str(self.folder / "none"))
+        self.assertEqual([self.delivers_to(server) for server in (system, further, unknown)], [True, True, False])
+
+    def test_further_authorities_work_on_a_system_that_has_none(self) -> None:
+        further, none = self.make_certificate("further"), str(self.folder / "none")
+        self.start_node(f"--jobs-ca-file={further}", SSL_CERT_FILE=none, SSL_CERT_DIR=none)
+        self.assertTrue(self.delivers_to(further))
+
 
 class HostTests(ProgramTest):
     def start_host(self, **options: object) -> "subprocess.Popen[bytes]":

@@ -34,19 +34,6 @@ struct CurlOptions {
         }
     }
 
-    /// Trusts the authorities in a PEM file in addition to the system's, for servers and for a proxy.
-    mutating func trust(also file: String) {
-        // The file replaces the system's bundle, so the system's authorities must come from their directory.
-        var builtIn: UnsafePointer<CChar>?
-        flotilla_curl_get_text(handle, CURLINFO_CAPATH, &builtIn)
-        let directory = builtIn.map { String(cString: $0) } ?? "/etc/ssl/certs"
-        set(CURLOPT_CAINFO, file)
-        set(CURLOPT_CAPATH, directory)
-        set(CURLOPT_PROXY_CAINFO, file)
-        set(CURLOPT_PROXY_CAPATH, directory)
-        set(CURLOPT_CA_CACHE_TIMEOUT, 600)
-    }
-
     mutating func use(_ proxy: OutgoingProxy?) {
         // An empty text overrides the environment, whose proxy would connect to any address.
         set(CURLOPT_PROXY, proxy?.text ?? "")
