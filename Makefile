@@ -1,17 +1,9 @@
 # What is done to this project. 'make help' says what there is.
 
-# Warnings are errors here, though not for packages that depend on this one.
-export FLOTILLA_WARNINGS_AS_ERRORS := 1
-# The lower modules are optimised for the tests; see Package.swift.
-export FLOTILLA_OPTIMIZED_TESTS := 1
-
-# How many tests run at a time. More only make those that hold a core starve those that wait for a socket.
-export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH := 4
+# There are two builds. `swift run`, demo, test and docs share the unoptimized one. All else uses scripts/build-release.
 
 ORDERS ?= Benchmarks/orders.jsonl
 SECONDS ?= 60
-# The configuration that everything but the tests, the demo and the figures is built in: CI takes the tests' own.
-CONFIGURATION ?= release
 # More options for the soak, such as SOAK="--seed 17".
 SOAK ?=
 # Of 'make simulate': how many seeds, from which on, and of which scenario (all).
@@ -32,9 +24,9 @@ LOAD ?=
 FAULTS ?=
 TRACE ?=
 
-RUN = .build/$(CONFIGURATION)
+RUN = .build/release
 
-.PHONY: help setup demo check check-python check-sdks test library wheel go-module jar conformance bench-languages docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
+.PHONY: help setup demo check check-python check-sdks test dist test-dist long library wheel go-module jar conformance bench-languages docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
 
 help: ## what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -42,20 +34,29 @@ help: ## what can be made
 setup: ## install the Debian packages that are missing
 	@scripts/setup
 
-# Nothing is optimised, which is ready in a third of the time: in a place of its own, so that the tests' build stays.
 demo: setup ## orders on three nodes, two of them killed; ORDERS=path for other orders
 	@echo "Building; the first time this takes some minutes."
-	@for product in flotilla flotilla-bench; do \
-	    env -u FLOTILLA_OPTIMIZED_TESTS swift build --scratch-path .build/demo --product $$product || exit 1; done
-	@.build/demo/debug/flotilla-bench demo --orders "$(ORDERS)"
+	@swift build --product flotilla
+	@swift build --product flotilla-bench
+	@.build/debug/flotilla-bench demo --orders "$(ORDERS)"
 
-check: setup ## the quick tests: no optimization, simulated fleets or processes; ONLY=Jobs for one target
-	env -u FLOTILLA_OPTIMIZED_TESTS $(if $(ONLY),FLOTILLA_ONLY_TESTS=$(ONLY),FLOTILLA_QUICK_TESTS=1) FLOTILLA_FEWER_SEEDS=1 \
-	    swift test --scratch-path .build/check -debug-info-format none
+test: setup ## the unit tests, unoptimized and with few seeds; ONLY=Jobs,Proxy for all tests of those targets
+	@FLOTILLA_FEWER_SEEDS=1 FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test
 
-check-python: library ## ruff, mypy and the tests of the Python SDK and worker
+check: test
+
+dist: setup ## the command, Debian package, wheel, Go modules and jar with checksums, into .build/dist
+	@scripts/dist
+
+test-dist: setup ## all other tests, against the result of 'make dist'; ONLY="python go" for some steps
+	@scripts/test-dist $(ONLY)
+
+long: setup ## what is too long for CI, such as all seeds, against the result of 'make dist'; ONLY=seeds for one step
+	@scripts/long $(ONLY)
+
+check-python: wheel ## ruff, mypy and the tests of the Python SDK and worker
 	@scripts/setup python3-venv golang-go
-	swift build --product flotilla
+	@scripts/build-release flotilla
 	scripts/check-python
 
 check-sdks: check-python ## the same, and the linters and tests of the C library and the Go and Java SDKs
@@ -63,12 +64,8 @@ check-sdks: check-python ## the same, and the linters and tests of the C library
 	scripts/check-go
 	scripts/check-java
 
-test: setup ## build and run all tests
-	swift build --build-tests
-	scripts/test
-
 library: setup ## libflotilla.so, flotilla.h and the command, into .build/library
-	@CONFIGURATION=$(CONFIGURATION) scripts/library
+	@scripts/library
 
 wheel: library ## the Python package, into .build/wheel
 	@scripts/wheel
@@ -80,41 +77,39 @@ jar: library ## the Java package with its sources, Javadoc and POM; see SDKs/jav
 	@scripts/jar
 
 conformance: library ## one suite of scenarios in Swift, Python, Go and Java; ONLY=python for one language
-	swift build --product flotilla-conformance
+	@scripts/build-release flotilla-conformance
 	@scripts/conformance $(ONLY)
 
 docs: setup ## the documentation of the public API with its tutorial, into .build/docs
 	@scripts/docs
 
 reference: setup ## regenerate the pages of docs/reference that are derived from the code
-	FLOTILLA_DOCS=write swift test --filter 'ReferenceTests|RouteTableTests'
+	FLOTILLA_DOCS=write scripts/test --filter 'ReferenceTests|RouteTableTests'
 
 verify: ## read-only: format, warnings as errors, tests, sizes of files and functions
 	scripts/format-check
-	swift build --build-tests
-	scripts/test
+	FLOTILLA_WARNINGS_AS_ERRORS=1 $(MAKE) --no-print-directory test
 	scripts/sizes
 
 fix: ## format all sources in place
 	swift format format --in-place --parallel --recursive Sources Examples Benchmarks Tests Package.swift
 
-bench: setup ## the figures; SCENARIO=name for one of those that Benchmarks/README.md lists
-	@$(MAKE) --no-print-directory executables CONFIGURATION=release
+bench: setup executables ## the figures; SCENARIO=name for one of those that Benchmarks/README.md lists
 	@for scenario in $(if $(SCENARIO),$(SCENARIO),$(BENCHMARKS)); do \
 	    echo "== $$scenario"; .build/release/flotilla-bench $$scenario || exit 1; \
 	done
 
 bench-peers: setup ## the goals, measured beside five other systems in turns: OUT=folder, ROUNDS=5
 	@Benchmarks/Peers/setup
-	@$(MAKE) --no-print-directory executables CONFIGURATION=release
+	@$(MAKE) --no-print-directory executables
 	@Benchmarks/Goals/measure "$(OUT)" $(ROUNDS)
 
 bench-languages: library ## steps in each language, beside DBOS and Temporal's development server
-	@swift build --configuration release --product flotilla
+	@scripts/build-release flotilla
 	@Benchmarks/Languages/measure
 
 allocations: setup ## fail where a proposal, an entry or a command allocates more than is recorded
-	@swift build --configuration $(CONFIGURATION) --product flotilla-bench
+	@scripts/build-release flotilla-bench
 	@$(RUN)/flotilla-bench allocations
 
 soak: setup executables ## random kills under load; SECONDS=60, SOAK="--seed N" repeats one
@@ -132,21 +127,17 @@ simulate-hashes: setup simulator ## record the trace hashes anew, after a change
 	@$(RUN)/flotilla-simulate --record-hashes
 
 simulator:
-	@swift build --configuration $(CONFIGURATION) --product flotilla-simulate
+	@scripts/build-release flotilla-simulate
 
-sanitize: setup ## all tests under the thread sanitizer, then under the address sanitizer
-	swift test --sanitize=thread --scratch-path .build/thread
-	LSAN_OPTIONS="suppressions=$(CURDIR)/scripts/leaks-that-are-not-ours" \
-	    swift test --sanitize=address --scratch-path .build/address
+sanitize: setup ## all tests under the thread sanitizer, then under the address sanitizer; ONLY=IO for some targets
+	FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test --sanitize thread
+	FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test --sanitize address
 
 mutants: setup ## which test finds which known bug; MUTANT=name for one, QUICK=1 for few seeds
 	@QUICK=$(QUICK) scripts/mutants $(MUTANT)
 
 executables:
-	@if [ ! -x $(RUN)/flotilla ]; then \
-	    echo "Building in the $(CONFIGURATION) configuration; the first time this takes some minutes."; fi
-	@swift build --configuration $(CONFIGURATION) --product flotilla
-	@swift build --configuration $(CONFIGURATION) --product flotilla-bench
+	@scripts/build-release flotilla flotilla-bench
 
 package: setup ## a Debian package; PRODUCT=name for a service of your own, FROM=its folder, VERSION=1.2
 	@$(if $(FROM),FROM="$(FROM)") $(if $(VERSION),VERSION="$(VERSION)") scripts/package "$(PRODUCT)"

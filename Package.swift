@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// Set by the Makefile and by CI; a dependent package never sees it.
+// Set by `make verify` and by CI, so that a newer compiler's warnings stop no user.
 let warningsAreErrors = Context.environment["FLOTILLA_WARNINGS_AS_ERRORS"] == "1"
 
 // Set by `make mutants`: the package then contains the bugs that its tests must find, behind a switch.
@@ -19,14 +19,9 @@ let baseSettings: [SwiftSetting] =
 // so that a build would pass or fail by which files are compiled together.
 let settings = baseSettings + [.enableUpcomingFeature("MemberImportVisibility")]
 
-// Set by the Makefile: simulated fleets spend most of their time in the lower modules, so those are optimised for the
-// tests. Their assertions stay.
-let optimizesLowerModules = Context.environment["FLOTILLA_OPTIMIZED_TESTS"] == "1"
-let testOptimization: [SwiftSetting] =
-    optimizesLowerModules ? [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))] : []
-// Checks of exclusive access at run time take a twentieth of a busy node's time, so they are left to debug builds, in
-// which the tests run. Preconditions, bounds and overflows are checked in all builds.
-let optimization = testOptimization + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
+// Checks of exclusive access at run time take a twentieth of a busy node's time, so they are left to debug builds.
+// Preconditions, bounds and overflows are checked in all builds.
+let optimization: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 let lowerSettings = settings + optimization
 
 let lower: [Target.Dependency] = ["FlotillaIO", "FlotillaRaft", "FlotillaActors"]
@@ -182,12 +177,10 @@ let package = Package(
             dependencies: all + ["CAllocations"],
             path: "Benchmarks",
             exclude: [
-                "orders.jsonl", "CAllocations", "Thresholds/swift-6.3.txt", "Thresholds/swift-6.3-debug.txt",
-                "Peers/setup", "Peers/Programs",
-                "Goals/measure", "Languages", "Results",
-                "README.md",
+                "orders.jsonl", "CAllocations", "Thresholds/swift-6.3.txt", "Peers/setup", "Peers/Programs",
+                "Goals/measure", "Languages", "Results", "README.md",
             ],
-            swiftSettings: settings + (optimizesLowerModules ? [.define("FLOTILLA_OPTIMIZED_TESTS")] : []),
+            swiftSettings: settings,
             // Debian 12's valgrind, by which `micro` counts, gives up on the debug information of this program.
             linkerSettings: programs),
 
@@ -263,27 +256,23 @@ package.targets.append(
         name: "HostTests", dependencies: all + ["FlotillaSimulation", "FlotillaHost"], path: "Tests/RuntimeTests/Host",
         swiftSettings: settings))
 
-// Set by `make check`. All tests link into one bundle, so only leaving the slow ones out of the package saves their build.
-if Context.environment["FLOTILLA_QUICK_TESTS"] == "1" {
-    let slow = [
-        "FlotillaConformance",
-        "FlotillaExecutable", "FlotillaExamples", "FlotillaBenchmarks", "CAllocations", "FlotillaScenarios",
-        "FlotillaExplorer", "ScenarioTests", "SimulationTests", "ExampleTests", "BenchmarkTests", "IntegrationTests",
-        "HostTests",
-    ]
-    package.products.removeAll { $0 is Product.Executable }
-    package.targets.removeAll { slow.contains($0.name) }
-    for target in package.targets
-    where ["Actors", "Workflows", "Features", "Jobs", "Tasks", "Services", "Node"].contains(where: {
-        target.name == $0 + "Tests"
-    }) {
-        target.exclude.append("Simulated")
-        target.dependencies.removeAll { if case .byNameItem(let name, _) = $0 { slow.contains(name) } else { false } }
-    }
+// Tests check the optimized modules, but optimizing their own code would take longer than running it.
+for target in package.targets where target.isTest {
+    target.swiftSettings?.append(.unsafeFlags(["-Onone"], .when(configuration: .release)))
 }
 
-// Set by `make check ONLY=Jobs,Proxy`: only those test targets, with their simulations.
+// All tests link into one bundle, so only leaving some out of the package saves their build.
 if let only = Context.environment["FLOTILLA_ONLY_TESTS"], !only.isEmpty {
+    // Set by `make test ONLY=Jobs,Proxy`: those test targets, with their simulations.
     let kept = only.split(separator: ",").map { $0 + "Tests" } + ["RuntimeTestSupport"]
     package.targets.removeAll { $0.isTest && !kept.contains($0.name) }
+} else if Context.environment["FLOTILLA_ALL_TESTS"] != "1" {
+    // Simulated fleets and node processes are too slow without optimization. `make test-dist` runs them.
+    let slow = ["Scenario", "Simulation", "Example", "Benchmark", "Integration", "Host"].map { $0 + "Tests" }
+    package.targets.removeAll { slow.contains($0.name) }
+    let mixed = ["Actors", "Workflows", "Features", "Jobs", "Tasks", "Services", "Node"].map { $0 + "Tests" }
+    for target in package.targets where mixed.contains(target.name) {
+        target.exclude.append("Simulated")
+        target.dependencies.removeAll { if case .byNameItem("FlotillaScenarios", _) = $0 { true } else { false } }
+    }
 }

@@ -55,24 +55,19 @@ enum AllocationBenchmark {
 
     /// Counts of a build in which nothing is optimised mean nothing.
     private static func checkBuild() throws {
-        #if DEBUG && !FLOTILLA_OPTIMIZED_TESTS
+        #if DEBUG
             throw BenchError("counts of this build mean nothing: use 'make allocations'")
         #endif
     }
 
-    /// Whose counts these are. Those of a debug build are of one by `make`, which optimises the lower modules.
+    /// Whose counts these are.
     private static var toolchain: String {
         #if compiler(>=6.4)
-            let compiler = "swift-6.4"
+            "swift-6.4"
         #elseif compiler(>=6.3)
-            let compiler = "swift-6.3"
+            "swift-6.3"
         #else
-            let compiler = "swift-6.2"
-        #endif
-        #if DEBUG
-            return "\(compiler)-debug"
-        #else
-            return compiler
+            "swift-6.2"
         #endif
     }
 

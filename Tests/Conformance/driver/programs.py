@@ -27,8 +27,7 @@ class Program:
 
 
 def _library() -> dict[str, str]:
-    bundled = ROOT / ".build/library/libflotilla.so"
-    default = bundled if bundled.exists() else ROOT / ".build/debug/libFlotillaC.so"
+    default = ROOT / ".build/library/libflotilla.so"
     return {"FLOTILLA_LIBRARY": os.environ.get("FLOTILLA_LIBRARY") or str(default)}
 
 
@@ -42,8 +41,8 @@ def build(language: str) -> Program:
     """Builds a program, or finds it if it needs no build here."""
     folder = ROOT / "SDKs" / language / "conformance"
     if language == "swift":
-        path = Path(os.environ.get("FLOTILLA_SWIFT_PROGRAM") or ROOT / ".build/debug/flotilla-conformance")
-        return Program(language, (_existing(path, "; run `swift build --product flotilla-conformance`"),), {})
+        path = Path(os.environ.get("FLOTILLA_SWIFT_PROGRAM") or ROOT / ".build/release/flotilla-conformance")
+        return Program(language, (_existing(path, "; run `scripts/build-release flotilla-conformance`"),), {})
     if language == "python":
         host = _existing(folder / "host.py")
         if interpreter := os.environ.get("FLOTILLA_PYTHON"):

@@ -51,7 +51,7 @@ public enum Simulation {
     /// Returns the seeds for a randomized test. They are always 1 to `count`, so that the test is reproducible.
     ///
     /// Set the environment variable FLOTILLA_SEED to replay one seed (`FLOTILLA_SEED=17`) or to draw new ones
-    /// (`FLOTILLA_SEED=random`). Set FLOTILLA_FEWER_SEEDS to use a third of the seeds, for example in CI.
+    /// (`FLOTILLA_SEED=random`). Set FLOTILLA_FEWER_SEEDS to use a third of the seeds.
     public static func seeds(_ count: Int) -> [UInt64] {
         let count = Terminal.environment("FLOTILLA_FEWER_SEEDS") == nil ? count : (count + 2) / 3
         guard let text = Terminal.environment("FLOTILLA_SEED") else { return Array(1...UInt64(count)) }
