@@ -314,10 +314,25 @@ private struct World {
         }
     }
 
-    /// At rest, each spent ID is remembered at its home, and no ID is remembered anywhere else.
+    /// What a backup of this instant restores.
+    var restored: WorkflowState {
+        MergedRuns(Dictionary(uniqueKeysWithValues: groups.map { ($0.group, $0.state) })).state
+    }
+
+    func checkBackup(_ place: String) throws {
+        guard !spent.isEmpty else { return }
+        let ids = restored.rememberedIDs
+        try #require(spent.allSatisfy { ids.contains(key($0), at: time) }, "\(place): a restore forgets an ID")
+    }
+
+    /// At rest, each spent ID is remembered at its home and in no other group that takes starts, and a restore agrees.
+    /// A sealed group may keep the copy of an unfinished handover until it is destroyed.
     func checkRememberedIDs(_ place: String) throws {
+        let (unsealed, restored) = (groups.filter { $0.state.transfers.sealEpoch == nil }, restored.rememberedIDs)
         for id in Self.ids {
-            let holders = groups.filter { $0.state.rememberedIDs.contains(key(id), at: time) }.map(\.group)
+            let holders = unsealed.filter { $0.state.rememberedIDs.contains(key(id), at: time) }.map(\.group)
+            try #require(
+                restored.contains(key(id), at: time) == !holders.isEmpty, "\(place): a restore differs on \(id)")
             try #require(
                 holders == [map[key(id).slot].home] || holders.isEmpty && !spent.contains(id),
                 "\(place): \(id) is remembered in \(holders)")
@@ -367,6 +382,7 @@ struct HomePropertyTests {
                 if step == orderedAt { world.draining = [leaving] }
                 try world.step(disturbed: true)
                 try world.check("seed \(seed), step \(step)")
+                if step.isMultiple(of: 10) { try world.checkBackup("seed \(seed), step \(step)") }
             }
             let heir = try #require(world.groups.indices.first { $0 != leaving })
             let slots = world.map.slots(of: world.groups[leaving].group)

@@ -55,8 +55,9 @@ package struct RememberedIDs: Sendable {
     }
 
     /// Combines the IDs of two groups that become one, which is the home of all of them. Not for a loop.
-    package mutating func merge(_ other: RememberedIDs) {
-        for (id, _) in other.order.elements { insert(id) }
+    /// - Parameter stale: slots whose IDs in `other` are outdated copies.
+    package mutating func merge(_ other: RememberedIDs, ignoring stale: Set<Int> = []) {
+        for (id, _) in other.order.elements where !stale.contains(id.fingerprint.slot) { insert(id) }
         for (fingerprint, entry) in undelivered.elements + other.undelivered.elements {
             insert(RememberedID(fingerprint: fingerprint, expiry: entry.expiry))
         }

@@ -44,6 +44,24 @@ extension WorkflowState {
         guard isHome(of: key, context.group), !rememberedIDs.isUndelivered(fingerprint) else { throw notHome(key) }
         rememberedIDs.remove(fingerprint)
     }
+
+    /// The slots whose remembered IDs here are copies left by a handover, which a prune at their home does not reach.
+    /// - Parameter groups: all groups at the same instant.
+    func slotsWithStaleIDs(among groups: some Collection<WorkflowState>) -> Set<Int> {
+        // A sealed group holds no slot, but may have been sealed between receiving a slot's IDs and opening it.
+        guard transfers.sealEpoch == nil else { return Set(0..<RunKey.slotCount) }
+        var stale: Set<Int> = []
+        for (next, slots) in transfers.slots.closed {
+            for slot in slots {
+                let isOpened = groups.contains { other in
+                    guard let known = other.transfers.slots[slot] else { return false }
+                    return known.epoch > next.epoch || known.epoch == next.epoch && known.phase == .open
+                }
+                if isOpened { stale.insert(slot) }
+            }
+        }
+        return stale
+    }
 }
 
 extension Run {

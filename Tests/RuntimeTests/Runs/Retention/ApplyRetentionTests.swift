@@ -147,6 +147,48 @@ struct ApplyRetentionTests {
         #expect(try home.start("a").result?.turnedDown == .conflict)
     }
 
+    private func isRemembered(_ id: String, afterRestoring groups: TransferBench...) -> Bool {
+        MergedRuns(Dictionary(uniqueKeysWithValues: groups.map { ($0.group, $0.state) }))
+            .state.rememberedIDs.contains(key(id), at: 0)
+    }
+
+    /// Group 20 has closed the slot of the remembered ID "a", and group 21 has got the ID but has not opened the slot.
+    private func unfinishedHandover() throws -> (old: TransferBench, new: TransferBench) {
+        let slot = key("a").slot
+        var (old, new) = (try TransferBench(20, slots: [slot]), try TransferBench(21))
+        _ = try old.start("a")
+        try old.end("a")
+        try old.bench.apply([Self.removeAll])
+        try old.apply(.closeSlots([slot], epoch: 2, home: new.group, instead: nil))
+        try new.apply(.handOverIDs(epoch: 2, HandoverSource(old.state, of: old.group).rememberedIDs(in: [slot])))
+        return (old, new)
+    }
+
+    @Test("a group that is sealed in the middle of a handover does not bring a pruned ID back, even through a backup")
+    func sealedDuringHandover() throws {
+        let slot = key("a").slot
+        var (old, new) = try unfinishedHandover()
+        try new.apply(.seal(epoch: 1))
+        #expect(try new.apply(.openSlots([slot], epoch: 2)).refusal == .sealed)
+        #expect(isRemembered("a", afterRestoring: old, new))
+        try old.apply(.openSlots([slot], epoch: 3))
+        #expect(try old.bench.apply([.pruneRun(workflowID: "a")]).result?.prunedCount == 1)
+        #expect(!isRemembered("a", afterRestoring: old, new))
+        #expect(try new.start("a", run: 2, .reserved(epoch: 3)).refusal == .sealed)
+        #expect(try old.start("a", run: 2).result?.runID == RunID(high: 7, low: 2))
+    }
+
+    @Test("a backup does not bring a pruned ID back from a former home that has not released its slot")
+    func prunedBeforeRelease() throws {
+        var (old, new) = try unfinishedHandover()
+        #expect(isRemembered("a", afterRestoring: old, try TransferBench(21)))
+        try new.apply(.openSlots([key("a").slot], epoch: 2))
+        #expect(isRemembered("a", afterRestoring: old, new))
+        #expect(try new.bench.apply([.pruneRun(workflowID: "a")]).result?.prunedCount == 1)
+        #expect(!isRemembered("a", afterRestoring: old, new))
+        #expect(try old.start("a", run: 2).result?.runID == nil)
+    }
+
     @Test("a run that is removed while its slot is on the way to its own group is remembered there")
     func duringHandover() throws {
         let (slot, run) = (key("a").slot, RunID(high: 7, low: 1))
