@@ -30,15 +30,59 @@ struct LocalClockTests {
         ])
     func unknown(name: String) { #expect(LocalClock.named(name) == nil) }
 
-    @Test("a file that is cut off anywhere is refused or says what is left, and harms nobody")
+    @Test("a file that is cut off anywhere is refused, also within its closing rule")
     func damaged() throws {
         let bytes = Array(try Data(contentsOf: URL(fileURLWithPath: "/usr/share/zoneinfo/Europe/Berlin")))
-        for count in 0..<bytes.count { _ = LocalClock(Array(bytes[..<count]))?.offset(at: 4_000_000_000) }
-        #expect(LocalClock(Array(bytes[..<(bytes.count / 2)])) == nil)
+        #expect((0..<bytes.count).filter { LocalClock(Array(bytes[..<$0])) != nil } == [])
         #expect(LocalClock([UInt8](repeating: 0xFF, count: 4_096)) == nil)
         var counted = bytes
         for index in 20..<44 { counted[index] = 0xFF }
         #expect(LocalClock(counted) == nil)
+    }
+
+    @Test("a file with an unreadable rule, unordered transitions or an impossible offset is refused")
+    func inconsistent() {
+        func file(_ moments: [Int64] = [100, 200], offset: Int32 = 3_600, rule: String = "CET-1") -> [UInt8] {
+            func bytes(_ number: some FixedWidthInteger) -> [UInt8] {
+                withUnsafeBytes(of: number.bigEndian, Array.init)
+            }
+            func header(_ counts: [Int32]) -> [UInt8] {
+                Array("TZif2".utf8) + [UInt8](repeating: 0, count: 15) + counts.flatMap { bytes($0) }
+            }
+            let parts: [[UInt8]] = [
+                header([0, 0, 0, 0, 0, 0]), header([0, 0, 0, Int32(moments.count), 1, 1]),
+                moments.flatMap { bytes($0) },
+                moments.map { _ in 0 }, bytes(offset), [0, 0, 0], Array("\n\(rule)\n".utf8),
+            ]
+            return parts.flatMap { $0 }
+        }
+        #expect(LocalClock(file())?.offset(at: 300) == 3_600)
+        #expect(LocalClock(file(rule: ""))?.offset(at: 300) == 3_600)
+        #expect(LocalClock(file(rule: "CET-1CEST,M3")) == nil)
+        #expect(LocalClock(file([100, 0])) == nil)
+        #expect(LocalClock(file(offset: 1 << 24)) == nil)
+    }
+
+    @Test("every zone of the system's database is accepted")
+    func wholeDatabase() throws {
+        let folder = "/usr/share/zoneinfo"
+        let refused = try FileManager.default.subpathsOfDirectory(atPath: folder).filter { name in
+            guard let data = FileManager.default.contents(atPath: "\(folder)/\(name)") else { return false }
+            return data.starts(with: "TZif".utf8) && LocalClock(Array(data)) == nil
+        }
+        #expect(refused == [])
+    }
+
+    @Test("UTC needs no database, under any of its names", arguments: ["UTC", "GMT", "Etc/UTC", "Etc/GMT", "Zulu"])
+    func utc(name: String) { #expect(LocalClock.load(name, from: [])?.offset(at: 1_800_000_000) == 0) }
+
+    @Test("TZDIR is searched first, and the system's database has what is missing there")
+    func tzdir() {
+        let folders = LocalClock.folders(tzdir: "/usr/share/zoneinfo/Asia")
+        #expect(folders == ["/usr/share/zoneinfo/Asia", "/usr/share/zoneinfo"])
+        #expect(LocalClock.load("Tokyo", from: folders)?.offset(at: 1_800_000_000) == 32_400)
+        #expect(LocalClock.load("Europe/Berlin", from: folders) != nil)
+        #expect(LocalClock.folders(tzdir: "") == LocalClock.folders(tzdir: nil))
     }
 
     @Test(

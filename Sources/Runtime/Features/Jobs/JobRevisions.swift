@@ -90,7 +90,10 @@ extension WorkflowRouter {
         let isRescheduled =
             (schedule.cron, schedule.timeZone, schedule.everySeconds, order.from)
             != (old.cron, old.timeZone, old.everySeconds, oldOrder.from)
-        if isRescheduled { try ScheduleState.check(schedule, from: order.from, at: Schedule.wholeSeconds(now)) }
+        if isRescheduled {
+            try ScheduleState.check(
+                schedule.checkable(replacing: old), from: order.from, at: Schedule.wholeSeconds(now))
+        }
         let amendment = ScheduleAmendment(
             revision: known.revision, schedule: schedule, from: order.from, isRescheduled: isRescheduled)
         _ = try await self.update(

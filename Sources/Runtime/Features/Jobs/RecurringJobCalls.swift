@@ -35,7 +35,10 @@ extension WorkflowRouter {
             // With the workflow ID of a one-time job, only one of the two can be created. Older nodes would misread it.
             let sharesID = core.featureLevel.agreed >= FeatureLevel.operations
             let runID = sharesID ? JobID.workflow(id) : JobID.formerSchedule(id)
-            if try await beginSchedule(state, id: runID, attributes: own) { return (try await self.job(id), true) }
+            if try await beginSchedule(state, id: runID, attributes: own) {
+                let created = try await self.job(id)
+                return (created, true)
+            }
             run = try await findRun(ofJob: id)
         }
         guard let run else { throw Self.alreadyRun(id) }
@@ -53,13 +56,23 @@ extension WorkflowRouter {
         guard run.info.status.isFinished else {
             return try await query(run.info.workflowID, ScheduleWorkflow.description, true)
         }
-        return try JSONCoding.decode(ScheduleState.self, from: run.input).description
+        let state = try JSONCoding.decode(ScheduleState.self, from: run.input)
+        var known = state.description
+        // A cancelled job does not wait for its time zone.
+        known.problem = state.problem
+        return known
     }
 
     func recurringJob(_ run: WorkflowDescription) async throws -> JobDescription {
         let known = try await schedule(of: run)
         var job = JobDescription(known, order: try known.schedule.jobOrder, run: run.info)
         guard job.status == .open, known.next.isEmpty, known.queued == 0 else { return job }
+        if known.lacksTimeZone == true {
+            // The next times are unknown, so only the end of the last catch-up window shows that none is left.
+            let earliest = core.loop.wallNow.nanoseconds - Int64(known.schedule.catchUpSeconds) * Schedule.second
+            guard let until = known.schedule.until, until < earliest else { return job }
+            job.problem = nil
+        }
         // The schedule has ended, so the job's outcome is that of its occurrences.
         let count = try await count(JobFilter(madeBy: job.id).runs)
         let statuses = Set(count.byStatus.filter { $0.value > 0 }.keys.map(JobStatus.init))

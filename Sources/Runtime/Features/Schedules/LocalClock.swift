@@ -10,17 +10,27 @@ package struct LocalClock: Sendable {
     /// Behind the last one.
     private var rule: ClockRule?
 
-    /// Where systems keep it.
-    private static let folder = "/usr/share/zoneinfo"
-    private static let known = Lock<[String: LocalClock]>([:])
+    /// Where the database is looked for, in this order.
+    static let folders = folders(tzdir: Terminal.environment("TZDIR"))
+    /// Only successes are cached, so that a zone that is installed later is found without a restart.
+    static let known = Lock<[String: LocalClock]>([:])
 
     /// - Parameter name: such as "Europe/Berlin", or an offset such as "GMT+2".
-    /// - Returns: nil where there is none.
+    /// - Returns: nil if the zone is unknown, or its file is damaged.
     package static func named(_ name: String) -> LocalClock? {
         if let clock = known.withLock({ $0[name] }) { return clock }
-        guard let clock = fixed(name) ?? read(formerNames[name] ?? name) else { return nil }
+        guard let clock = load(name, from: folders) else { return nil }
         known.withLock { $0[name] = clock }
         return clock
+    }
+
+    static func folders(tzdir: String?) -> [String] {
+        [tzdir ?? "", "/usr/share/zoneinfo"].filter { !$0.isEmpty }
+    }
+
+    static func load(_ name: String, from folders: [String]) -> LocalClock? {
+        if utcAliases.contains(name) { return LocalClock() }
+        return fixed(name) ?? folders.lazy.compactMap { read(formerNames[name] ?? name, in: $0) }.first
     }
 
     /// "UTC", "GMT", and these with an offset: "GMT+0200", "UTC-3:30", "GMT+2".
@@ -38,7 +48,7 @@ package struct LocalClock: Sendable {
         return clock
     }
 
-    private static func read(_ name: String) -> LocalClock? {
+    private static func read(_ name: String, in folder: String) -> LocalClock? {
         // Nothing but names leads into the folder, and none out of it.
         let isName = name.split(separator: "/", omittingEmptySubsequences: false).allSatisfy { part in
             part.first?.isLetter == true
@@ -59,7 +69,8 @@ package struct LocalClock: Sendable {
         let types = indexes + header.changes
         func offset(_ type: Int) -> Int64? {
             guard type < header.types else { return nil }
-            return Int64(Int32(truncatingIfNeeded: Self.number(part, at: types + type * 6, size: 4)))
+            let offset = Int64(Int32(truncatingIfNeeded: Self.number(part, at: types + type * 6, size: 4)))
+            return abs(offset) < 26 * 3_600 ? offset : nil
         }
         guard let first = offset(0) else { return nil }
         firstOffset = first
@@ -67,8 +78,13 @@ package struct LocalClock: Sendable {
             guard let offset = offset(Int(part[indexes + index])) else { return nil }
             changes.append((Self.number(part, at: Header.byteCount + index * 8, size: 8), offset))
         }
-        let footer = bytes[(old.size + header.size)...].split(separator: UInt8(ascii: "\n"))
-        rule = footer.first.flatMap { ClockRule(String(decoding: $0, as: UTF8.self)) }
+        guard zip(changes, changes.dropFirst()).allSatisfy({ $0.moment < $1.moment }) else { return nil }
+        // The rule stands between two newlines. Without all of it, times after the last transition would be wrong.
+        let footer = bytes[(old.size + header.size)...]
+            .split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        guard footer.count >= 3, footer[0].isEmpty else { return nil }
+        rule = ClockRule(String(decoding: footer[1], as: UTF8.self))
+        guard rule != nil || footer[1].isEmpty else { return nil }
     }
 
     private init() {}
@@ -108,6 +124,10 @@ package struct LocalClock: Sendable {
                 Self.byteCount + changes * (timeSize + 1) + types * 6 + counts[5] + leapSeconds + counts[1] + counts[0]
         }
     }
+
+    /// The database's other names for UTC, which work without it.
+    private static let utcAliases = Set(
+        ["UTC", "UCT", "Universal", "Zulu", "GMT", "GMT0", "GMT+0", "GMT-0", "Greenwich"].flatMap { [$0, "Etc/\($0)"] })
 
     /// Names that schedules could always have, and that the database does not.
     private static let formerNames = [

@@ -110,6 +110,22 @@ extension Schedule {
         }
     }
 
+    /// Whether this node cannot compute the firing times.
+    package var lacksTimeZone: Bool { cron != nil && LocalClock.named(timeZone) == nil }
+
+    var timeZoneProblem: String {
+        "time zone '\(timeZone)' is missing or damaged on the node that runs this schedule; install tzdata on every node"
+    }
+
+    /// What to validate when this schedule replaces `old`. A zone that is kept was validated before, so on a node that
+    /// lacks it, the rest is validated in UTC.
+    package func checkable(replacing old: Schedule) -> Schedule {
+        guard timeZone == old.timeZone, lacksTimeZone else { return self }
+        var schedule = self
+        (schedule.timeZone, schedule.until) = ("UTC", nil)
+        return schedule
+    }
+
     /// The first firing behind a moment, without its jitter; nil where there is none. In nanoseconds since 1970.
     /// - Parameter anchor: what intervals are counted from.
     package func next(after time: Int64, anchor: Int64) throws -> Int64? {
@@ -124,9 +140,7 @@ extension Schedule {
             let (next, isTooFar) = (time - (time - anchor) % interval).addingReportingOverflow(interval)
             return isTooFar ? nil : next
         }
-        guard let clock = LocalClock.named(timeZone) else {
-            throw WorkflowError(.invalidInput, "there is no time zone '\(timeZone)'; check that tzdata is installed")
-        }
+        guard let clock = LocalClock.named(timeZone) else { throw WorkflowError(.invalidInput, timeZoneProblem) }
         let next = try CronExpression(cron ?? "").next(after: time / Self.second, offset: clock.offset(at:))
         let (time, isTooFar) = (next ?? 0).multipliedReportingOverflow(by: Self.second)
         return next == nil || isTooFar ? nil : time
@@ -205,7 +219,7 @@ public struct ScheduleDescription: Codable, Hashable, Sendable {
     public var isPaused: Bool
     /// The reason for the pause, or an empty string if none was given.
     public var note: String
-    /// The next five firing times, including jitter. Empty while the schedule is paused.
+    /// The next five firing times, including jitter. Empty while the schedule is paused or waits for its time zone.
     public var next: [Int64]
     /// The workflow ID of the last firing's run. Nil if that run has finished, or if overlaps are allowed.
     public var running: String?
@@ -217,7 +231,9 @@ public struct ScheduleDescription: Codable, Hashable, Sendable {
     public var skipped: Int
     /// The last ten firings.
     public var recent: [Firing]
-    /// The reason why the last firing failed to start a run.
+    /// The reason why the schedule cannot fire, or why the last firing failed to start a run.
     public var problem: String?
     package var revision: Int?
+    /// True if `next` is unknown because the time zone is missing. Otherwise nil.
+    package var lacksTimeZone: Bool?
 }

@@ -78,9 +78,10 @@ package enum ScheduleCommands {
     private static func table(_ value: JSONValue) -> String {
         var table = TextTable(["NAME", "WORKFLOW", "WHEN", "NEXT", "FIRED", "SKIPPED"], rightAligned: [4, 5])
         for schedule in value["schedules"]?.elements ?? [] {
+            let idle = schedule["problem"] == nil ? "never" : "unknown"
             table.add([
                 schedule["name"]?.cell ?? "", schedule["workflow"]?.cell ?? "", timing(of: schedule),
-                schedule["paused"] == .bool(true) ? "paused" : schedule["next"]?.elements.first?.cell ?? "never",
+                schedule["paused"] == .bool(true) ? "paused" : schedule["next"]?.elements.first?.cell ?? idle,
                 schedule["fired"]?.cell ?? "", schedule["skipped"]?.cell ?? "",
             ])
         }

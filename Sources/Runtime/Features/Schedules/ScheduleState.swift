@@ -13,6 +13,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package static let queueMax = 1_000
     package static let recentMax = 10
     private static let delayToleratedSeconds = 10
+    /// How often a missing time zone is looked up again.
+    private static let timeZoneRetrySeconds: Int64 = 30
 
     package var name: String
     package var schedule: Schedule
@@ -64,10 +66,16 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var missed: Int
         /// Whether the time is checked again after the wait. Nil below `FeatureLevel.operations`, because it adds a step.
         package var checksDelay: Bool?
+
+        /// Whether `due` is only the time to plan again. Older versions replay such a plan in the same way.
+        var waitsForTimeZone: Bool { next == nil && due != nil }
     }
 
     /// What comes next as of a moment. A firing that is put off waits until it is due, whatever happens before.
     package func plan(at now: Int64) throws -> Plan {
+        if schedule.lacksTimeZone {
+            return Plan(next: nil, due: now + Self.timeZoneRetrySeconds * Schedule.second, last: last, missed: 0)
+        }
         let patience = Int64(schedule.catchUpSeconds + schedule.jitterSeconds) * Schedule.second
         let time = max(last, now - patience)
         let next = try schedule.next(after: time, anchor: anchor)
@@ -81,9 +89,9 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         now - due > Int64(max(schedule.catchUpSeconds, Self.delayToleratedSeconds)) * Schedule.second
     }
 
-    /// Up to where firings have been due by a moment.
+    /// Up to where firings have been due by a moment. Without the time zone, jitter is ignored.
     package func dueTime(by now: Int64) throws -> Int64 {
-        guard schedule.jitterSeconds > 0 else { return max(last, now) }
+        guard schedule.jitterSeconds > 0, !schedule.lacksTimeZone else { return max(last, now) }
         var time = max(last, now - Int64(schedule.jitterSeconds) * Schedule.second)
         while let next = try schedule.next(after: time, anchor: anchor),
             try schedule.dueTime(of: next, name, anchor: anchor) <= now
@@ -94,12 +102,15 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     }
 
     package var description: ScheduleDescription {
-        let next = isPaused ? [] : (try? firings(from: last + 1, to: .max, limit: 5)) ?? []
+        // First, so that a zone that is installed meanwhile cannot make the schedule look finished.
+        let lacksTimeZone = schedule.lacksTimeZone
+        let next = isPaused || lacksTimeZone ? [] : (try? firings(from: last + 1, to: .max, limit: 5)) ?? []
         return ScheduleDescription(
             name: name, schedule: schedule, isPaused: isPaused, note: note,
             next: next.map { (try? schedule.dueTime(of: $0, name, anchor: anchor)) ?? $0 },
             running: running?.workflowID, queued: queue.count,
-            fired: fired, skipped: skipped, recent: recent, problem: problem, revision: revision)
+            fired: fired, skipped: skipped, recent: recent, problem: lacksTimeZone ? schedule.timeZoneProblem : problem,
+            revision: revision, lacksTimeZone: lacksTimeZone ? true : nil)
     }
 }
 

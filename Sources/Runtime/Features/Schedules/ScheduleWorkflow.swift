@@ -53,6 +53,8 @@ package struct ScheduleKeeper {
     /// The state that queries read.
     package let published: RunVariable<ScheduleState>
     package let context: WorkflowContext
+    /// Of the last plan, so that a wait is logged once per execution.
+    var waitsForTimeZone = false
 
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
     package mutating func handleEvent() async throws {
@@ -64,8 +66,14 @@ package struct ScheduleKeeper {
             let plan = try await context.step("next") { _ in
                 var plan = try state.plan(at: environment.loop.wallNow.nanoseconds)
                 if environment.context.featureLevel.agreed >= FeatureLevel.operations { plan.checksDelay = true }
+                if plan.waitsForTimeZone, !waitsForTimeZone {
+                    context.logger.warning("waiting: \(state.schedule.timeZoneProblem)")
+                } else if !plan.waitsForTimeZone, waitsForTimeZone {
+                    context.logger.info("no longer waiting for a time zone")
+                }
                 return plan
             }
+            waitsForTimeZone = plan.waitsForTimeZone
             checksDelay = plan.checksDelay == true
             next = plan.next
             due = plan.due ?? next.map { $0 + state.schedule.jitter(of: $0, state.name) }
@@ -189,7 +197,7 @@ package struct ScheduleKeeper {
     private func check(_ schedule: Schedule, _ now: Int64) async throws {
         let problem = try await context.step("check") { _ -> String in
             do {
-                try schedule.check(at: now)
+                try schedule.checkable(replacing: state.schedule).check(at: now)
                 return ""
             } catch let error as WorkflowError {
                 return error.message
