@@ -78,6 +78,15 @@ async def test_the_order_of_a_set_is_found_under_another_hash_seed(simulate: Sim
             await (await sim.start(unordered)).result()
 
 
+async def test_the_replay_under_another_hash_seed_ignores_modules_of_the_working_folder(
+    simulate: Simulate, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "flotilla.py").write_text("raise ImportError('this folder is not in sys.path')")
+    monkeypatch.chdir(tmp_path)
+    async with simulate([subscription], hash_seed=7) as sim:
+        await (await sim.start(subscription, 1)).result()
+
+
 async def test_cancelled_failed_and_open_runs_pass_the_final_replay(simulate: Simulate) -> None:
     @flotilla.workflow
     async def mixed(kind: str) -> None:

@@ -91,7 +91,8 @@ async def check_with_hash_seed(definitions: Iterable[Definition], recordings: Se
     if not recordings:
         return
     process = await asyncio.create_subprocess_exec(
-        *[sys.executable, "-m", "flotilla.testing._rehash"],
+        # Without -P, the working folder would come before this process's path.
+        *[sys.executable, "-P", "-m", "flotilla.testing._rehash"],
         env=os.environ | {"PYTHONHASHSEED": str(seed), "PYTHONPATH": os.pathsep.join(sys.path)},
         stdin=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
