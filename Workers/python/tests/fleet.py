@@ -23,7 +23,7 @@ Value = TypeVar("Value")
 
 LIBRARY = Path(__file__).resolve().parents[1]
 ROOT = LIBRARY.parents[1]
-EXECUTABLE = os.path.abspath(os.environ.get("FLOTILLA", ROOT / ".build/debug/flotilla"))
+EXECUTABLE = os.path.abspath(os.environ.get("FLOTILLA", ROOT / ".build/release/flotilla"))
 
 
 def until(look: Callable[[], Value | None], seconds: float = 60) -> Value:
