@@ -5,14 +5,30 @@
   <groupId>@GROUP@</groupId>
   <artifactId>flotilla</artifactId>
   <version>@VERSION@</version>
+  <packaging>jar</packaging>
   <name>Flotilla</name>
   <description>Durable workflows that run inside your process, without a server or a database.</description>
+  <url>@URL@</url>
+  <!-- Maven reads several licenses as a choice, so those of the bundled libraries are in the comments. -->
   <licenses>
     <license>
       <name>Apache-2.0</name>
-      <comments>META-INF/licenses in the jar has the licenses of the bundled native libraries.</comments>
+      <url>https://www.apache.org/licenses/LICENSE-2.0.txt</url>
+      <distribution>repo</distribution>
+      <comments>With its native libraries, the jar is under @LICENSES@. META-INF/licenses has the texts.</comments>
     </license>
   </licenses>
+  <developers>
+    <developer>
+      <name>The Flotilla authors</name>
+      <url>@URL@</url>
+    </developer>
+  </developers>
+  <scm>
+    <url>@URL@</url>
+    <connection>scm:git:@URL@</connection>
+    <developerConnection>scm:git:@URL@</developerConnection>
+  </scm>
   <dependencies>
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
