@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -112,7 +111,9 @@ func TestTheDeathOfTheSubprocessEndsStepsAndRequestsWithAReason(t *testing.T) {
 	must(t, err)
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	must(t, err)
-	must(t, syscall.Kill(pid, syscall.SIGKILL))
+	process, err := os.FindProcess(pid)
+	must(t, err)
+	must(t, process.Kill())
 	fails(t, second(run.Result(limited(t))), ErrStopped, "killed")
 	fails(t, node.Close(), ErrStopped, "killed")
 	fails(t, step.Err(), context.Canceled, "")

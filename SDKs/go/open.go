@@ -5,9 +5,14 @@ import (
 	"strings"
 	"time"
 
+	"flotilla.example/flotilla/internal/bundle"
 	"flotilla.example/flotilla/internal/hook"
 	"flotilla.example/flotilla/internal/wire"
 )
+
+// ErrUnsupportedSystem is wrapped by the error of Open, Connect and OpenWorker on a system other than Linux. That
+// error has the code ErrInvalidConfiguration.
+var ErrUnsupportedSystem = bundle.ErrUnsupportedSystem
 
 // Config configures a node, a client or a worker.
 type Config struct {
@@ -37,7 +42,7 @@ type Config struct {
 	// Exclusive makes Open fail if another process has the data directory. By default, this process becomes a client
 	// of that one, and takes over when it ends.
 	Exclusive bool
-	// Subprocess runs the engine in a child process. Programs that are built without cgo always do.
+	// Subprocess runs the engine in a child process. Programs that are static or built without cgo always do.
 	Subprocess bool
 	// ReplayAlways replays each run after each of its records. It is slow, and finds nondeterminism in tests.
 	ReplayAlways bool

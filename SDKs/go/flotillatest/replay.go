@@ -14,6 +14,8 @@ var ErrMismatch = errors.New("the code does not repeat the history")
 
 // Replay checks that the given workflows still repeat a history from Client.ExportHistory or from
 // `flotilla workflow history ID --json`. No step runs.
+//
+// On a system other than Linux, the error matches flotilla.ErrUnsupportedSystem.
 func Replay(history []byte, workflows ...flotilla.Definition) error {
 	replayer, err := openReplayer(workflows)
 	if err != nil {

@@ -7,6 +7,7 @@ package flotillatest
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -43,6 +44,8 @@ type Simulation struct {
 
 // New starts a simulation that ends with the test. Every run is then replayed, and the test fails if the code does
 // not repeat its history. That finds clocks, random numbers and map order in workflow functions.
+//
+// On a system other than Linux, New skips the test.
 func New(t testing.TB, options Options, definitions ...flotilla.Definition) *Simulation {
 	t.Helper()
 	if options.Seed == 0 {
@@ -58,6 +61,9 @@ func New(t testing.TB, options Options, definitions ...flotilla.Definition) *Sim
 		config.Log, config.LogLevel = log.write, flotilla.LevelWarning
 	}
 	client, err := open(config, hello, definitions)
+	if errors.Is(err, flotilla.ErrUnsupportedSystem) {
+		t.Skipf("cannot start the simulation: %v", err)
+	}
 	if err != nil {
 		t.Fatalf("cannot start the simulation: %v", err)
 	}

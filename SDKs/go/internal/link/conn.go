@@ -44,13 +44,13 @@ type Conn struct {
 
 // Open opens a handle. It calls handle for one frame at a time; handle may call Queue, but must not block.
 func Open(subprocess bool, handle func(wire.Frame)) (*Conn, error) {
-	library, err := bundle.Library()
+	library, err := bundle.Locate()
 	if err != nil {
 		return nil, err
 	}
 	c := &Conn{handle: handle, lost: make(chan error, 1)}
 	open := openLibrary
-	if subprocess || os.Getenv("FLOTILLA_TRANSPORT") == "socket" {
+	if subprocess || os.Getenv("FLOTILLA_TRANSPORT") == "socket" || !canLoad() {
 		open = openSocket
 	}
 	if c.transport, err = open(c, library); err != nil {

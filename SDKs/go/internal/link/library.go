@@ -1,4 +1,4 @@
-//go:build cgo
+//go:build linux && cgo
 
 package link
 
@@ -8,6 +8,17 @@ package link
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/auxv.h>
+
+// The library needs glibc's dynamic loader, whose address is 0 in a static program. There, dlopen would load a second
+// C library, and the first call would crash.
+static int can_load(void) {
+#ifdef __GLIBC__
+	return getauxval(AT_BASE) != 0;
+#else
+	return 0;
+#endif
+}
 
 typedef struct { void *abi, *open, *fd, *exchange, *close; } functions;
 
@@ -38,6 +49,7 @@ import (
 	"syscall"
 	"unsafe"
 
+	"flotilla.example/flotilla/internal/bundle"
 	"flotilla.example/flotilla/internal/wire"
 )
 
@@ -53,9 +65,11 @@ type library struct {
 	exchanging sync.Mutex
 }
 
-func openLibrary(conn *Conn, path string) (transport, error) {
+func canLoad() bool { return C.can_load() != 0 }
+
+func openLibrary(conn *Conn, location bundle.Library) (transport, error) {
 	l := &library{conn: conn, in: make([]byte, readSize)}
-	name := C.CString(path)
+	name := C.CString(location.LoadPath())
 	defer C.free(unsafe.Pointer(name))
 	var problem [1024]C.char
 	var functions C.functions
@@ -64,7 +78,7 @@ func openLibrary(conn *Conn, path string) (transport, error) {
 	}
 	l.functions = functions
 	if abi := C.call_abi(functions.abi); abi != wire.Protocol {
-		return nil, fmt.Errorf("%s has ABI %d, and this SDK needs %d", path, abi, wire.Protocol)
+		return nil, fmt.Errorf("%s has ABI %d, and this SDK needs %d", location.Path, abi, wire.Protocol)
 	}
 	if l.handle = C.call_open(functions.open); l.handle < 0 {
 		return nil, fmt.Errorf("flotilla_open failed with %d; the process may be out of file descriptors", l.handle)

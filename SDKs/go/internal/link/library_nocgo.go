@@ -1,6 +1,15 @@
-//go:build !cgo
+//go:build !linux || !cgo
 
 package link
 
-// Without cgo, a program cannot load a shared library.
-func openLibrary(conn *Conn, path string) (transport, error) { return openSocket(conn, path) }
+import (
+	"errors"
+
+	"flotilla.example/flotilla/internal/bundle"
+)
+
+func canLoad() bool { return false }
+
+func openLibrary(*Conn, bundle.Library) (transport, error) {
+	return nil, errors.New("this program cannot load a shared library")
+}

@@ -1,16 +1,28 @@
+//go:build linux
+
 package link
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"flotilla.example/flotilla/internal/bundle"
 )
 
-// exitTimeout is how long the child may take to exit after its socket has closed.
-const exitTimeout = 10 * time.Second
+const (
+	// exitTimeout is how long the child may take to exit after its socket has closed.
+	exitTimeout = 10 * time.Second
+	// loaderFailure is the dynamic loader's exit status.
+	loaderFailure = 127
+
+	needs = "use a system or an image with glibc 2.34 or later and libstdc++"
+)
 
 // socket is the transport to a `flotilla host` process. That process exits when the socket closes, so it does not
 // outlive a parent that is killed.
@@ -21,7 +33,7 @@ type socket struct {
 	exited  chan struct{}
 }
 
-func openSocket(conn *Conn, library string) (transport, error) {
+func openSocket(conn *Conn, library bundle.Library) (transport, error) {
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("socketpair", err)
@@ -33,12 +45,23 @@ func openSocket(conn *Conn, library string) (transport, error) {
 		return nil, os.NewSyscallError("fcntl", err)
 	}
 	s := &socket{conn: conn, file: os.NewFile(uintptr(pair[0]), "flotilla host"), exited: make(chan struct{})}
-	s.command = exec.Command(filepath.Join(filepath.Dir(library), "flotilla"), "host")
+	path := filepath.Join(filepath.Dir(library.Path), "flotilla")
+	s.command = exec.Command(path, "host")
 	s.command.ExtraFiles, s.command.Stderr = []*os.File{theirs}, os.Stderr
+	if library.Folder != nil {
+		// The ordinary command finds its libraries through $ORIGIN, which is the folder's replaceable path. This copy
+		// from scripts/go-module finds them through descriptor 4.
+		s.command.Path = "/proc/self/fd/4/flotilla-host"
+		s.command.ExtraFiles = append(s.command.ExtraFiles, library.Folder)
+	}
 	// Ctrl-C must reach only the parent, which needs the child to hand its runs over.
 	s.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := s.command.Start(); err != nil {
 		s.file.Close()
+		// The kernel reports a missing dynamic loader as if the command were missing.
+		if _, missing := os.Stat(path); missing == nil && errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("cannot start %s, because glibc's dynamic loader is missing; %s", path, needs)
+		}
 		return nil, fmt.Errorf("cannot start the flotilla command from the library's folder: %w", err)
 	}
 	go func() {
@@ -60,6 +83,9 @@ func (s *socket) serve() error {
 		n, err := s.file.Read(in)
 		if err != nil {
 			s.close()
+			if s.command.ProcessState.ExitCode() == loaderFailure {
+				return fmt.Errorf("the flotilla host process cannot load a library, which it names on standard error; %s", needs)
+			}
 			return fmt.Errorf("the flotilla host process has ended (%v)", s.command.ProcessState)
 		}
 		if err := s.conn.deliver(in[:n]); err != nil {
