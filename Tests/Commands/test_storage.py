@@ -1,0 +1,36 @@
+"""flotilla storage, on the data of stopped nodes."""
+
+from fleet import CommandTest, Fleet, ids
+from processes import run
+
+
+class Storage(CommandTest):
+    def test_a_stopped_node_is_verified_repaired_migrated_and_rescued(self):
+        fleet = Fleet(self.addCleanup)
+        fleet.any.start("open", ["step:a", "signal", "signal"])
+        old, new = fleet[300].data, fleet.directory / "rocksdb"
+        fleet.stop(300)
+
+        self.assertRegex(run("storage", "verify", old).output, r"(?s)format log, node 300 of .*every checksum matches")
+        self.assertEqual(run("storage", "repair", old).output, "Nothing was damaged.\n")
+        migrated = run("storage", "migrate", "--from", old, "--to", new, "--format", "rocksdb")
+        self.assertIn("Moved 2 groups", migrated.output)
+        self.assertIn("format rocksdb, node 300 of", run("storage", "verify", new).output)
+        fleet.add(300, data=new).wait_until_ready()
+        fleet[300].run("workflow", "signal", "open", "word", "--value", '"b"')
+        self.until_equal(lambda: fleet[300].run("workflow", "query", "open", "said").json, ["a", "b"])
+
+        # The rescue keeps only what this node has received.
+        def commit_indexes(node):
+            return {group["group"]: group["commitIndex"] for group in node.json("status")["groups"]}
+
+        self.until_equal(lambda: len({str(commit_indexes(node)) for node in fleet}), 1)
+        for node in fleet:
+            fleet.kill(node.id)
+        self.assertIn("continues without node 7, 12", run("storage", "rescue", new, "--accept-loss").output)
+        survivor = fleet.add(300, data=new).wait_until_ready()
+        for lost in [7, 12]:
+            survivor.run("node", "remove", lost)
+        self.until_equal(lambda: ids(survivor.json("node", "list")["nodes"]), [300])
+        survivor.run("workflow", "signal", "open", "word", "--value", '"c"')
+        self.assertEqual(survivor.result("open"), ["a", "b", "c"])
