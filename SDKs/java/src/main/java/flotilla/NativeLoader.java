@@ -51,7 +51,7 @@ final class NativeLoader {
         String base = System.getenv("XDG_CACHE_HOME");
         Path home = base == null || base.isEmpty() ? Path.of(System.getProperty("user.home"), ".cache") : Path.of(base);
         try {
-            if (home.isAbsolute()) return privateFolder(home.resolve("flotilla-java"));
+            if (home.isAbsolute()) return sdkFolder(home.resolve("flotilla-java"));
         } catch (IOException e) {
             Log.LOGGER.log(Level.DEBUG, "the user's cache folder is unusable", e);
         }
@@ -71,7 +71,7 @@ final class NativeLoader {
     }
 
     private static Path folderOfUser(Path shared) throws IOException {
-        return privateFolder(shared.resolve("flotilla-java-" + user()));
+        return sdkFolder(shared.resolve("flotilla-java-" + user()));
     }
 
     private static int user() throws IOException {
@@ -86,11 +86,24 @@ final class NativeLoader {
     static Path privateFolder(Path folder) throws IOException {
         Files.createDirectories(
                 folder, PosixFilePermissions.asFileAttribute(PosixFilePermissions.fromString("rwx------")));
-        Map<String, Object> facts = Files.readAttributes(folder, "unix:uid,mode", LinkOption.NOFOLLOW_LINKS);
-        if ((int) facts.get("uid") != user() || ((int) facts.get("mode") & 022) != 0 || !Files.isWritable(folder)) {
+        if (!isPrivate(folder) || !Files.isWritable(folder)) {
             throw new IOException(folder + " must be a folder that you own, and that only you can write to");
         }
         return folder;
+    }
+
+    /** A folder that the SDK has made. Kubernetes' fsGroup opens it to a group whenever it mounts the volume. */
+    private static Path sdkFolder(Path folder) throws IOException {
+        if (Files.isDirectory(folder, LinkOption.NOFOLLOW_LINKS) && !isPrivate(folder)
+                && (int) Files.getAttribute(folder, "unix:uid", LinkOption.NOFOLLOW_LINKS) == user()) {
+            Files.setPosixFilePermissions(folder, PosixFilePermissions.fromString("rwx------"));
+        }
+        return privateFolder(folder);
+    }
+
+    static boolean isPrivate(Path path) throws IOException {
+        Map<String, Object> facts = Files.readAttributes(path, "unix:uid,mode", LinkOption.NOFOLLOW_LINKS);
+        return (int) facts.get("uid") == user() && ((int) facts.get("mode") & 022) == 0;
     }
 
     /** The JVM binds a file to one class loader, so each loader gets its own copy. */
@@ -109,11 +122,11 @@ final class NativeLoader {
         try (InputStream in = resource("index")) {
             index = new String(in.readAllBytes(), UTF_8).lines().toList();
         }
-        Path folder = privateFolder(cache.resolve(index.get(0)));
+        Path folder = sdkFolder(cache.resolve(index.get(0)));
         for (String line : index.subList(1, index.size())) {
             String[] fields = line.split(" ", 2);
             Path file = folder.resolve(fields[1]);
-            if (Files.isRegularFile(file) && checksum(file) == Long.parseLong(fields[0])) continue;
+            if (Files.isRegularFile(file) && isPrivate(file) && checksum(file) == Long.parseLong(fields[0])) continue;
             // Other processes may be extracting or running the same file.
             Path copy = copy(fields[1], folder);
             Files.setPosixFilePermissions(copy, PosixFilePermissions.fromString("r-x------"));

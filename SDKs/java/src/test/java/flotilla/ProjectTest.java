@@ -93,6 +93,26 @@ class ProjectTest {
     }
 
     @Test
+    void aCacheThatKubernetesHasOpenedToAGroupIsClosedAgain(@TempDir Path folder) throws IOException {
+        String before = System.setProperty("flotilla.cache", folder.toString());
+        try {
+            var widened = PosixFilePermissions.fromString("rwxrwx---");
+            Files.setPosixFilePermissions(folder, widened);
+            Path cache = NativeLoader.cache();
+            Path file = Files.createFile(cache.resolve("library"));
+            Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("r-x------"));
+            assertTrue(NativeLoader.isPrivate(file));
+            for (Path path : new Path[] {cache, file}) Files.setPosixFilePermissions(path, widened);
+            assertEquals(cache, NativeLoader.cache());
+            assertEquals("rwx------", PosixFilePermissions.toString(Files.getPosixFilePermissions(cache)));
+            assertFalse(NativeLoader.isPrivate(file), "the group may have changed the file");
+        } finally {
+            if (before == null) System.clearProperty("flotilla.cache");
+            else System.setProperty("flotilla.cache", before);
+        }
+    }
+
+    @Test
     void theManualsCodeIsFromTheTestedExamples() throws IOException {
         var examples = new StringBuilder();
         try (Stream<Path> files = Files.list(Path.of("SDKs/java/examples"))) {
