@@ -26,15 +26,19 @@ open_packages() {
     fi
     (cd .build/dist && sha256sum --check --quiet SHA256SUMS)
     # The checks of the SDKs read each package from the folder in which it was built.
-    if ! { cmp .build/wheel/*.whl .build/dist/*.whl && diff --recursive --exclude='[!f]*' --exclude='*.whl' --exclude='*.deb' \
-        --exclude='*.tar.gz' .build/jar .build/dist && is_packed .build/library .build/dist/*-linux-*.tar.gz &&
-        is_packed .build/go/proxy .build/dist/*-go-proxy.tar.gz; } >&2; then
+    if ! packages_are_current >&2; then
         echo "A package was rebuilt after .build/dist. Run 'make dist' again." >&2
         exit 1
     fi
     rm -rf .build/unpacked
     dpkg-deb --extract .build/dist/*.deb .build/unpacked
     command=$root/.build/unpacked/usr/bin/flotilla
+}
+
+packages_are_current() {
+    local file
+    for file in .build/wheel/*.whl .build/jar/flotilla-*; do cmp "$file" ".build/dist/${file##*/}" || return; done
+    is_packed .build/library .build/dist/*-linux-*.tar.gz && is_packed .build/go/proxy .build/dist/*-go-proxy.tar.gz
 }
 
 is_packed() { # FOLDER ARCHIVE
