@@ -1,9 +1,10 @@
 """flotilla completion."""
 
 import subprocess
+from pathlib import Path
 
 from fleet import CommandTest
-from processes import PATIENCE, run
+from processes import PATIENCE, Settings, run
 
 
 class Completion(CommandTest):
@@ -14,6 +15,6 @@ class Completion(CommandTest):
                 self.assertIn(word, script, shell)
 
     def test_bash_loads_its_script(self):
-        script = run("completion", "bash").output + "\ncomplete -p flotilla"
+        script = run("completion", "bash").output + "\ncomplete -p"
         loaded = subprocess.run(["bash"], input=script, capture_output=True, text=True, timeout=PATIENCE, check=False)
-        self.assertRegex(loaded.stdout, r"^complete .* flotilla\n$", loaded.stderr)
+        self.assertEqual(loaded.stdout.split()[-1:], [Path(Settings.executable).name], loaded.stderr)
