@@ -42,9 +42,9 @@ packages_are_current() {
 }
 
 is_packed() { # FOLDER ARCHIVE
-    local differences
-    differences=$(tar --compare --file "$2" --directory "$1" --strip-components=1 2>&1 || true)
-    ! grep -v '[UG]id differs$\|^$' <<<"$differences"
+    rm -rf .build/unpacked && mkdir .build/unpacked &&
+        tar --extract --file "$2" --directory .build/unpacked --strip-components=1 &&
+        diff --brief --recursive "$1" .build/unpacked
 }
 
 run_step() { # NAME
