@@ -85,6 +85,8 @@ enum GroupsBenchmark {
         }
     }
 
+    // Inlining it twice into one closure crashes the optimizer of Swift 6.3.1.
+    @inline(never)
     static func withFleet<Value>(
         _ kind: Kind, _ body: (GroupsFleet) async throws -> Value
     ) async throws -> Value {
