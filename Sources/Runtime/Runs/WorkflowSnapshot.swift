@@ -32,6 +32,9 @@ package struct WorkflowSnapshot: SnapshotView {
     /// Takes the runs out, for a writer that serializes them in pieces.
     mutating func takeRuns() -> RunMap { exchange(&runs, with: RunMap()) }
 
+    /// The runs that are frozen while they move to another group.
+    var movingRuns: some Sequence<Transfers.Outgoing> { transfers.outgoing.values }
+
     /// Everything in a fixed order, so that equal states give equal bytes.
     package func serialize() -> [UInt8] {
         var writer = ProtobufWriter()

@@ -4,24 +4,42 @@ import FlotillaValues
 
 /// The history that some runs must have, to check that a backup holds all of it. Not for a loop.
 package struct ExpectedHistory: Sendable {
-    /// For each series that is still incomplete, the number after its last record.
-    private var missing: [CheckpointKey: UInt64] = [:]
+    /// The part of a series that has not been seen yet.
+    private struct Rest {
+        var sequences: Range<UInt64>
+        /// How many records it has. Only a series of steps has fewer than it has sequence numbers.
+        var count: UInt64
+        var archive: StepArchive?
+    }
+
+    private var missing: [CheckpointKey: Rest] = [:]
 
     package init() {}
 
     mutating func expect(_ run: Run, _ key: RunKey, in group: GroupID) {
         guard run.hasHistory else { return }
         let owner = run.checkpointRun(key, in: group)
-        for series in run.historySeries where series.end > 0 {
-            missing[CheckpointKey(run: owner, name: series.name)] = series.end
+        let archives = Dictionary(
+            (run.archives?.members ?? []).map { (StepArchive.series(of: $0.key), $0.value) }
+        ) { first, _ in first }
+        for series in run.historySeries {
+            let (first, archive) = (min(run.checkpoints[series.name]?.first ?? 0, series.end), archives[series.name])
+            let rest = Rest(
+                sequences: first..<series.end, count: archive?.count ?? series.end - first, archive: archive)
+            if rest.count > 0 { missing[CheckpointKey(run: owner, name: series.name)] = rest }
         }
     }
 
+    /// Call it for the records of each series in ascending order.
     package mutating func note(_ change: CheckpointChange) {
-        guard case .append(let key, let record) = change, let end = missing[key] else { return }
-        if record.sequence >= end - 1 { missing[key] = nil }
+        guard case .append(let key, let record) = change, var rest = missing[key],
+            rest.sequences.contains(record.sequence), rest.archive?.holds(record.sequence) ?? true
+        else { return }
+        rest.sequences = record.sequence + 1..<rest.sequences.upperBound
+        rest.count -= 1
+        missing[key] = rest.count == 0 ? nil : rest
     }
 
-    /// The workflow IDs of the runs whose history has not been seen to its end.
+    /// The workflow IDs of the runs that lack a record.
     package var incompleteRuns: [String] { Set(missing.keys.map(\.run.run.workflowID.text)).sorted() }
 }

@@ -23,7 +23,10 @@ package struct SnapshotPieces: Sendable {
     package mutating func next(bytesMax: Int, of group: GroupID, expecting history: inout ExpectedHistory) -> (
         bytes: [UInt8], runCount: Int
     )? {
-        if let (rest, all) = snapshot.take() { (pending, runs) = (rest.serialize()[...], all.newestFirst()) }
+        if let (rest, all) = snapshot.take() {
+            (pending, runs) = (rest.serialize()[...], all.newestFirst())
+            for moving in rest.movingRuns { history.expect(moving.run, moving.key, in: group) }
+        }
         var count = 0
         if pending.count < bytesMax {
             var writer = ProtobufWriter(reservingCapacity: bytesMax)

@@ -161,6 +161,36 @@ import Testing
         #expect(error?.description.contains("lacks the state of cluster") == true)
     }
 
+    @Test("a backup that lacks any one record of a checkpoint or of archived steps names the run")
+    func missingRecord() async throws {
+        let loop = Workflow<Int, Int>("loop", version: 1) { count, context in
+            for number in 0..<count {
+                _ = try await context.step("again") { _ in number }
+                if number < 3 { try await context.checkpoint("progress", number) }
+            }
+            return count
+        }
+        let backup = try await withSimulation(seed: 1, nodes: 1, workflows: [loop]) { simulation in
+            _ = try await simulation.node(1).start(loop, id: "a", input: 700).result()
+            return try await Self.backUp(simulation.node(1))
+        }.value
+        var reader = BackupReader()
+        let records = try reader.read(backup)
+        let place = try #require(records.firstIndex { $0.kind == .history })
+        var (fields, changes) = (ProtobufReader(try records[place].bytes()), [CheckpointChange]())
+        while try fields.next() != nil {
+            var inner = try fields.message()
+            changes.append(try CheckpointChange(from: &inner))
+        }
+        try #require(changes.count > 10 && read(backup).incompleteRuns.isEmpty)
+        for dropped in Array(changes.indices.prefix(2)) + changes.indices.suffix(5) {
+            var (writer, kept, changed) = (BackupWriter(), ProtobufWriter(), records)
+            for index in changes.indices where index != dropped { kept.bytes(1, changes[index].encoded) }
+            changed[place] = BackupRecord(.history, group: records[place].group, kept.bytes)
+            #expect(try read(writer.encode(changed)).incompleteRuns == ["a"], "record \(dropped)")
+        }
+    }
+
     @Test("a node confirms only the groups that it has captured, and only once")
     func confirmation() async throws {
         try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
