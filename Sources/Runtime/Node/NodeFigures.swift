@@ -46,6 +46,7 @@ extension NodeServices {
         (machine.warnings, machine.isReady) = (status?.warnings ?? [], status?.ready ?? false)
         (machine.diskSize, machine.diskLeft) = (disk?.size, disk?.left)
         machine.recentFailures = failedRuns.recent
+        machine.missingTimeZones = engines.missingTimeZones
         machine.certificateSeconds = certificateSeconds
         let clocks = await clockReadings()
         (machine.clockSkewSeconds, machine.timeAheadSeconds) = (clocks.skew, clocks.ahead)

@@ -10,7 +10,7 @@ package struct LocalClock: Sendable {
     /// Behind the last one.
     private var rule: ClockRule?
 
-    /// Where the database is looked for, in this order.
+    /// The folders that may hold the database, in the order of their use.
     static let folders = folders(tzdir: Terminal.environment("TZDIR"))
     /// Only successes are cached, so that a zone that is installed later is found without a restart.
     static let known = Lock<[String: LocalClock]>([:])

@@ -113,11 +113,14 @@ extension Schedule {
     /// Whether this node cannot compute the firing times.
     package var lacksTimeZone: Bool { cron != nil && LocalClock.named(timeZone) == nil }
 
+    static let timeZoneProblemPrefix = "time zone '"
+
     var timeZoneProblem: String {
-        "time zone '\(timeZone)' is missing or damaged on the node that runs this schedule; install tzdata on every node"
+        Self.timeZoneProblemPrefix
+            + "\(timeZone)' is missing or damaged on the node that runs this schedule; install tzdata on every node"
     }
 
-    /// What to validate when this schedule replaces `old`. A zone that is kept was validated before, so on a node that
+    /// Returns the schedule to validate when this one replaces `old`. A zone that is kept was validated before, so on a node that
     /// lacks it, the rest is validated in UTC.
     package func checkable(replacing old: Schedule) -> Schedule {
         guard timeZone == old.timeZone, lacksTimeZone else { return self }

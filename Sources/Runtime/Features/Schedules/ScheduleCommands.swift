@@ -78,7 +78,8 @@ package enum ScheduleCommands {
     private static func table(_ value: JSONValue) -> String {
         var table = TextTable(["NAME", "WORKFLOW", "WHEN", "NEXT", "FIRED", "SKIPPED"], rightAligned: [4, 5])
         for schedule in value["schedules"]?.elements ?? [] {
-            let idle = schedule["problem"] == nil ? "never" : "unknown"
+            let idle =
+                schedule["problem"]?.text?.hasPrefix(Schedule.timeZoneProblemPrefix) == true ? "unknown" : "never"
             table.add([
                 schedule["name"]?.cell ?? "", schedule["workflow"]?.cell ?? "", timing(of: schedule),
                 schedule["paused"] == .bool(true) ? "paused" : schedule["next"]?.elements.first?.cell ?? idle,

@@ -1,5 +1,6 @@
 package import FlotillaIO
 package import FlotillaValues
+import FlotillaWorkflows
 
 /// A schedule as its workflow carries it from one execution to the next.
 package struct ScheduleState: Codable, Hashable, Sendable {
@@ -13,8 +14,6 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package static let queueMax = 1_000
     package static let recentMax = 10
     private static let delayToleratedSeconds = 10
-    /// How often a missing time zone is looked up again.
-    private static let timeZoneRetrySeconds: Int64 = 30
 
     package var name: String
     package var schedule: Schedule
@@ -74,7 +73,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     /// What comes next as of a moment. A firing that is put off waits until it is due, whatever happens before.
     package func plan(at now: Int64) throws -> Plan {
         if schedule.lacksTimeZone {
-            return Plan(next: nil, due: now + Self.timeZoneRetrySeconds * Schedule.second, last: last, missed: 0)
+            return Plan(next: nil, due: now + MissingTimeZones.retrySeconds * Schedule.second, last: last, missed: 0)
         }
         let patience = Int64(schedule.catchUpSeconds + schedule.jitterSeconds) * Schedule.second
         let time = max(last, now - patience)

@@ -53,7 +53,7 @@ package struct ScheduleKeeper {
     /// The state that queries read.
     package let published: RunVariable<ScheduleState>
     package let context: WorkflowContext
-    /// Of the last plan, so that a wait is logged once per execution.
+    /// Whether the last plan did, so that a wait is logged once per execution.
     var waitsForTimeZone = false
 
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
@@ -66,6 +66,9 @@ package struct ScheduleKeeper {
             let plan = try await context.step("next") { _ in
                 var plan = try state.plan(at: environment.loop.wallNow.nanoseconds)
                 if environment.context.featureLevel.agreed >= FeatureLevel.operations { plan.checksDelay = true }
+                if plan.waitsForTimeZone {
+                    environment.context.missingTimeZones.note(state.schedule.timeZone, at: environment.loop.now)
+                }
                 if plan.waitsForTimeZone, !waitsForTimeZone {
                     context.logger.warning("waiting: \(state.schedule.timeZoneProblem)")
                 } else if !plan.waitsForTimeZone, waitsForTimeZone {

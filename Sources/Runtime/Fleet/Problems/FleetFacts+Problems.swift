@@ -23,6 +23,7 @@ extension FleetFacts {
         case .timeAhead: timeAhead
         case .diskLow: machines.compactMap(Self.lowDisk)
         case .certificateExpiring: machines.compactMap(Self.expiringCertificate)
+        case .timeZoneMissing: missingTimeZones
         case .queueWithoutWorkers: queuesWithoutWorkers
         case .serviceDegraded: view.state.isHeld ? [] : degradedServices
         case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
@@ -166,6 +167,15 @@ extension FleetFacts {
         guard view.state.isHeld else { return [] }
         let message = "the fleet is on hold, and runs no steps, jobs, schedules or services"
         return [FleetProblem(.fleetHeld, .warning, subject: "fleet", message)]
+    }
+
+    private var missingTimeZones: [FleetProblem] {
+        machines.compactMap { machine in
+            guard let zones = machine.missingTimeZones, !zones.isEmpty else { return nil }
+            return FleetProblem(
+                .timeZoneMissing, .critical, subject: "\(machine.node)",
+                "schedules on node \(machine.node) have stopped, because it lacks \(zones.joined(separator: ", "))")
+        }
     }
 
     private var queuesWithoutWorkers: [FleetProblem] {

@@ -21,6 +21,7 @@ package struct FleetProblem: Hashable, Sendable {
         case timeAhead = "time_ahead"
         case diskLow = "disk_low"
         case certificateExpiring = "certificate_expiring"
+        case timeZoneMissing = "time_zone_missing"
         case queueWithoutWorkers = "queue_without_workers"
         case serviceDegraded = "service_degraded"
         case runsParked = "runs_parked"
@@ -70,6 +71,7 @@ extension FleetProblem.Code {
                 "a-certificate-is-expiring",
                 "Renew it with 'flotilla certs create-node ID --overwrite'. The node reloads it without a restart."
             )
+        case .timeZoneMissing: ("a-time-zone-is-missing", "Install tzdata on every node. No restart is needed.")
         case .queueWithoutWorkers: ("a-queue-has-no-workers", "Start a worker for the queue.")
         case .serviceDegraded: ("a-service-is-degraded", "Add a node that can run it, or correct its blueprint.")
         case .runsParked: ("a-workflow-is-stuck", "Start a node that registers this version.")

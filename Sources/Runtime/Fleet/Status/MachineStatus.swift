@@ -26,6 +26,8 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     package var timeAheadSeconds: Double?
     /// How many IDs one of its groups remembers, if the cap has freed others early.
     package var cappedIDs: Int?
+    /// The zones that its schedules wait for. Nil from earlier versions.
+    package var missingTimeZones: [String]?
 
     /// How the warning about an expiring certificate begins, in earlier versions too.
     package static let certificateWarningPrefix = "the node's certificate ("

@@ -36,6 +36,7 @@ package final class EngineContext: Sendable {
     package let registrations = RegistrationPace()
     package let traps: TrapNotes
     let slowSteps: SlowSteps
+    package let missingTimeZones = MissingTimeZones()
     /// See `FleetGeneration.tokenOffset`.
     package let tokenOffset: UInt64
     /// Set while the fleet is on hold: no workflow function runs.

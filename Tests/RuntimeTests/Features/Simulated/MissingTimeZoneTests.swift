@@ -3,6 +3,7 @@ import FlotillaSimulation
 import Testing
 
 @testable import FlotillaFeatures
+@testable import FlotillaFleet
 @testable import FlotillaJobs
 @testable import FlotillaNode
 @testable import FlotillaRuns
@@ -52,12 +53,19 @@ struct MissingTimeZoneTests {
             // The first firing was planned while the zone was there.
             #expect(waiting.fired == 1 && waiting.next == [] && waiting.problem?.contains(zone.name) == true)
             #expect(try await node.schedules() == [waiting])
+            func problems() async throws -> [String] {
+                try await node.facts(maxAge: .zero).problems.map { "\($0.code.rawValue) \($0.severity) \($0.subject)" }
+            }
+            await simulation.advance(by: .seconds(31))
+            #expect(try await problems() == ["time_zone_missing critical 1"])
 
             zone.install()
             await simulation.advance(by: .seconds(35))
             let known = try await node.schedule("s")
             #expect(known.fired >= 3 && known.skipped == 0 && known.problem == nil && known.next.count == 5)
             #expect(known.recent.map(\.time) == (0..<known.fired).map { first + Int64($0) * 60 * Schedule.second })
+            await simulation.advance(by: .seconds(15))
+            #expect(try await problems() == [])
         }
     }
 
