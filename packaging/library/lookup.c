@@ -15,6 +15,8 @@ void *__real_dlopen(const char *name, int flags);
 CURL *__real_curl_easy_init(void);
 CURLcode __real_curl_easy_getinfo(CURL *handle, CURLINFO info, ...);
 
+const char flotilla_bundles_rocksdb = 1;
+
 /// Opens the RocksDB beside this library in place of any other. A host's own may have another file format.
 void *__wrap_dlopen(const char *name, int flags) {
     if (name == NULL || strncmp(name, "librocksdb.so", strlen("librocksdb.so")) != 0) return __real_dlopen(name, flags);
@@ -40,6 +42,7 @@ static const char *certificate_file(void) {
     static const char *const paths[] = {
         "/etc/ssl/certs/ca-certificates.crt",                // Debian, Ubuntu, Arch
         "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", // Fedora, RHEL, Amazon Linux
+        "/etc/pki/tls/certs/ca-bundle.crt",                  // slim images of those
         "/etc/ssl/ca-bundle.pem",                            // SUSE
         "/etc/ssl/cert.pem",
         NULL,

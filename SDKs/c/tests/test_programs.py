@@ -6,6 +6,7 @@ FLOTILLA names the command, and FLOTILLA_EXAMPLE the compiled example.
 import http.server
 import json
 import os
+import shutil
 import signal
 import socket
 import ssl
@@ -125,6 +126,18 @@ class CommandTests(ProgramTest):
         self.assertIn(self.address, self.call("status", "--json"))
         node.terminate()
         self.assertEqual(node.wait(30), 0)
+
+    def test_a_node_loads_rocksdb_at_its_start_so_that_its_file_may_be_removed_later(self) -> None:
+        self.assertIn("libflotilla-rocksdb", Path(f"/proc/{self.start_node().pid}/maps").read_text())
+
+    def test_a_node_without_the_bundled_rocksdb_does_not_start(self) -> None:
+        copy = shutil.copytree(
+            Path(self.command).parent, self.folder / "library", ignore=shutil.ignore_patterns("*rocksdb.so*")
+        )
+        words = ["node", "run", "--id=1", "--bootstrap", "--listen=127.0.0.1:0", f"--data={self.folder}/data"]
+        ended = subprocess.run([copy / "flotilla", *words], capture_output=True, text=True, timeout=60, check=False)
+        self.assertEqual(ended.returncode, 1)
+        self.assertIn("install the package again", ended.stderr)
 
     def test_a_node_runs_programs_and_they_end_when_it_is_killed(self) -> None:
         node = self.start_node("--programs")

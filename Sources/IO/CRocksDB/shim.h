@@ -64,6 +64,10 @@ typedef struct flotilla_rocksdb {
 } flotilla_rocksdb;
 #undef FLOTILLA_ROCKSDB_FIELD
 
+// libflotilla.so defines this symbol. It opens the copy of RocksDB that lies beside it.
+extern const char flotilla_bundles_rocksdb __attribute__((weak, visibility("hidden")));
+static inline int flotilla_rocksdb_is_bundled(void) { return &flotilla_bundles_rocksdb != NULL; }
+
 // Returns null, and in `error` what the loader says, if the library or one of its functions is not there. To be called
 // once: the table stays for the life of the process, and so does the library.
 static inline const flotilla_rocksdb *_Nullable flotilla_rocksdb_load(const char *_Nullable *_Nonnull error) {

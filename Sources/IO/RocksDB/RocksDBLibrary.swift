@@ -10,10 +10,11 @@ struct RocksDBLibrary: @unchecked Sendable {
         var reason: UnsafePointer<CChar>?
         guard let functions = flotilla_rocksdb_load(&reason) else {
             let text = reason.map { String(cString: $0) } ?? "no reason given"
-            return .failure(
-                RocksDBError(
-                    .noLibrary,
-                    "RocksDB cannot be used here (\(text)): install librocksdb (apt-get install librocksdb-dev)"))
+            let remedy =
+                flotilla_rocksdb_is_bundled() != 0
+                ? "the files beside libflotilla.so are incomplete; install the package again"
+                : "install librocksdb (apt-get install librocksdb-dev)"
+            return .failure(RocksDBError(.noLibrary, "RocksDB cannot be used here (\(text)): \(remedy)"))
         }
         return .success(RocksDBLibrary(functions: functions))
     }()
@@ -30,6 +31,13 @@ struct RocksDBLibrary: @unchecked Sendable {
         defer { functions.pointee.free(message) }
         throw RocksDBError(saying: String(cString: message))
     }
+}
+
+/// Loads the RocksDB of the SDKs' packages now, and does nothing in other builds. Blocks.
+///
+/// A node may first need it days after its start, when a deployment or a cache cleaner has removed the file.
+package func loadBundledRocksDB() throws(RocksDBError) {
+    if flotilla_rocksdb_is_bundled() != 0 { _ = try RocksDBLibrary.load() }
 }
 
 /// An error from RocksDB, or from loading the library.

@@ -50,6 +50,7 @@ struct NodeStore: Sendable {
             let (recovered, hints, lineage) = try await environment.logWorker.call(on: environment.loop) {
                 if let directory = configuration.dataDirectory {
                     try RestoredDirectory.checkIsFinished(directory, files: environment.fileSystem)
+                    if environment.fileSystem is PosixFileSystem { try loadBundledRocksDB() }
                 }
                 let recovered = try store.open()
                 var random = SeededGenerator(seed: ~environment.seed)
