@@ -6,6 +6,7 @@ import signal
 import struct
 import subprocess
 import termios
+from pathlib import Path
 
 from fleet import CommandTest, Fleet, new_directory
 from processes import PATIENCE, Process, Settings, eventually, run
@@ -48,6 +49,18 @@ class OutputTests(CommandTest):
             with self.subTest(words):
                 self.assert_ends(self.spawn(*words, preexec_fn=lambda: os.close(1)), 1, "standard output")
 
+    def test_no_file_of_a_node_gets_the_number_of_a_closed_stream(self):
+        data = new_directory()
+        words = ["node", "run", "--id", "7", "--bootstrap", "--listen", "127.0.0.1:0", "--data", data]
+        for executable in {Settings.executable, *Settings.backup_clients}:
+            with subprocess.Popen([executable, *words], preexec_fn=lambda: os.closerange(0, 3)) as node:
+                try:
+                    files = Path(f"/proc/{node.pid}/fd")
+                    eventually(lambda files=files: self.assertGreater(len(list(files.iterdir())), 8))
+                    self.assertEqual({os.readlink(files / name) for name in "012"}, {"/dev/null"})
+                finally:
+                    node.kill()
+
     def test_a_pipe_without_a_reader_ends_the_command_quietly_even_if_sigpipe_is_ignored(self):
         reader, writer = os.pipe()
         os.close(reader)
@@ -70,6 +83,40 @@ class OutputTests(CommandTest):
             self.until_equal(unread, capacity)
             self.assertEqual(pipe.read().count("x"), len(LARGE))
         self.assert_ends(process, 0, "")
+
+    def test_a_backup_is_whole_if_standard_error_goes_to_the_same_file(self):
+        path = new_directory() / "merged"
+        with path.open("wb") as file:
+            command = [Settings.executable, "backup", "create", "-", "--http", self.node.http]
+            subprocess.run(command, stdout=file, stderr=subprocess.STDOUT, timeout=PATIENCE, check=True)
+        run("backup", "verify", path)
+
+    def test_backups_whose_reader_has_gone_do_not_block_the_next_one(self):
+        reader, writer = os.pipe()
+        os.close(reader)
+        with open(writer, "wb") as pipe:
+            for _ in range(9):
+                self.assert_ends(self.spawn("backup", "create", "-", stdout=pipe), 1, "Broken pipe")
+        self.node.run("backup", "create", new_directory() / "next")
+
+    def test_standard_input_is_read_from_where_the_caller_has_left_it(self):
+        self.node.start("rest", ["signal"])
+        path = new_directory() / "lines"
+        path.write_text('header\n"body"')
+        with path.open("rb", buffering=0) as file:
+            file.seek(len("header\n"))
+            signalling = self.spawn(
+                "workflow", "signal", "rest", "word", "--value", "-", stdin=file, stdout=subprocess.PIPE
+            )
+            self.assert_ends(signalling, 0, "")
+        self.assertEqual(self.node.result("rest"), ["body"])
+
+    def test_a_file_name_that_is_not_utf_8_is_refused_instead_of_changed(self):
+        folder = new_directory()
+        self.assert_ends(
+            self.spawn("backup", "create", os.fsencode(folder) + b"/caf\xe9"), 1, "argument 3 is not valid UTF-8"
+        )
+        self.assertEqual(os.listdir(folder), [])
 
     def test_a_backup_keeps_a_file_that_gets_its_name_in_the_meantime(self):
         folder = new_directory()

@@ -7,14 +7,18 @@ package final class ByteStream {
 
     /// - Parameter path: "-" for standard input.
     package init(reading path: String) throws(FileError) {
+        // Opening /dev/stdin would rewind a file, and fail for a socket or another user's pipe.
+        let isStandard = path == "-" || path == "/dev/stdin"
         (descriptor, name) =
-            path == "-" ? (dup(STDIN_FILENO), "standard input") : (open(path, O_RDONLY | O_CLOEXEC), path)
+            isStandard ? (dup(STDIN_FILENO), "standard input") : (open(path, O_RDONLY | O_CLOEXEC), path)
         guard descriptor >= 0 else { throw FileError(operation: "open", path: name, errno: errno) }
     }
 
     /// Creates a new file that only its owner can read.
     /// - Parameter path: "-" for standard output.
     package init(creating path: String) throws(FileError) {
+        // The caller has something to release if the reader goes away.
+        if path == "-" { ignoreBrokenPipes() }
         name = path == "-" ? "standard output" : path
         descriptor = path == "-" ? dup(STDOUT_FILENO) : open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw FileError(operation: "create", path: name, errno: errno) }

@@ -9,6 +9,14 @@ package enum Terminal {
         case error = 2
     }
 
+    /// Keeps files and sockets from getting the numbers of closed standard streams, and with them the program's text.
+    /// Using such a stream still fails. Call it before anything is opened.
+    package static func reserveClosedStreams() {
+        for descriptor in STDIN_FILENO...STDERR_FILENO where fcntl(descriptor, F_GETFD) < 0 {
+            _ = open("/dev/null", descriptor == STDIN_FILENO ? O_WRONLY : O_RDONLY)
+        }
+    }
+
     package static func isInteractive(_ stream: Stream) -> Bool { isatty(stream.rawValue) == 1 }
 
     /// Colours are for terminals, unless the reader said NO_COLOR (no-color.org) or the terminal is a dumb one.
@@ -23,6 +31,20 @@ package enum Terminal {
         var status = stat()
         guard let journal = environment("JOURNAL_STREAM"), fstat(stream.rawValue, &status) == 0 else { return false }
         return journal == "\(status.st_dev):\(status.st_ino)"
+    }
+
+    /// Whether standard error goes where standard output goes, as after `2>&1` or under `nohup`.
+    package static var mergesStreams: Bool {
+        var (output, error) = (stat(), stat())
+        return fstat(STDOUT_FILENO, &output) == 0 && fstat(STDERR_FILENO, &error) == 0
+            && (output.st_dev, output.st_ino) == (error.st_dev, error.st_ino)
+    }
+
+    /// The position of the first argument that is not UTF-8. `CommandLine.arguments` has replaced its bytes.
+    package static var firstInvalidArgument: Int? {
+        (1..<max(1, Int(CommandLine.argc))).first { position in
+            CommandLine.unsafeArgv[position].map { String(validatingCString: $0) == nil } ?? false
+        }
     }
 
     /// Columns of the terminal; 80 where there is none.

@@ -8,7 +8,8 @@ struct BackupDownload {
     let client: APIClient
     /// "-" for standard output.
     let path: String
-    private let progress = Progress(on: .error)
+    /// Nil if text would get into the backup.
+    private let progress: Progress?
 
     /// How often a backup to a file starts over after a node has failed.
     private static let attemptsMax = 3
@@ -20,28 +21,32 @@ struct BackupDownload {
         var reason: String
     }
 
-    init(client: APIClient, path: String) { (self.client, self.path) = (client, path) }
+    init(client: APIClient, path: String) {
+        (self.client, self.path) = (client, path)
+        progress = path == "-" && Terminal.mergesStreams ? nil : Progress(on: .error)
+    }
 
     func run() async throws {
         guard path == "-" || !PosixFileSystem().exists(path) else { throw nameIsTaken }
-        defer { progress.clear() }
+        defer { progress?.clear() }
         let start = ContinuousClock.now
         for attempt in 1... {
             do {
                 let contents = path == "-" ? try await stream() : try await save()
+                guard let progress else { return }
                 progress.clear()
                 return Terminal.write(summary(of: contents, since: start), to: path == "-" ? .error : .output)
             } catch let error as Interruption {
                 guard path != "-", attempt < Self.attemptsMax else {
                     throw CommandError("the backup was interrupted: \(error.reason). Run the command again")
                 }
-                progress.line("Starting over: \(error.reason.escapedForTerminals)")
+                progress?.line("Starting over: \(error.reason.escapedForTerminals)")
             }
         }
     }
 
     private var nameIsTaken: CommandError {
-        CommandError("\(path) exists, and a backup replaces nothing: name a new file")
+        CommandError("\(path) exists, and a backup replaces nothing: name a new file, or - for standard output")
     }
 
     private func stream() async throws -> BackupContents {
@@ -63,7 +68,10 @@ struct BackupDownload {
             // It may be the last copy of all the other runs.
             let isKept = try file.publish(as: path + ".incomplete")
             throw CommandError(
-                "the backup is incomplete: \(text)" + (isKept ? ". The rest is in \(path).incomplete" : ""))
+                "the backup is incomplete: \(text)"
+                    + (isKept
+                        ? ". The rest is in \(path).incomplete"
+                        : ". Nothing was kept, because \(path).incomplete exists"))
         }
         guard try file.publish(as: path) else { throw nameIsTaken }
         return contents
@@ -100,7 +108,7 @@ struct BackupDownload {
                 try output.write(bytes)
                 guard start.duration(to: .now) > .milliseconds(300) else { continue }
                 let (runs, entries) = decoder.counts
-                progress.update(
+                progress?.update(
                     "\(runs) of \(total) runs, \(entries) history entries, \(BackupCommands.size(decoder.byteCount))")
             }
             return try decoder.finish()

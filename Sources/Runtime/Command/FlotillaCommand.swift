@@ -31,6 +31,7 @@ public enum FlotillaCommand {
     package static func main(
         workflows: [any RegisterableWorkflow], services: [FleetService], sample: String?
     ) async -> Never {
+        Terminal.reserveClosedStreams()
         let table = CommandTable(workflows: workflows, services: services, sample: sample)
         let status = await run(Array(CommandLine.arguments.dropFirst()), table)
         await LogLines.flush()
@@ -43,6 +44,9 @@ public enum FlotillaCommand {
 
     private static func run(_ words: [String], _ table: CommandTable) async -> Int32 {
         do {
+            if let position = Terminal.firstInvalidArgument {
+                throw CommandError("argument \(position) is not valid UTF-8; convert it, or rename the file")
+            }
             try await dispatch(words, table)
             try Terminal.checkOutput()
             return 0

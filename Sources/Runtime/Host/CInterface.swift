@@ -64,6 +64,7 @@ public func flotillaClose(_ handle: Int64) {
 
 @_cdecl("flotilla_main")
 public func flotillaMain() {
+    Terminal.reserveClosedStreams()
     Task { await FlotillaCommand.main(workflows: []) }
     // The command ends the process.
     guard let never = try? WakeSignal() else { exitProcess(1) }

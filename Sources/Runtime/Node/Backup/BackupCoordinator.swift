@@ -52,6 +52,8 @@ extension NodeServices {
         var (management, failure): ((node: NodeID, fleet: CaptureGroups.Fleet)?, String) = (nil, "")
         for (node, reply) in replies {
             switch reply {
+            case .failure(let error as WorkflowError) where error.code == .overloaded:
+                throw Miss(description: error.message)
             case .failure(let error): failure = " (\(error))"
             case .success(let reply):
                 for (group, count) in zip(reply.groups, reply.runCounts) { leaders[group] = (node, count) }

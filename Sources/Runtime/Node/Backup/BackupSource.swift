@@ -59,7 +59,10 @@ final class BackupSource: Sendable {
 
     private func capture(_ id: UInt64) async throws -> CaptureGroups.Reply {
         guard entries.withLock({ $0.count }) < Self.capturesMax else {
-            throw WorkflowError(.overloaded, "\(core.node) takes part in \(Self.capturesMax) backups already")
+            throw WorkflowError(
+                .overloaded,
+                "\(core.node) takes part in \(Self.capturesMax) backups already; one that nobody reads ends after five minutes"
+            )
         }
         let pause = await GroupPause(of: core, limit: Self.pauseLimit)
         do {
