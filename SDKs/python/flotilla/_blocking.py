@@ -310,5 +310,15 @@ class BlockingNode(BlockingClient):
         self.aio: Node = Node(definitions, **settings)
         self._thread = _LoopThread(self.aio)
 
+    @property
+    def listen_address(self) -> str | None:
+        """The address that other nodes can join, with the real port if it was given as 0."""
+        return self.aio.listen_address
+
+    @property
+    def http_address(self) -> str | None:
+        """The address of the HTTP API and the dashboard, with the real port if it was given as 0."""
+        return self.aio.http_address
+
     store = _blocking(Node.store)
     load = _blocking(Node.load)

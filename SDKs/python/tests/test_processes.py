@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+import flotilla
 from support import ENVIRONMENT, SDK, eventually, python, started
 
 PROGRAM = """
@@ -225,3 +226,9 @@ def test_the_released_names_are_importable_without_the_native_library(tmp_path: 
             print(Worker.__name__, "FLOTILLA_LIBRARY" in str(error))
     """
     assert python(program, tmp_path).stdout == "Worker True\n"
+
+
+def test_a_blocking_node_names_the_ports_that_it_has_chosen(tmp_path: Path) -> None:
+    with flotilla.BlockingNode(data=tmp_path, listen="127.0.0.1:0", http="127.0.0.1:0") as node:
+        ports = {int(address.rpartition(":")[2]) for address in (node.listen_address, node.http_address) if address}
+    assert len(ports - {0}) == 2

@@ -9,6 +9,7 @@ import java.io.OutputStream;
 import java.lang.System.Logger.Level;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.LinkOption;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
@@ -39,7 +40,7 @@ final class NativeLoader {
             String failure = Native.load(ByteBuffer.allocateDirect(path.length).put(path));
             if (failure != null) throw problem("cannot load " + library + ": " + failure, null);
             hasLibrary = true;
-        } catch (IOException | UnsatisfiedLinkError e) {
+        } catch (IOException | InvalidPathException | UnsatisfiedLinkError e) {
             throw problem("cannot load Flotilla's native libraries: " + e + ". They need glibc, and a writable"
                     + " folder that allows execution; choose one with -Dflotilla.cache=FOLDER", e);
         }
