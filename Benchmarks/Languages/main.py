@@ -51,7 +51,7 @@ def parse() -> argparse.Namespace:
     if options.mode == "memory" and {"dbos", "temporal"} & set(options.only):
         parser.error("memory is only measured for Flotilla")
     if "swift" in options.only and not Path(options.swift).is_file():
-        parser.error(f"there is no {options.swift}; build it with: swift build -c release --product flotilla")
+        parser.error(f"there is no {options.swift}; build it with: scripts/build-release flotilla")
     if {"c", "python", "go", "java"} & set(options.only) and not Path(options.library, "libflotilla.so").is_file():
         parser.error(f"there is no library in {options.library}; build it with: scripts/library")
     return options

@@ -1,5 +1,6 @@
 // A fault of Swift 6.3.1: with optimization, an async closure loses the member of its result that precedes an `await`.
-// See https://github.com/swiftlang/swift/pull/91911. `scripts/check-compiler` runs this program.
+// https://github.com/swiftlang/swift/pull/91911 describes it, and pull request 92155 reverted that fix.
+// `scripts/check-compiler` runs this program.
 
 struct Failure: Error {}
 
@@ -16,12 +17,24 @@ func inTuple(_ node: Int) async -> Int {
     }.value.0
 }
 
+/// One shape that the sources use instead.
+func awaitingFirst(_ node: Int) async -> Int {
+    await Task<(Int, Result<Int, any Error>), Never> {
+        do {
+            let answer = try await ask(node)
+            return (node, .success(answer))
+        } catch {
+            return (node, .failure(error))
+        }
+    }.value.0
+}
+
 struct Keyed<Key: Sendable, Value: Sendable>: Sendable {
     let key: Key
     let value: Value
 }
 
-/// The shape that the sources use instead.
+/// The other one.
 func inStruct(_ node: Int) async -> Int {
     await Task<Keyed<Int, Result<Int, any Error>>, Never> {
         do { return Keyed(key: node, value: .success(try await ask(node))) } catch {
@@ -35,6 +48,7 @@ func inStruct(_ node: Int) async -> Int {
         // The optimizer must not know the number.
         let node = CommandLine.arguments.count + 6
         print("tuple:", await inTuple(node) == node ? "kept" : "lost")
+        print("awaiting first:", await awaitingFirst(node) == node ? "kept" : "lost")
         print("struct:", await inStruct(node) == node ? "kept" : "lost")
     }
 }

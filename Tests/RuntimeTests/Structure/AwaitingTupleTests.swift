@@ -43,9 +43,12 @@ import Testing
                     && before.text.allSatisfy { $0.isLetter || $0.isNumber || "_)]>?!".contains($0) }
                 let prefix = tokens[..<group.start].reversed().prefix { ["try", "await"].contains($0.text) }
                 let user = tokens[..<(group.start - prefix.count)].last?.text ?? ""
-                guard token.text == ")", group.hasComma, !isCall, !["=", "==", "!=", "switch"].contains(user) else {
-                    continue
-                }
+                // The value of an `async let` is the result of a closure, and needs no `await`.
+                let statement = tokens[..<group.start].reversed().prefix { $0.line == start.line }.map(\.text)
+                let isChildTask = user == "=" && statement.contains("async") && statement.contains("let")
+                guard token.text == ")", group.hasComma, !isCall else { continue }
+                if isChildTask { lines.append(start.line) }
+                guard !["=", "==", "!=", "switch"].contains(user) else { continue }
                 if group.hasAwait || prefix.contains(where: { $0.text == "await" }) { lines.append(start.line) }
             default: break
             }
@@ -75,7 +78,7 @@ import Testing
             "f { do { return (node, .success(try await ask(node))) } catch { return (node, .failure(error)) } }",
             "group.addTask { (index, await body(input)) }", "group.addTask { [self] in (a: 1, b: try? await b()) }",
             "group.addTask {\n  let a = f()\n  (a, await result { g(1, 2) })\n}", "f { try await (index, body()) }",
-            "f { .some((index, await body())) }", "f { return await (\"a)\", body()) }",
+            "async let pair = (id, ask())", "f { .some((index, await body())) }", "f { return await (\"a)\", body()) }",
         ])
     func shapes(code: String) throws {
         #expect(try Self.awaitingTuples(in: code).count == 1)
