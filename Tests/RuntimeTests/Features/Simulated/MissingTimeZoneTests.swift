@@ -36,8 +36,8 @@ struct MissingTimeZoneTests {
     func waits() async throws {
         let (zone, lines) = (Zone("Waits"), Lock<[String]>([]))
         let logger = FlotillaLogger(level: .warning) { _, message, _ in lines.withLock { $0.append(message) } }
-        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.quick], configure: { $0.logger = logger }) {
-            simulation in
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.logger = logger }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.quick], configure: configure) { simulation in
             var schedule = Schedule("quick", cron: "* * * * *", timeZone: zone.name, input: 1)
             schedule.overlap = .allow
             let first = try #require(try await simulation.node(1).createSchedule("s", schedule).next.first)
