@@ -182,7 +182,8 @@ import Testing
             var inner = try fields.message()
             changes.append(try CheckpointChange(from: &inner))
         }
-        try #require(changes.count > 10 && read(backup).incompleteRuns.isEmpty)
+        try #require(changes.count > 10)
+        #expect(try read(backup).incompleteRuns == [])
         for dropped in Array(changes.indices.prefix(2)) + changes.indices.suffix(5) {
             var (writer, kept, changed) = (BackupWriter(), ProtobufWriter(), records)
             for index in changes.indices where index != dropped { kept.bytes(1, changes[index].encoded) }
