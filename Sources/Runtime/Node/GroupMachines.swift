@@ -16,6 +16,7 @@ final class GroupMachines: Sendable {
     let directory = FleetDirectory()
     /// Clusters hosted here that may have runs or slots to give away; see `RunMigrator`.
     let pendingMigrations = PendingGroups()
+    let migrationWarnings = Lock<[GroupID: String]>([:])
     /// Groups whose runs have something to tell others.
     let pendingDeliveries = PendingGroups()
     /// Clusters led here, of which management may not have heard everything.

@@ -165,7 +165,10 @@ final class NodeServices: Sendable {
                 ).run()
             }
             group.addTask {
-                await RunMigrator(self.groupAccess, attention: self.machines.pendingMigrations).run()
+                await RunMigrator(
+                    self.groupAccess, attention: self.machines.pendingMigrations,
+                    warnings: self.machines.migrationWarnings
+                ).run()
             }
             group.addTask {
                 await OutboxDispatcher(self.groupAccess, attention: self.machines.pendingDeliveries).run()

@@ -111,7 +111,7 @@ package struct Run: Sendable {
         package var count: UInt64
         package var value: [UInt8]
         package var recordedAt: Int64
-        /// The first value that the store has; those before it did not come along when the run moved.
+        /// The first value that the store has; version 0.2.0 could drop earlier ones when the run moved.
         package var first: UInt64 = 0
 
         package init(count: UInt64, value: [UInt8], recordedAt: Int64, first: UInt64 = 0) {

@@ -78,7 +78,7 @@ package enum BackupError: Error, Hashable, CustomStringConvertible {
         let others = ids.count == 1 ? "" : " and \(ids.count - 1) more"
         return
             "a leader lacks some history of the run \(first.debugDescription)\(others). Run 'flotilla storage verify' "
-            + "on the leaders, or prune these runs"
+            + "on the nodes, and replace the data of one that is damaged. Prune these runs only if every replica lacks it"
     }
 }
 

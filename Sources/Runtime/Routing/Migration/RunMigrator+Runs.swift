@@ -183,8 +183,7 @@ extension Transfers {
 }
 
 extension CheckpointJournal {
-    /// What comes along of the history of a run that moves: all steps, which the body is replayed with, and of each key
-    /// of a checkpoint the newest values, an equal share of `TransferredRun.historyBytesMax`.
+    /// Returns the whole history of a run that moves. Replay reads every step, and every value of a checkpoint or stream.
     package func transferredHistory(of run: Run, _ owner: CheckpointRun) async throws -> [TransferredRun.Record] {
         var history: [TransferredRun.Record] = []
         for (name, archive) in run.archives?.sorted() ?? [] {
@@ -193,26 +192,15 @@ extension CheckpointJournal {
                 return true
             }
         }
-        guard run.checkpoints.count > 0 else { return history }
-        let share = TransferredRun.historyBytesMax / run.checkpoints.count
         for (name, checkpoint) in run.checkpoints.sorted() {
             let key = CheckpointKey(run: owner, name: name)
-            var window: [CheckpointRecord] = []
-            var (next, bytes) = (checkpoint.first, 0)
+            var next = checkpoint.first
             // The last value is in the run.
             while next < checkpoint.count - 1 {
                 let page = try await page(of: key, from: next, limit: 1_000, until: checkpoint.count - 1)
-                window += page
-                bytes += page.reduce(0) { $0 + $1.value.count }
+                history += page.map { TransferredRun.Record(name: name, record: $0) }
                 next += UInt64(page.count)
-                let surplus = window.firstIndex { record in
-                    guard bytes > share else { return true }
-                    bytes -= record.value.count
-                    return false
-                }
-                window.removeFirst(surplus ?? window.count)
             }
-            history += window.map { TransferredRun.Record(name: name, record: $0) }
         }
         return history
     }

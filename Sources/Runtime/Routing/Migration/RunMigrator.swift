@@ -1,5 +1,6 @@
+import FlotillaActors
 import FlotillaFleet
-import FlotillaIO
+package import FlotillaIO
 package import FlotillaRaft
 package import FlotillaRuns
 package import FlotillaValues
@@ -24,10 +25,14 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
     private let attention: PendingGroups
     /// How far each group's search for runs to move has come. A new leader starts from the beginning.
     let scans = Lock<[GroupID: ExportScan]>([:])
+    private let warnings: Lock<[GroupID: String]>
     private let tended = Lock<[GroupID: Tending]>([:])
 
-    /// - Parameter attention: groups whose state, leader or orders have changed.
-    package init(_ world: World, attention: PendingGroups) {
+    /// - Parameters:
+    ///   - attention: groups whose state, leader or orders have changed.
+    ///   - warnings: gets the reason for each group whose runs this node cannot send.
+    package init(_ world: World, attention: PendingGroups, warnings: Lock<[GroupID: String]> = Lock([:])) {
+        self.warnings = warnings
         self.world = world
         self.attention = attention
     }
@@ -101,6 +106,8 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
     /// Does what can be done by what the group's state says now. Parts of it do not depend on each other: where one
     /// fails the others continue, without a pause as long as any of them makes progress.
     package func round(_ group: GroupID) async -> Progress {
+        var warning: String?
+        defer { warnings.withLock { $0[group] = warning } }
         let look: Look
         do {
             guard let found = try await world.leading(group, { Look($0.state) }) else {
@@ -120,6 +127,11 @@ package final class RunMigrator<World: MigrationAccess>: Sendable {
                 if try await body() { progress = .more }
             } catch {
                 if progress == .done { progress = .stuck }
+                if let error = error as? LogError, error.code == .damaged {
+                    warning =
+                        "runs of \(group) are frozen and cannot move, because \(error.message). Stop this node, so that "
+                        + "another one sends them, and replace its data"
+                }
                 if !(error is CancellationError) { world.log("\(error); retrying", group: group, isError: false) }
             }
         }

@@ -7,9 +7,6 @@ package import FlotillaValues
 package struct TransferredRun: Sendable {
     /// How much of it one command carries, in bytes.
     package static let partBytes = 1 << 20
-    /// How much of the values of checkpoints comes along, in bytes, the newest first; the target holds all that comes in
-    /// memory until the last part has come.
-    package static let historyBytesMax = 32 << 20
 
     /// A value that a checkpoint's key had before its last one, or a step of the run's archives.
     package struct Record: Hashable, Sendable {

@@ -140,7 +140,7 @@ extension RunExecution {
     /// Records that are read at a time while a body is replayed.
     package static let replayPage = 256
 
-    /// A store that fails is no failure of the run, which goes on elsewhere.
+    /// A store that fails is no failure of the run, which continues elsewhere. A missing record pauses the run.
     private func readingCheckpoints<Result>(
         _ body: (CheckpointJournal) async throws -> Result
     ) async throws -> Result {
@@ -155,6 +155,8 @@ extension RunExecution {
                         ?? true
                 }
                 if isStale == true { throw halt(.lost) }
+                // The store works and lacks only this record, so the node's other runs can continue.
+                if isStale == false, environment.checkpoints.warning == nil { throw stopForLostHistory(error) }
             }
             environment.logger.log(.error, "the history of checkpoints cannot be used: \(error)", metadata)
             throw halt(.shutdown)

@@ -41,6 +41,14 @@ extension RunExecution {
         return halt(.mismatch)
     }
 
+    func stopForLostHistory(_ error: LogError) -> CancellationError {
+        let text =
+            "history is missing: \(error.message). Replace the data of the run's node and resume the run. If every "
+            + "replica lacks the record, terminate the run"
+        progress.withLock { $0.mismatch = $0.mismatch ?? text.cut(Self.textMax) }
+        return halt(.mismatch)
+    }
+
     /// What kept the body from going on; nil where nothing did.
     package var mismatch: String? { progress.withLock { $0.mismatch } }
 

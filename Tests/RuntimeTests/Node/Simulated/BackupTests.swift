@@ -249,6 +249,33 @@ import Testing
         }
     }
 
+    @Test("a restored run that lacks history is paused with the reason, and other runs continue")
+    func runWithoutHistory() async throws {
+        let counting = Workflow<Int, Int>("counting", version: 1) { count, context in
+            for number in 0..<count { try await context.checkpoint("progress", number) }
+            try await context.sleep(for: .seconds(5))
+            return count
+        }
+        let whole = try await withSimulation(seed: 1, nodes: 1, workflows: [counting]) { simulation in
+            _ = try await simulation.submit(counting, id: "a", input: 3)
+            await simulation.advance(by: .seconds(1))
+            return try await Self.backUp(simulation.node(1))
+        }.value
+        let backup = try rewritten(whole) { $0.kind == .history }
+        try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
+            try await simulation.restore(backup)
+            simulation.addNode(workflows: [counting])
+            await simulation.advance(by: .seconds(3))
+            let node = try simulation.node(1)
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(10))
+            #expect(try await node.describe("a").info.status == .paused)
+            #expect(try await "\(node.describe("a"))".contains("history is missing"))
+            _ = try await node.start(counting, id: "b", input: 2)
+            #expect(try await node.result(of: "b", as: Int.self, timeout: .seconds(30)) == 2)
+        }
+    }
+
     @Test("no node starts on a restore that lost power at any write, and a finished one has everything")
     func interruptedRestore() async throws {
         let backup = try await smallBackup()
