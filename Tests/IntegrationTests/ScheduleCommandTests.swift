@@ -39,7 +39,7 @@ struct ScheduleCommandTests {
         #expect(cron.contains("61"), "\(cron)")
         let zone = try await desk.refused(
             "schedule", "create", "bad", "sample_words", "--cron", "@daily", "--time-zone", "Mars/Olympus")
-        #expect(zone.contains("there is no time zone 'Mars/Olympus'; use a name such as Europe/Berlin"), "\(zone)")
+        #expect(zone.contains("there is no time zone 'Mars/Olympus'; check that tzdata is installed"), "\(zone)")
         let neither = try await desk.refused("schedule", "create", "bad", "sample_words")
         #expect(neither.contains("either a cron expression or an interval"), "\(neither)")
         let overlap = try await desk.refused(

@@ -92,8 +92,8 @@ extension Schedule {
         guard LocalClock.named(timeZone) != nil else {
             throw WorkflowError(
                 .invalidInput,
-                "there is no time zone '\(timeZone)'; use a name such as Europe/Berlin, and check that tzdata is "
-                    + "installed")
+                "there is no time zone '\(timeZone)'; check that tzdata is installed, and that the name has the form "
+                    + "Region/City")
         }
         _ = try RunAttributes(checking: attributes)
         if let field = try cron.flatMap({ try CronExpression($0).longStep }) {
@@ -195,7 +195,7 @@ public enum ScheduleCommand: Codable, Hashable, Sendable {
     case pause(note: String)
     /// Resumes the schedule. Firings that were due while it was paused are skipped.
     case resume
-    /// Replaces the times or the workflow. The counts of started and skipped firings are kept.
+    /// Replaces the times or the workflow. The counts of started and skipped firings are kept. An equal schedule changes nothing.
     case replace(Schedule)
     /// Fires once now, in addition to the regular firings.
     case trigger

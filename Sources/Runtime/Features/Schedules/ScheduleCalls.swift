@@ -90,6 +90,15 @@ extension WorkflowRouter {
         if case .backfill(let start, let end) = command, start > end {
             throw WorkflowError(.invalidInput, "the range of a backfill ends before it begins")
         }
+        // Both commands restart the timing, so repeating one would drop the firings that are due. A schedule that
+        // cannot be read can still be changed.
+        switch command {
+        case .replace(let wanted):
+            if let known = try? await schedule(name), known.schedule == wanted { return known }
+        case .resume:
+            if let known = try? await schedule(name), !known.isPaused { return known }
+        case .pause, .trigger, .backfill: break
+        }
         return try await naming(name) { id in
             try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
         }

@@ -45,6 +45,21 @@ struct ScheduleTests {
         }
     }
 
+    @Test("setting an unchanged schedule, or resuming one that is not paused, does not postpone it")
+    func repeatedSetting() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.quick]) { simulation in
+            let schedule = Schedule("quick", everySeconds: 10, input: 1)
+            try await create(simulation, "s", schedule)
+            for _ in 0..<9 {
+                await simulation.advance(by: .seconds(4))
+                for command in [ScheduleCommand.replace(schedule), .resume] {
+                    _ = try await simulation.node(1).changeSchedule("s", command)
+                }
+            }
+            #expect(try await simulation.node(1).schedule("s").fired == 3)
+        }
+    }
+
     @Test("each firing starts its workflow once, over executions and whenever nodes crash")
     func crashes() async throws {
         for seed in Simulation.seeds(2) {
