@@ -34,9 +34,8 @@ static inline CURLcode flotilla_curl_set_prerequest(CURL *handle, curl_prereq_ca
     CURLcode code = curl_easy_setopt(handle, CURLOPT_PREREQFUNCTION, callback);
     return code != CURLE_OK ? code : curl_easy_setopt(handle, CURLOPT_PREREQDATA, context);
 }
-static inline CURLcode flotilla_curl_set_tls_context(CURL *handle, curl_ssl_ctx_callback callback, const void *context) {
-    CURLcode code = curl_easy_setopt(handle, CURLOPT_SSL_CTX_FUNCTION, callback);
-    return code != CURLE_OK ? code : curl_easy_setopt(handle, CURLOPT_SSL_CTX_DATA, context);
+static inline CURLcode flotilla_curl_set_tls_context(CURL *handle, curl_ssl_ctx_callback callback) {
+    return curl_easy_setopt(handle, CURLOPT_SSL_CTX_FUNCTION, callback);
 }
 static inline CURLcode flotilla_curl_get_long(CURL *handle, CURLINFO info, long *value) {
     return curl_easy_getinfo(handle, info, value);

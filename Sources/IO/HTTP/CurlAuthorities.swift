@@ -2,28 +2,27 @@ import CCrypto
 import CCurl
 
 extension CurlOptions {
-    /// Trusts the CAs in a PEM file in addition to the system's, for servers and for a proxy.
-    mutating func trust(also file: String) {
-        let directory = systemDefault(CURLINFO_CAPATH).map { String(cString: $0) } ?? "/etc/ssl/certs"
-        set(CURLOPT_CAINFO, file)
-        set(CURLOPT_CAPATH, directory)
-        set(CURLOPT_PROXY_CAINFO, file)
-        set(CURLOPT_PROXY_CAPATH, directory)
-        // The file has replaced the system's bundle, and slim images have no directory of hashed names.
-        guard let bundle = systemDefault(CURLINFO_CAINFO) else { return }
-        let addBundle: curl_ssl_ctx_callback = { _, context, path in
-            guard let path, let store = SSL_CTX_get_cert_store(OpaquePointer(context)) else { return CURLE_OK }
-            SystemBundle.add(from: String(cString: path.assumingMemoryBound(to: CChar.self)), to: store)
+    /// Trusts the system's CAs, for servers and for a proxy. libcurl knows only the paths of the machine that built it.
+    /// - Parameter file: a PEM file with further CAs.
+    mutating func trustSystem(and file: String? = nil) {
+        let (bundle, folder) = (file ?? SystemCAs.bundle, SystemCAs.folder)
+        for (option, path) in [
+            (CURLOPT_CAINFO, bundle), (CURLOPT_PROXY_CAINFO, bundle), (CURLOPT_CAPATH, folder),
+            (CURLOPT_PROXY_CAPATH, folder),
+        ] {
+            if let path { set(option, path) } else { set(option, nil as UnsafeRawPointer?) }
+        }
+        guard file != nil else { return }
+        // The file has replaced the system's bundle, and slim images have no folder of hashed names.
+        let addBundle: curl_ssl_ctx_callback = { _, context, _ in
+            if let path = SystemCAs.bundle, let store = SSL_CTX_get_cert_store(OpaquePointer(context)) {
+                SystemBundle.add(from: path, to: store)
+            }
             return CURLE_OK
         }
-        keep(flotilla_curl_set_tls_context(handle, addBundle, bundle))
-    }
-
-    /// The text stays valid as long as the process.
-    private func systemDefault(_ info: CURLINFO) -> UnsafePointer<CChar>? {
-        var text: UnsafePointer<CChar>?
-        flotilla_curl_get_text(handle, info, &text)
-        return text
+        keep(flotilla_curl_set_tls_context(handle, addBundle))
+        // A cached store would replace the one that the callback has filled.
+        set(CURLOPT_CA_CACHE_TIMEOUT, 0)
     }
 }
 

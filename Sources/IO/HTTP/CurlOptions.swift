@@ -21,7 +21,9 @@ struct CurlOptions {
     }
 
     /// - Parameter certificates: nil trusts whom the system trusts.
-    mutating func trust(_ certificates: HTTPClient.Certificates?) {
+    /// - Parameter further: a PEM file with CAs to trust beside the system's.
+    mutating func trust(_ certificates: HTTPClient.Certificates?, further: String? = nil) {
+        trustSystem(and: further)
         guard let certificates else { return }
         set(CURLOPT_CAINFO, certificates.authorities)
         // libcurl keeps what it has read for a day, and authorities are renewed as well.

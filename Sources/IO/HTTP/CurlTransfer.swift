@@ -64,8 +64,7 @@ final class CurlTransfer: @unchecked Sendable {
         options.set(CURLOPT_HTTP_VERSION, url.isSecure ? Int(CURL_HTTP_VERSION_2TLS) : Int(CURL_HTTP_VERSION_1_1))
         // One connection for all where the server speaks HTTP/2, which it says in the handshake.
         options.set(CURLOPT_PIPEWAIT, url.isSecure ? 1 : 0)
-        options.trust(route.certificates)
-        if let file = route.extraAuthorities { options.trust(also: file) }
+        if url.isSecure || proxy != nil { options.trust(route.certificates, further: route.extraAuthorities) }
         options.send(request)
         options.callBack(self)
         guard options.code == CURLE_OK else {
