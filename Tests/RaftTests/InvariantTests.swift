@@ -69,7 +69,12 @@ import Testing
             cluster[2].raft.assertInvariants()
         }
         let output = String(decoding: try #require(result).standardErrorContent, as: UTF8.self)
-        #expect(output.contains(message), "\(output.prefix(300))")
+        #if DEBUG
+            #expect(output.contains(message), "\(output.prefix(300))")
+        #else
+            // An optimized precondition traps without its message.
+            _ = output
+        #endif
     }
 
     @Test("no replica follows two leaders of one term")
