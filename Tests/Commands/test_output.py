@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shutil
 import signal
 import struct
 import subprocess
@@ -53,13 +54,22 @@ class OutputTests(CommandTest):
         data = new_directory()
         words = ["node", "run", "--id", "7", "--bootstrap", "--listen", "127.0.0.1:0", "--data", data]
         for executable in {Settings.executable, *Settings.backup_clients}:
-            with subprocess.Popen([executable, *words], preexec_fn=lambda: os.closerange(0, 3)) as node:
+            with subprocess.Popen(["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh", executable, *words]) as node:
                 try:
                     files = Path(f"/proc/{node.pid}/fd")
                     eventually(lambda files=files: self.assertGreater(len(list(files.iterdir())), 8))
                     self.assertEqual({os.readlink(files / name) for name in "012"}, {"/dev/null"})
                 finally:
                     node.kill()
+
+    def test_without_proc_a_command_fails_instead_of_ignoring_its_arguments(self):
+        sandbox = ["bwrap", "--dev-bind", "/", "/", "--tmpfs", "/proc"]
+        if not shutil.which("bwrap") or subprocess.run([*sandbox, "true"], check=False).returncode != 0:
+            self.skipTest("bubblewrap is not installed, or makes no sandbox here")
+        command = [*sandbox, Settings.executable, "backup", "verify", "none"]
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
+        self.assertEqual((ended.returncode, ended.stdout), (1, ""))
+        self.assertIn("mount /proc", ended.stderr)
 
     def test_a_pipe_without_a_reader_ends_the_command_quietly_even_if_sigpipe_is_ignored(self):
         reader, writer = os.pipe()

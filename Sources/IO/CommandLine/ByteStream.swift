@@ -17,8 +17,6 @@ package final class ByteStream {
     /// Creates a new file that only its owner can read.
     /// - Parameter path: "-" for standard output.
     package init(creating path: String) throws(FileError) {
-        // The caller has something to release if the reader goes away.
-        if path == "-" { ignoreBrokenPipes() }
         name = path == "-" ? "standard output" : path
         descriptor = path == "-" ? dup(STDOUT_FILENO) : open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw FileError(operation: "create", path: name, errno: errno) }

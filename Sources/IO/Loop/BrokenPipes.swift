@@ -1,7 +1,7 @@
 import FlotillaPOSIX
 
 /// From the first call on, writing to a connection whose peer is gone is an error, not the end of the process.
-func ignoreBrokenPipes() { _ = brokenPipesAreIgnored }
+package func ignoreBrokenPipes() { _ = brokenPipesAreIgnored }
 
 private let brokenPipesAreIgnored: Bool = {
     // In a host, this library's threads block the signal instead.

@@ -1,3 +1,5 @@
+import Glibc
+
 /// The undocumented behavior of Swift's runtime that cancellation and retry depend on.
 ///
 /// Users compile Flotilla with their own toolchain. A process must therefore check `fault` before it runs workflows.
@@ -20,6 +22,8 @@ package enum SwiftRuntime {
 
     /// Why this runtime cannot run workflows, or nil if it can. The first use takes less than a millisecond.
     package static let fault: String? = {
+        // The thread pool traps when it cannot read the state of its threads, and that happens only under load.
+        guard access("/proc/self/stat", R_OK) == 0 else { return "Swift's runtime needs /proc; mount it" }
         let found = Lock<String?>(nil)
         // Jobs cannot run inside the caller's task, and a simulation must not see them.
         switch Thread.start(name: "flotilla-probe", { found.withLock { $0 = brokenAssumption() } }) {

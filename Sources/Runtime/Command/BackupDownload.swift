@@ -28,6 +28,8 @@ struct BackupDownload {
 
     func run() async throws {
         guard path == "-" || !PosixFileSystem().exists(path) else { throw nameIsTaken }
+        // A closed pipe must not end the process before it has released the backup and removed its file.
+        ignoreBrokenPipes()
         defer { progress?.clear() }
         let start = ContinuousClock.now
         for attempt in 1... {

@@ -44,6 +44,8 @@ public enum FlotillaCommand {
 
     private static func run(_ words: [String], _ table: CommandTable) async -> Int32 {
         do {
+            // Swift finds the arguments through /proc. Without them, every command would print the help and succeed.
+            if CommandLine.arguments.isEmpty { throw CommandError("cannot read its arguments; mount /proc") }
             if let position = Terminal.firstInvalidArgument {
                 throw CommandError("argument \(position) is not valid UTF-8; convert it, or rename the file")
             }

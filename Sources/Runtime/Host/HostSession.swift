@@ -92,6 +92,7 @@ final class HostSession: Sendable {
     private func begin(_ frame: Frame) throws -> any HostRole {
         guard frame.kind == .hello else { throw ProtocolError("the first frame must be hello, not \(frame.kind)") }
         let hello = try Hello(frame, link)
+        if let fault = SwiftRuntime.fault { throw NodeError(.invalidConfiguration, fault) }
         let role: any HostRole =
             switch hello.role {
             case .node: try NodeRole(hello)
