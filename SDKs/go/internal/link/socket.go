@@ -58,8 +58,10 @@ func openSocket(conn *Conn, library bundle.Library) (transport, error) {
 	s.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := s.command.Start(); err != nil {
 		s.file.Close()
-		// The kernel reports a missing dynamic loader as if the command were missing.
-		if _, missing := os.Stat(path); missing == nil && errors.Is(err, fs.ErrNotExist) {
+		// The kernel reports a missing dynamic loader as if the command were missing. Start also opens /dev/null.
+		var failure *fs.PathError
+		isOfCommand := errors.As(err, &failure) && failure.Path != os.DevNull
+		if _, missing := os.Stat(path); missing == nil && isOfCommand && errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("cannot start %s, because glibc's dynamic loader is missing; %s", path, needs)
 		}
 		return nil, fmt.Errorf("cannot start the flotilla command from the library's folder: %w", err)

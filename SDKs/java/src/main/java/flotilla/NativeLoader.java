@@ -31,19 +31,29 @@ final class NativeLoader {
         if (hasLibrary) return;
         if (!"Linux".equals(System.getProperty("os.name"))) throw problem("Flotilla runs only on Linux", null);
         try {
-            Path cache = cache();
-            if (!hasBridge) loadBridge(cache);
-            hasBridge = true;
-            String named = System.getenv("FLOTILLA_LIBRARY");
-            String library = named == null || named.isEmpty() ? extractLibrary(cache).toString() : named;
-            byte[] path = (library + "\0").getBytes(UTF_8);
-            String failure = Native.load(ByteBuffer.allocateDirect(path.length).put(path));
-            if (failure != null) throw problem("cannot load " + library + ": " + failure, null);
-            hasLibrary = true;
+            try {
+                loadFrom(cache());
+            } catch (IOException | InvalidPathException | UnsatisfiedLinkError e) {
+                if (System.getProperty("flotilla.cache") != null) throw e;
+                // A full or noexec home shows only when a file is written or loaded.
+                Log.LOGGER.log(Level.DEBUG, "the user's cache folder is unusable", e);
+                loadFrom(temporaryCache());
+            }
         } catch (IOException | InvalidPathException | UnsatisfiedLinkError e) {
             throw problem("cannot load Flotilla's native libraries: " + e + ". They need glibc, and a writable"
                     + " folder that allows execution; choose one with -Dflotilla.cache=FOLDER", e);
         }
+    }
+
+    private static void loadFrom(Path cache) throws IOException {
+        if (!hasBridge) loadBridge(cache);
+        hasBridge = true;
+        String named = System.getenv("FLOTILLA_LIBRARY");
+        String library = named == null || named.isEmpty() ? extractLibrary(cache).toString() : named;
+        byte[] path = (library + "\0").getBytes(UTF_8);
+        String failure = Native.load(ByteBuffer.allocateDirect(path.length).put(path));
+        if (failure != null) throw problem("cannot load " + library + ": " + failure, null);
+        hasLibrary = true;
     }
 
     static Path cache() throws IOException {
@@ -51,11 +61,10 @@ final class NativeLoader {
         if (chosen != null) return chosenCache(Path.of(chosen).toAbsolutePath());
         String base = System.getenv("XDG_CACHE_HOME");
         Path home = base == null || base.isEmpty() ? Path.of(System.getProperty("user.home"), ".cache") : Path.of(base);
-        try {
-            if (home.isAbsolute()) return sdkFolder(home.resolve("flotilla-java"));
-        } catch (IOException e) {
-            Log.LOGGER.log(Level.DEBUG, "the user's cache folder is unusable", e);
-        }
+        return home.isAbsolute() ? sdkFolder(home.resolve("flotilla-java")) : temporaryCache();
+    }
+
+    private static Path temporaryCache() throws IOException {
         return folderOfUser(Path.of(System.getProperty("java.io.tmpdir")).toAbsolutePath());
     }
 
