@@ -15,6 +15,7 @@ enum BackupCommands {
             options: [APIClient.option])
     ) { options in
         let path = options.arguments[0]
+        guard !path.isEmpty else { throw options.fail("the file's name is empty") }
         guard path != "-" || !Terminal.isInteractive(.output) else {
             throw options.fail("standard output is a terminal: pipe the backup to a program, or name a file")
         }

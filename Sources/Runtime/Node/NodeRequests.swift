@@ -97,6 +97,7 @@ extension NodeServices {
         if let mistake = directory.mistake { status.warnings.append(mistake) }
         if let warning = machines.checkpoints.warning { status.warnings.append(warning) }
         status.warnings += machines.migrationWarnings.withLock { $0.values.sorted() }
+        if let warning = engines.payloadWarning { status.warnings.append(warning) }
         if let warning = view.policyWarning { status.warnings.append(warning) }
         status.warnings += features.flatMap(\.warnings)
         if let security { status.warnings += security.warnings(at: core.loop.wallNow) }

@@ -57,6 +57,8 @@ package final class EngineTable: Sendable {
     /// Whether this node can run any version of a workflow.
     package func hasWorkflow(named name: String) -> Bool { context.definitions.keys.contains { $0.name == name } }
 
+    package var payloadWarning: String? { context.payloadWarning.withLock { $0 } }
+
     package var missingTimeZones: [String] { context.missingTimeZones.current(at: context.loop.now) }
 
     /// What this node writes payloads by.

@@ -37,6 +37,8 @@ package final class EngineContext: Sendable {
     package let traps: TrapNotes
     let slowSteps: SlowSteps
     package let missingTimeZones = MissingTimeZones()
+    /// Set once a run has stopped at a payload that this node cannot read. Keys change only at a restart.
+    package let payloadWarning = Lock<String?>(nil)
     /// See `FleetGeneration.tokenOffset`.
     package let tokenOffset: UInt64
     /// Set while the fleet is on hold: no workflow function runs.

@@ -15,6 +15,8 @@ extension RunExecution {
             progress.withLock { $0.unreadable = error }
             if replay == nil {
                 environment.logger.log(.error, "run \(key) stops on this node: \(error.message)", metadata)
+                let warning = "runs such as \(key) have stopped until this node restarts: \(error.message)"
+                environment.context.payloadWarning.withLock { $0 = $0 ?? warning }
             }
             throw halt(.lost)
         }

@@ -5,6 +5,7 @@ import FlotillaRouting
 import FlotillaSimulation
 import Testing
 
+@testable import FlotillaFleet
 @testable import FlotillaNode
 @testable import FlotillaRuns
 @testable import FlotillaValues
@@ -191,8 +192,13 @@ import Testing
                 try await simulation.node(2).result(of: "t", as: String.self)
             }
             #expect(unread?.code == .unknownPayloadKey && unread?.message.contains("key 'b'") == true)
+            func problems() async throws -> [String] {
+                try await simulation.node(2).facts(maxAge: .zero).problems.map(\.message)
+            }
+            #expect(try await problems().contains { $0.contains("have stopped") && $0.contains("key 'a'") })
             await restart(with: ["a", "b"])
             #expect(try await run.result() == "xstep")
+            #expect(try await !problems().contains { $0.contains("have stopped") })
         }
     }
 }
