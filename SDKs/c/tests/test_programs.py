@@ -131,6 +131,8 @@ class CommandTests(ProgramTest):
         self.assertIn("libflotilla-rocksdb", Path(f"/proc/{self.start_node().pid}/maps").read_text())
 
     def test_a_node_without_the_bundled_rocksdb_does_not_start(self) -> None:
+        if not Path(self.command).with_name("libflotilla.so").exists():
+            self.skipTest("the command is the wheel's launcher")
         copy = shutil.copytree(
             Path(self.command).parent, self.folder / "library", ignore=shutil.ignore_patterns("*rocksdb.so*")
         )
