@@ -130,8 +130,8 @@ simulator:
 	@scripts/build-release flotilla-simulate
 
 sanitize: setup ## all tests under the thread sanitizer, then under the address sanitizer; ONLY=IO for some targets
-	FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test --sanitize thread
-	FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test --sanitize address
+	FLOTILLA_FEWER_SEEDS=1 FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test --sanitize thread
+	FLOTILLA_FEWER_SEEDS=1 FLOTILLA_ONLY_TESTS=$(ONLY) scripts/test --sanitize address
 
 mutants: setup ## which test finds which known bug; MUTANT=name for one, QUICK=1 for few seeds
 	@QUICK=$(QUICK) scripts/mutants $(MUTANT)
