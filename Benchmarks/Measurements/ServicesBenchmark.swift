@@ -63,10 +63,10 @@ enum ServicesBenchmark {
         let nodes = (1...50).map { (number: UInt64) in
             ManagementStateMachine.Node(
                 node: NodeID(number), instance: 1, address: "host-\(number):1", httpAddress: "",
-                featureLevel: FeatureLevel.services, joinedAt: 0, labels: [NodeLabel("zone", "\(number % 3)")])
+                featureLevel: FeatureLevel.release2, joinedAt: 0, labels: [NodeLabel("zone", "\(number % 3)")])
         }
         let offer = ServiceOffer(services: specs.compactMap(\.type), runsPrograms: false, processors: 0, memory: 0)
-        var operations = nodes.map(ManagementOperation.registerNode) + [.raiseFeatureLevel(FeatureLevel.services)]
+        var operations = nodes.map(ManagementOperation.registerNode) + [.raiseFeatureLevel(FeatureLevel.release2)]
         operations += nodes.map { .changeServices(.offer(on: $0.node, offer)) }
         operations.append(.changeServices(.apply(Blueprint(name: Blueprint.defaultName, revision: 0, services: specs))))
         var state = ManagementState()

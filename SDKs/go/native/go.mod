@@ -2,4 +2,4 @@ module flotilla.example/flotilla/native
 
 go 1.19
 
-require flotilla.example/flotilla v0.2.0
+require flotilla.example/flotilla v0.3.0

@@ -13,7 +13,7 @@
     <dependency>
       <groupId>flotilla</groupId>
       <artifactId>flotilla</artifactId>
-      <version>0.2.0</version>
+      <version>0.3.0</version>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>

@@ -141,7 +141,7 @@ public final class FeatureLevel: Sendable {
     private let level: Lock<UInt32>
 
     /// What this version of the library understands.
-    public static let newest: UInt32 = 9
+    public static let newest: UInt32 = 10
 
     public init(supported: UInt32 = FeatureLevel.newest, agreed: UInt32 = 1) {
         precondition(agreed <= supported, "level \(agreed) is agreed on, this binary supports \(supported)")

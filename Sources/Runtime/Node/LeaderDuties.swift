@@ -118,8 +118,8 @@ package final class LeaderDuties: Sendable {
 
     private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>, _ retentionTime: WallTime?) {
         // Members of the first version know nothing of archives.
-        let mayArchive = core.featureLevel.agreed >= FeatureLevel.places
-        let mayAssign = core.featureLevel.agreed >= FeatureLevel.growth
+        let mayArchive = core.featureLevel.agreed >= FeatureLevel.release2
+        let mayAssign = core.featureLevel.agreed >= FeatureLevel.release3
         let group = core.hosted[id]
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
             guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }

@@ -137,10 +137,10 @@ extension Node {
     /// - Throws: `NodeError` with `refused` if the policy is invalid, or sets no limit of runs before all nodes support that.
     public func setPolicy(_ policy: ExecutionClusterPolicy) async throws {
         let services = try await running()
-        if policy.followsNodes, try await services.groupAccess.freshView().featureLevel < FeatureLevel.growth {
+        if policy.followsNodes, try await services.groupAccess.freshView().featureLevel < FeatureLevel.release3 {
             throw NodeError(
                 .refused,
-                "a policy without a limit of runs per cluster needs feature level \(FeatureLevel.growth); upgrade all nodes "
+                "a policy without a limit of runs per cluster needs feature level \(FeatureLevel.release3); upgrade all nodes "
                     + "first, or set maximumWorkflowsPerCluster")
         }
         try await services.manage([.setPolicy(policy)])

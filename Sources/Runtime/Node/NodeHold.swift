@@ -50,8 +50,8 @@ extension NodeServices {
 
     /// - Throws: `NodeError` with `refused` while the fleet has older nodes.
     func requireOperationsLevel(for what: String) async throws {
-        guard try await groupAccess.freshView().featureLevel < FeatureLevel.operations else { return }
-        throw NodeError(.refused, "\(what) needs feature level \(FeatureLevel.operations): upgrade all nodes first")
+        guard try await groupAccess.freshView().featureLevel < FeatureLevel.release3 else { return }
+        throw NodeError(.refused, "\(what) needs feature level \(FeatureLevel.release3): upgrade all nodes first")
     }
 
     /// Until the task is cancelled.

@@ -279,7 +279,7 @@ final class NodeServices: Sendable {
             operations.append(.createCommonCluster)
             if view.nodes.isEmpty {
                 var first = policy ?? ExecutionClusterPolicy()
-                if first.followsNodes, me.featureLevel < FeatureLevel.growth {
+                if first.followsNodes, me.featureLevel < FeatureLevel.release3 {
                     first.maximumWorkflowsPerCluster = view.policy.maximumWorkflowsPerCluster
                 }
                 operations.append(.setPolicy(first))

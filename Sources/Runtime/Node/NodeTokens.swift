@@ -16,7 +16,7 @@ extension Node {
         let services = try await running()
         let core = services.core
         // Such a member would stop at the command.
-        guard core.featureLevel.agreed >= FeatureLevel.tokens else {
+        guard core.featureLevel.agreed >= FeatureLevel.release2 else {
             throw NodeError(.refused, "some nodes do not support tokens: upgrade them, and try again")
         }
         let random = services.environment.random

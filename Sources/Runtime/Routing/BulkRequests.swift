@@ -4,7 +4,7 @@ package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
-// What a bulk operation asks of the clusters. Sent only from `FeatureLevel.operations` on.
+// What a bulk operation asks of the clusters. Sent only from `FeatureLevel.release3` on.
 
 /// Applies a bulk operation's action to one run, if the run is still selected.
 package struct ActOnRun: RunRequest {

@@ -135,10 +135,10 @@ extension WorkflowRouter {
     private func workflowGroups(for filter: WorkflowFilter) async throws -> [GroupID] {
         let groups = try await workflowGroups()
         // An older node would ignore the prefix and answer with all of its runs.
-        guard filter.idPrefix == nil || core.featureLevel.agreed >= FeatureLevel.growth else {
+        guard filter.idPrefix == nil || core.featureLevel.agreed >= FeatureLevel.release3 else {
             throw WorkflowError(.unavailable, "filtering by ID prefix works once all nodes are upgraded")
         }
-        guard !filter.hasNewerMembers || core.featureLevel.agreed >= FeatureLevel.operations else {
+        guard !filter.hasNewerMembers || core.featureLevel.agreed >= FeatureLevel.release3 else {
             throw WorkflowError(
                 .unavailable, "filtering by several statuses or without internal runs works once all nodes are upgraded"
             )

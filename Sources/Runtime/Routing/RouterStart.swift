@@ -99,7 +99,7 @@ extension WorkflowRouter {
         Started
     > {
         let outcome: RunAttempt<Started>
-        if wantsInfo, core.featureLevel.agreed >= FeatureLevel.growth {
+        if wantsInfo, core.featureLevel.agreed >= FeatureLevel.release3 {
             outcome = try await attempt(StartWithInfo(start: request), in: group)
         } else {
             outcome = try await attempt(request, in: group).map { Started(started: $0) }

@@ -5,7 +5,7 @@ import FlotillaValues
 package import FlotillaWorkflows
 
 /// A start whose reply also describes the new run. It saves a node outside the run's cluster a second request, and the
-/// cluster a read. Nodes know it from `FeatureLevel.growth` on.
+/// cluster a read. Nodes know it from `FeatureLevel.release3` on.
 package struct StartWithInfo: RunRequest {
     package static let name = "startWithInfo"
     package var start: StartRunRequest

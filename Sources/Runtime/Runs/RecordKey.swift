@@ -1,4 +1,4 @@
-package import FlotillaActors
+import FlotillaActors
 import FlotillaRaft
 package import FlotillaValues
 
@@ -68,11 +68,6 @@ extension Run {
 
 // MARK: Places
 
-extension FeatureLevel {
-    /// From this level on everything that a run records has a time of its own.
-    package static let places: UInt32 = 2
-}
-
 extension Run {
     /// The time that something is recorded with now. No two things of a run share one, so that each life of its body
     /// is told of them in one order; it moves with the run, whose next group may have a slower clock.
@@ -80,7 +75,7 @@ extension Run {
     /// Runs of fleets with older members have the group's times alone, until a command comes that such members do not
     /// know.
     package mutating func place(_ context: ApplyContext) -> Int64 {
-        guard context.featureLevel >= FeatureLevel.places || lastPlace != 0 else { return context.time }
+        guard context.featureLevel >= FeatureLevel.release2 || lastPlace != 0 else { return context.time }
         if lastPlace == 0 { lastPlace = latestTime }
         let (next, overflow) = lastPlace.addingReportingOverflow(1)
         lastPlace = max(context.time, overflow ? .max : next)

@@ -1,19 +1,15 @@
-package import FlotillaActors
-
-extension FeatureLevel {
-    /// From this level on, new executions use `SemanticsVersion.v2`, and running steps get a grace period on a pause.
-    package static let semantics: UInt32 = 7
-}
+import FlotillaActors
+import FlotillaValues
 
 /// The rules that an execution is replayed by. It keeps them, because other rules would read its record differently.
 package enum SemanticsVersion: UInt8, Sendable {
-    /// Executions that began while the fleet had a node below `FeatureLevel.semantics`.
+    /// Executions that began while the fleet had a node below `FeatureLevel.release3`.
     case v1 = 1
     /// The rules of docs/guarantees.md.
     case v2 = 2
 
     /// The version of an execution that begins with this command.
-    init(_ context: ApplyContext) { self = context.featureLevel >= FeatureLevel.semantics ? .v2 : .v1 }
+    init(_ context: ApplyContext) { self = context.featureLevel >= FeatureLevel.release3 ? .v2 : .v1 }
 }
 
 extension Run {

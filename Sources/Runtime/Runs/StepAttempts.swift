@@ -84,7 +84,7 @@ extension Run {
     /// Guesses what a retry must redo of a run that failed without a `RetryPlan`. Old logs are applied by this rule, so
     /// it cannot change.
     package mutating func forgetFailedSteps(_ context: ApplyContext) {
-        if TasksFailed.isCause(of: failure), context.featureLevel >= FeatureLevel.deeds {
+        if TasksFailed.isCause(of: failure), context.featureLevel >= FeatureLevel.release2 {
             var failed: [StepKey] = []
             attempts.visit { key, attempts in if attempts.nextAt == nil { failed.append(key) } }
             for step in failed { forgetAttempts(at: step) }

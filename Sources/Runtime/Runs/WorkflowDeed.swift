@@ -51,11 +51,6 @@ public struct WorkflowDeed: Hashable, Codable, Sendable {
     }
 }
 
-extension FeatureLevel {
-    /// From this level on runs record who did something to them, and who told them something.
-    package static let deeds: UInt32 = 4
-}
-
 extension Run {
     /// How many deeds a run keeps: the first, which began it, and the latest.
     package static let deedsMax = 100

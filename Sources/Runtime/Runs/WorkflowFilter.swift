@@ -54,7 +54,7 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
         return filter
     }
 
-    /// Whether it has a member that a node below `FeatureLevel.operations` would ignore.
+    /// Whether it has a member that a node below `FeatureLevel.release3` would ignore.
     package var hasNewerMembers: Bool { statuses != nil || excludesInternal || createdBefore != nil }
 
     package func includes(_ status: WorkflowStatus) -> Bool {

@@ -91,7 +91,7 @@ extension WorkflowState {
     mutating func endTenure(
         of node: NodeID, keeping kept: [UInt64] = [], registering types: Set<WorkflowType> = [], _ context: ApplyContext
     ) {
-        guard context.featureLevel >= FeatureLevel.growth else {
+        guard context.featureLevel >= FeatureLevel.release3 else {
             // Older members assign everything at once, and all replicas must agree.
             let kept = Set(kept)
             for (sequence, _) in runs(ownedBy: node).elements where !kept.contains(sequence) {

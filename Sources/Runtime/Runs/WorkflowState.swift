@@ -57,7 +57,7 @@ package struct WorkflowState: Sendable {
         package var registration: UInt64
         package var isAlive: Bool
         package var capabilities: Set<WorkflowType>
-        /// Rises when the node loses its runs, which makes all of them orphans at once. It is 0 below `FeatureLevel.growth`.
+        /// Rises when the node loses its runs, which makes all of them orphans at once. It is 0 below `FeatureLevel.release3`.
         package var tenure: UInt32 = 0
     }
 }

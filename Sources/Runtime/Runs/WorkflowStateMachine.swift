@@ -95,7 +95,7 @@ public final class WorkflowStateMachine: StateMachine {
         var context = ApplyContext(
             group: group, namespace: command.namespace, ownerEpoch: command.ownerEpoch, time: time,
             featureLevel: command.featureLevel,
-            principal: command.featureLevel >= FeatureLevel.deeds ? command.principal : "")
+            principal: command.featureLevel >= FeatureLevel.release2 ? command.principal : "")
         if case .transfer(.importRun(let part))? = first { context.arrived = try state.arrival(of: part) }
         let (changesBefore, departuresBefore) = (state.changes.runs.count, state.changes.departures.count)
         if case .assignRuns? = first { assignmentProposedAt = nil }

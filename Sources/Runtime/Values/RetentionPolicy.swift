@@ -1,6 +1,6 @@
 /// Everything that a group's leader applies automatically to finished runs and their IDs.
 package struct RetentionPolicy: Hashable, Sendable {
-    /// For finished runs that have not failed. Below `FeatureLevel.operations`, for all finished runs.
+    /// For finished runs that have not failed. Below `FeatureLevel.release3`, for all finished runs.
     package var finished: WorkflowRetention
     package var failed: WorkflowRetention
     /// How long an ID is remembered after its run was removed.

@@ -22,8 +22,8 @@ struct AccessTokenStateTests {
     private func bench() throws -> Bench {
         var bench = try Bench()
         var node = Bench.node(1)
-        node.featureLevel = FeatureLevel.tokens
-        try bench.apply(.registerNode(node), .raiseFeatureLevel(FeatureLevel.tokens))
+        node.featureLevel = FeatureLevel.release2
+        try bench.apply(.registerNode(node), .raiseFeatureLevel(FeatureLevel.release2))
         return bench
     }
 

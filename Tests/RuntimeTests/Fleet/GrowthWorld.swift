@@ -25,7 +25,7 @@ struct GrowthWorld {
 
     init(nodes: UInt64, zones: [String] = [], policy: ExecutionClusterPolicy = ExecutionClusterPolicy()) throws {
         try add(nodes: 1...nodes, zones: zones)
-        try apply([.raiseFeatureLevel(FeatureLevel.growth), .createCommonCluster, .setPolicy(policy)])
+        try apply([.raiseFeatureLevel(FeatureLevel.release3), .createCommonCluster, .setPolicy(policy)])
     }
 
     mutating func apply(_ command: [ManagementOperation]) throws { _ = try state.apply(command, time: now) }
@@ -35,7 +35,7 @@ struct GrowthWorld {
         for id in nodes {
             let labels = zones.isEmpty ? [] : [NodeLabel("zone", zones[Int(id) % zones.count])]
             var node = ManagementBench.node(id, labels: labels)
-            (node.featureLevel, node.types) = (FeatureLevel.growth, types.map { WorkflowType($0, version: 1) })
+            (node.featureLevel, node.types) = (FeatureLevel.release3, types.map { WorkflowType($0, version: 1) })
             try apply([.registerNode(node)])
         }
     }

@@ -171,7 +171,9 @@ struct ManagementStateTests {
         var bench = try Bench(nodes: 3)
         #expect(bench.state.policy.maximumWorkflowsPerCluster == 20, "what a log without a policy replays to")
         #expect(try bench.apply(.setPolicy(ExecutionClusterPolicy())) == .invalidPolicy)
-        #expect(ExecutionClusterPolicy().problem(atLevel: 7) == "a cluster runs at least one workflow, not 0")
+        #expect(
+            ExecutionClusterPolicy().problem(atLevel: FeatureLevel.release2)
+                == "a cluster runs at least one workflow, not 0")
         #expect(bench.state.policyWarning == nil, "the remedy would be refused")
         try bench.upgrade()
         #expect(bench.state.policyWarning?.hasSuffix("flotilla policy set --max-workflows 0") == true)

@@ -13,8 +13,8 @@ struct QueueLimitsStateTests {
     private func bench() throws -> Bench {
         var bench = try Bench()
         var node = Bench.node(1)
-        node.featureLevel = FeatureLevel.queueLimits
-        try bench.apply(.registerNode(node), .raiseFeatureLevel(FeatureLevel.queueLimits))
+        node.featureLevel = FeatureLevel.release2
+        try bench.apply(.registerNode(node), .raiseFeatureLevel(FeatureLevel.release2))
         return bench
     }
 

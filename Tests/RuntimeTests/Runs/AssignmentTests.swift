@@ -45,7 +45,7 @@ struct AssignmentTests {
     @Test("a command from before the upgrade moves all runs at once, as older nodes do")
     func olderLevel() throws {
         var bench = try group(count: 1_000)
-        try bench.apply([.loseExecutor(node: NodeID(1), registration: 1)], level: FeatureLevel.growth - 1)
+        try bench.apply([.loseExecutor(node: NodeID(1), registration: 1)], level: FeatureLevel.release2)
         #expect(bench.machine.executors.map(\.ownedRuns) == [0, 1_000])
     }
 

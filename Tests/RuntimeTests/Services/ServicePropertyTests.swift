@@ -15,7 +15,7 @@ struct ServicePropertyTests {
 
     @Test(
         "whatever happens, each plan is whole, and what is wanted runs once nothing happens any more",
-        arguments: [FeatureLevel.services, FeatureLevel.operations])
+        arguments: [FeatureLevel.release2, FeatureLevel.release3])
     func convergence(level: UInt32) throws {
         for seed in Simulation.seeds(30) {
             var world = try World(seed: seed, nodes: 5, level: level) { [NodeLabel("zone", "\($0 % 2)")] }
@@ -86,7 +86,7 @@ struct ServicePropertyTests {
             var spec = ServiceSpec(
                 name: name, version: .random(in: 1...3, using: &world.random),
                 instances: .random(
-                    in: (world.state.featureLevel < FeatureLevel.operations ? 1 : 0)...6, using: &world.random))
+                    in: (world.state.featureLevel < FeatureLevel.release3 ? 1 : 0)...6, using: &world.random))
             if Bool.random(using: &world.random) { spec.placement.spread = "zone" }
             let strategies = [ReleasePolicy.Strategy.rolling, .canary, .blueGreen]
             spec.release.strategy = strategies.randomElement(using: &world.random) ?? .rolling

@@ -27,7 +27,7 @@ struct ServiceWorld {
     static let step: Int64 = 2_000_000_000
 
     init(
-        seed: UInt64 = 1, nodes: Int, level: UInt32 = FeatureLevel.operations,
+        seed: UInt64 = 1, nodes: Int, level: UInt32 = FeatureLevel.release3,
         labels: (UInt64) -> [NodeLabel] = { _ in [] }
     ) throws {
         self.seed = seed
@@ -39,9 +39,9 @@ struct ServiceWorld {
 
     mutating func add(_ id: UInt64, labels: [NodeLabel] = []) throws {
         var node = ManagementBench.node(id, labels: labels)
-        node.featureLevel = FeatureLevel.operations
+        node.featureLevel = FeatureLevel.release3
         try apply([.registerNode(node)])
-        if state.featureLevel >= FeatureLevel.services { try offer(node.node) }
+        if state.featureLevel >= FeatureLevel.release2 { try offer(node.node) }
     }
 
     /// All nodes have versions 1 to 9 of all services in these tests, unless one says otherwise.

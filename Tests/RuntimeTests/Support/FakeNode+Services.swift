@@ -26,11 +26,11 @@ extension FakeNode: ServiceOperations {
         for number: UInt64 in [1, 2] {
             let node = NodeID(number)
             state.nodes[node] = .init(
-                node: node, instance: number, address: "", httpAddress: "", featureLevel: FeatureLevel.services,
+                node: node, instance: number, address: "", httpAddress: "", featureLevel: FeatureLevel.release2,
                 joinedAt: 0)
             services.offers[node] = ServiceOffer(services: [WorkflowType("web", version: 2)])
         }
-        (state.services, state.featureLevel) = (services, FeatureLevel.services)
+        (state.services, state.featureLevel) = (services, FeatureLevel.release2)
         return state
     }()
 

@@ -42,10 +42,10 @@ struct ManagementBench {
     /// Upgrades all nodes, and raises the feature level.
     mutating func upgrade() throws {
         for var node in state.nodes.values.sorted(by: { $0.node < $1.node }) {
-            node.featureLevel = FeatureLevel.growth
+            node.featureLevel = FeatureLevel.release3
             try apply(.registerNode(node))
         }
-        #expect(try apply(.raiseFeatureLevel(FeatureLevel.growth)) == nil)
+        #expect(try apply(.raiseFeatureLevel(FeatureLevel.release3)) == nil)
     }
 
     /// The next report of a cluster in an upgraded fleet, with this many runs of type "w".

@@ -31,7 +31,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
         let order = try request.order(at: router.core.loop.wallNow.nanoseconds)
         // The level is known once the node has heard of the fleet.
         _ = try await router.workflowGroups()
-        guard router.core.featureLevel.agreed >= FeatureLevel.operations else {
+        guard router.core.featureLevel.agreed >= FeatureLevel.release3 else {
             throw WorkflowError(.unavailable, "bulk operations work once all nodes are upgraded")
         }
         return order
@@ -85,7 +85,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
 
     func operations(after: String?, limit: Int) async throws -> BulkPage {
         _ = try await router.workflowGroups()
-        guard router.core.featureLevel.agreed >= FeatureLevel.operations else {
+        guard router.core.featureLevel.agreed >= FeatureLevel.release3 else {
             return BulkPage(operations: [], unavailable: [])
         }
         let filter = WorkflowFilter(

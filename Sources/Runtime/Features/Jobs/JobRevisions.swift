@@ -17,7 +17,7 @@ extension WorkflowRouter {
         guard redelivers || update != JobUpdate() else {
             throw WorkflowError(.invalidInput, "the update changes nothing; give at least one new value")
         }
-        guard core.featureLevel.agreed >= FeatureLevel.operations else {
+        guard core.featureLevel.agreed >= FeatureLevel.release3 else {
             throw WorkflowError(.unavailable, "jobs can be updated and redelivered once all nodes are upgraded")
         }
         try await revising(id) { run in

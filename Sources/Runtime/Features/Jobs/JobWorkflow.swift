@@ -76,7 +76,7 @@ package enum JobID {
     /// The id of a job's workflow, and the name of the schedule of one that is due again and again.
     package static func workflow(_ id: String) -> String { prefix + id }
 
-    /// The workflow ID of a recurring job that was created below `FeatureLevel.operations`.
+    /// The workflow ID of a recurring job that was created below `FeatureLevel.release3`.
     static func formerSchedule(_ id: String) -> String { InternalID.schedulePrefix + workflow(id) }
 
     /// - Returns: nil for what is no job's.

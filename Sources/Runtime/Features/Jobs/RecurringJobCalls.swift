@@ -33,7 +33,7 @@ extension WorkflowRouter {
             var own = try attributes(of: job)
             own[JobAttribute.recurs] = JobAttribute.yes
             // With the workflow ID of a one-time job, only one of the two can be created. Older nodes would misread it.
-            let sharesID = core.featureLevel.agreed >= FeatureLevel.operations
+            let sharesID = core.featureLevel.agreed >= FeatureLevel.release3
             let runID = sharesID ? JobID.workflow(id) : JobID.formerSchedule(id)
             if try await beginSchedule(state, id: runID, attributes: own) {
                 let created = try await self.job(id)

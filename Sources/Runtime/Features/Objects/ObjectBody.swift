@@ -146,7 +146,7 @@ extension ObjectBody {
 
     private func mayUpgrade(_ state: State) -> Bool {
         let environment = execution.environment
-        guard environment.context.featureLevel.agreed >= FeatureLevel.semantics,
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release3,
             let input = try? JSONCoding.encode(ObjectState(state: state))
         else { return false }
         return input.count <= environment.limits.inputBytesMax

@@ -1,6 +1,6 @@
 import FlotillaValues
 
-/// A change to the schedule of a recurring job. Only nodes from `FeatureLevel.operations` on know it.
+/// A change to the schedule of a recurring job. Only nodes from `FeatureLevel.release3` on know it.
 package struct ScheduleAmendment: Codable, Hashable, Sendable {
     /// The revision that the change was computed from. The change is rejected if there is a newer one.
     package var revision: Int?
@@ -46,7 +46,7 @@ extension ScheduleState {
     }
 
     private mutating func begin(from: Int64?, at now: Int64) {
-        (anchor, last) = (now, now)
+        (anchor, last, pauses) = (now, now, nil)
         guard let from else { return }
         // Firings are at whole seconds.
         let before = max(0, from - 1) / Schedule.second * Schedule.second

@@ -10,9 +10,17 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var isToEnd = false
     }
 
+    /// A pause that began while earlier firings were overdue. It leaves out only the firings in `(start, end]`.
+    package struct Pause: Codable, Hashable, Sendable {
+        package var start: Int64
+        package var end: Int64
+    }
+
     /// Firings that wait; more are left out.
     package static let queueMax = 1_000
     package static let recentMax = 10
+    /// At this count, a new pause extends the last one, so that the state stays small.
+    private static let pausesMax = 1_000
     private static let delayToleratedSeconds = 10
 
     package var name: String
@@ -31,6 +39,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var problem: String?
     /// Counts the amendments; nil before the first.
     package var revision: Int?
+    /// The pauses after `last`, in order. Nil if there are none.
+    package var pauses: [Pause]?
 
     /// The workflow id of a firing: the same whoever decides about it, so that it is started once.
     package func workflowID(of firing: Int64) -> String {
@@ -63,8 +73,10 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var last: Int64
         /// How many of those have not fired.
         package var missed: Int
-        /// Whether the time is checked again after the wait. Nil below `FeatureLevel.operations`, because it adds a step.
+        /// Whether the time is checked again after the wait. Nil below `FeatureLevel.release3`, because it adds a step.
         package var checksDelay: Bool?
+        /// Whether a pause keeps overdue firings. Nil below `FeatureLevel.release4`, because it adds a step.
+        package var keepsOverdue: Bool?
 
         /// Whether `due` is only the time to plan again. Older versions replay such a plan in the same way.
         var waitsForTimeZone: Bool { next == nil && due != nil }
@@ -76,11 +88,61 @@ package struct ScheduleState: Codable, Hashable, Sendable {
             return Plan(next: nil, due: now + MissingTimeZones.retrySeconds * Schedule.second, last: last, missed: 0)
         }
         let patience = Int64(schedule.catchUpSeconds + schedule.jitterSeconds) * Schedule.second
-        let time = max(last, now - patience)
-        let next = try schedule.next(after: time, anchor: anchor)
-        return Plan(
-            next: next, due: try next.map { try schedule.dueTime(of: $0, name, anchor: anchor) }, last: time,
-            missed: try schedule.count(after: last, through: time, anchor: anchor))
+        var (time, missed) = (last, 0)
+        func advance(to end: Int64) throws -> Int64? {
+            missed += try schedule.count(after: time, through: max(time, end), anchor: anchor)
+            time = max(time, end)
+            return try schedule.next(after: time, anchor: anchor)
+        }
+        func plan(_ next: Int64?) throws -> Plan {
+            Plan(
+                next: next, due: try next.map { try schedule.dueTime(of: $0, name, anchor: anchor) }, last: time,
+                missed: missed)
+        }
+        for pause in pauses ?? [] {
+            if let next = try advance(to: min(now - patience, pause.start)), next <= pause.start {
+                return try plan(next)
+            }
+            time = max(time, pause.end)
+        }
+        return try plan(advance(to: now - patience))
+    }
+
+    /// Marks the firings up to `time` as dealt with.
+    package mutating func advance(to time: Int64) {
+        last = time
+        pauses?.removeAll { $0.end <= time }
+        if pauses?.isEmpty == true { pauses = nil }
+    }
+
+    /// The time up to which firings are due, if one of those has not fired. Without the time zone, any may be overdue.
+    package func overdueTime(at now: Int64) throws -> Int64? {
+        let time = try dueTime(by: now)
+        guard !schedule.lacksTimeZone else { return time }
+        return try schedule.next(after: last, anchor: anchor).map { $0 <= time } == true ? time : nil
+    }
+
+    /// Keeps the firings up to `time` for after the resume.
+    package mutating func beginPause(at time: Int64) {
+        var known = pauses ?? []
+        let start = known.count < Self.pausesMax ? time : known.removeLast().start
+        pauses = known + [Pause(start: start, end: .max)]
+    }
+
+    /// Leaves out the firings of the pause that ends at `time`.
+    package mutating func endPause(at time: Int64) {
+        guard var known = pauses, let open = known.popLast(), open.end == .max else { return advance(to: time) }
+        pauses = known + [Pause(start: open.start, end: time)]
+    }
+
+    /// The next firings that no pause has left out.
+    private func upcoming(limit: Int) throws -> [Int64] {
+        var (found, time): ([Int64], Int64) = ([], last)
+        for pause in pauses ?? [] where pause.end < .max {
+            found += try firings(from: time + 1, to: pause.start + 1, limit: limit - found.count)
+            time = max(time, pause.end)
+        }
+        return try found + firings(from: time + 1, to: .max, limit: limit - found.count)
     }
 
     /// Whether a firing that was waited for has left the catch-up window. A failover alone must not skip it.
@@ -103,7 +165,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var description: ScheduleDescription {
         // First, so that a zone that is installed meanwhile cannot make the schedule look finished.
         let lacksTimeZone = schedule.lacksTimeZone
-        let next = isPaused || lacksTimeZone ? [] : (try? firings(from: last + 1, to: .max, limit: 5)) ?? []
+        let next = isPaused || lacksTimeZone ? [] : (try? upcoming(limit: 5)) ?? []
         return ScheduleDescription(
             name: name, schedule: schedule, isPaused: isPaused, note: note,
             next: next.map { (try? schedule.dueTime(of: $0, name, anchor: anchor)) ?? $0 },

@@ -55,6 +55,8 @@ package struct ScheduleKeeper {
     package let context: WorkflowContext
     /// Whether the last plan did, so that a wait is logged once per execution.
     var waitsForTimeZone = false
+    /// `ScheduleState.Plan.keepsOverdue` of the last plan.
+    var keepsOverdue = false
 
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
     package mutating func handleEvent() async throws {
@@ -65,7 +67,9 @@ package struct ScheduleKeeper {
             // Recorded: nodes may know time zones differently.
             let plan = try await context.step("next") { _ in
                 var plan = try state.plan(at: environment.loop.wallNow.nanoseconds)
-                if environment.context.featureLevel.agreed >= FeatureLevel.operations { plan.checksDelay = true }
+                let level = environment.context.featureLevel.agreed
+                if level >= FeatureLevel.release3 { plan.checksDelay = true }
+                if level >= FeatureLevel.release4 { plan.keepsOverdue = true }
                 if plan.waitsForTimeZone {
                     environment.context.missingTimeZones.note(state.schedule.timeZone, at: environment.loop.now)
                 }
@@ -77,10 +81,10 @@ package struct ScheduleKeeper {
                 return plan
             }
             waitsForTimeZone = plan.waitsForTimeZone
-            checksDelay = plan.checksDelay == true
+            (checksDelay, keepsOverdue) = (plan.checksDelay == true, plan.keepsOverdue == true)
             next = plan.next
             due = plan.due ?? next.map { $0 + state.schedule.jitter(of: $0, state.name) }
-            self.state.last = plan.last
+            self.state.advance(to: plan.last)
             self.state.skipped += plan.missed
         }
         let box = Mailbox(.update, ScheduleWorkflow.control.name)
@@ -175,16 +179,18 @@ package struct ScheduleKeeper {
                     throw WorkflowError(.invalidInput, "the schedule has changed since it was read")
                 }
                 state.apply(amendment, at: Schedule.wholeSeconds(try await context.now()))
-            case .command(.pause(let note)): (state.isPaused, state.note) = (true, note)
+            case .command(.pause(let note)):
+                if keepsOverdue, !state.isPaused { try await keepOverdueFirings() }
+                (state.isPaused, state.note) = (true, note)
             case .command(.resume):
                 (state.isPaused, state.note) = (false, "")
                 let (known, now) = (state, try await context.now().nanoseconds)
-                state.last = try await context.step("resume") { _ in try known.dueTime(by: now) }
+                state.endPause(at: try await context.step("resume") { _ in try known.dueTime(by: now) })
             case .command(.replace(let schedule)):
                 let now = Schedule.wholeSeconds(try await context.now())
                 try await check(schedule, now)
                 state.schedule = schedule
-                (state.anchor, state.last) = (now, now)
+                (state.anchor, state.last, state.pauses) = (now, now, nil)
             case .command(.trigger): try await handle(try await context.now().nanoseconds)
             case .command(.backfill(let start, let end)): try await backfill(from: start, to: end)
             }
@@ -194,6 +200,13 @@ package struct ScheduleKeeper {
         // The caller may read the schedule as soon as the reply is recorded.
         published.set(state)
         try await request.reply(state.description)
+    }
+
+    /// A schedule that waits for its time zone or catches up has firings from before the pause, which it still owes.
+    private mutating func keepOverdueFirings() async throws {
+        let (known, loop) = (state, context.execution.environment.loop)
+        let time = try await context.step("pause") { _ in try known.overdueTime(at: loop.wallNow.nanoseconds) }
+        if let time { state.beginPause(at: time) }
     }
 
     /// Recorded, as what nodes know of time zones may differ.

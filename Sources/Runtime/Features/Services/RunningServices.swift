@@ -117,7 +117,7 @@ extension RunningServices: ServiceOperations {
 
     func applyBlueprint(_ file: BlueprintFile) async throws -> Blueprint {
         // Such a member would stop at the command.
-        guard core.featureLevel.agreed >= FeatureLevel.services else {
+        guard core.featureLevel.agreed >= FeatureLevel.release2 else {
             throw NodeError(.refused, "some nodes do not support services: upgrade them, and try again")
         }
         let group = try await core.hosted.group(ManagementState.group)
@@ -133,7 +133,7 @@ extension RunningServices: ServiceOperations {
     }
 
     func steerService(_ name: String, _ action: ServiceAction, reason: String) async throws {
-        guard core.featureLevel.agreed >= FeatureLevel.services else {
+        guard core.featureLevel.agreed >= FeatureLevel.release2 else {
             throw NodeError(.refused, "there is no service \(name)")
         }
         try await propose(.steer(service: name, action.step, reason: reason))

@@ -108,7 +108,7 @@ final class ServiceKeeper: Sendable {
 
     private func makeOffer() async {
         let isKnown = parts.directory.read { view in
-            view.featureLevel < FeatureLevel.services || view.nodes[core.node] == nil
+            view.featureLevel < FeatureLevel.release2 || view.nodes[core.node] == nil
                 || view.services.offers[core.node] ?? ServiceOffer() == offer
         }
         guard !isKnown, !state.withLock({ $0.isLeaving }) else { return }

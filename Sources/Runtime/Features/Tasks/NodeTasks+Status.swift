@@ -11,12 +11,12 @@ import FlotillaWorkflows
 // What operators see and set.
 
 extension NodeTasks {
-    package var runsAllGraphs: Bool { router.core.featureLevel.agreed >= FeatureLevel.operations }
+    package var runsAllGraphs: Bool { router.core.featureLevel.agreed >= FeatureLevel.release3 }
 
     /// Sets the limits of a queue, for the whole fleet.
     package func limitQueue(_ queue: String, _ limits: QueueLimits) async throws {
         // A member of an earlier version would stop at the command.
-        guard router.core.featureLevel.agreed >= FeatureLevel.queueLimits else {
+        guard router.core.featureLevel.agreed >= FeatureLevel.release2 else {
             throw WorkflowError(
                 .unavailable, "some nodes do not support queue limits: upgrade them, and try again")
         }

@@ -78,7 +78,7 @@ extension WorkflowContext {
         guard let owner = execution.environment.owner as? BodyOwner else {
             throw WorkflowError(.unavailable, "this node does not dispatch tasks to workers")
         }
-        guard offer.timeouts == nil || execution.environment.context.featureLevel.agreed >= FeatureLevel.operations
+        guard offer.timeouts == nil || execution.environment.context.featureLevel.agreed >= FeatureLevel.release3
         else { throw WorkflowError(.unavailable, "some nodes do not support task timeouts: upgrade them") }
         return try await owner.perform(offer, input: input, in: step)
     }

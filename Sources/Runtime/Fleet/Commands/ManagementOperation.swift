@@ -37,14 +37,14 @@ package enum ManagementOperation: Hashable, Sendable {
     case confirmDeparture(Departure)
     /// An operator's word that the cluster's majority is lost for good.
     case recoverCluster(ClusterRecovery)
-    /// Members of a lower feature level than `FeatureLevel.tokens` know neither this nor the next.
+    /// Members of a lower feature level than `FeatureLevel.release2` know neither this nor the next.
     case createToken(AccessToken)
     case revokeToken(UInt64)
-    /// From `FeatureLevel.services` on.
+    /// From `FeatureLevel.release2` on.
     case changeServices(ServiceChange)
-    /// From `FeatureLevel.queueLimits` on.
+    /// From `FeatureLevel.release2` on.
     case limitQueue(String, QueueLimits)
-    /// From `FeatureLevel.operations` on.
+    /// From `FeatureLevel.release3` on.
     case setHold(Bool)
 
     private enum Number: UInt32 {

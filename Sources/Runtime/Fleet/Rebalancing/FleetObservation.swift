@@ -11,7 +11,7 @@ package struct FleetObservation: Sendable {
     package var caughtUp: [ClusterID: Set<NodeID>] = [:]
     /// The share of the fleet's capacity that is in use.
     package var load = 0.0
-    /// The nodes that say that they lead. Nodes below `FeatureLevel.growth` do not say.
+    /// The nodes that say that they lead. Nodes below `FeatureLevel.release3` do not say.
     package var leaders: [GroupID: NodeID] = [:]
 
     /// As a member of clusters.

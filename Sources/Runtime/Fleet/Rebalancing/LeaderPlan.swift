@@ -23,7 +23,7 @@ package struct LeaderPlan {
     package private(set) var transfers: [Transfer] = []
 
     package init(_ state: ManagementState, _ observation: FleetObservation) {
-        guard state.featureLevel >= FeatureLevel.growth, state.mode != .single else { return }
+        guard state.featureLevel >= FeatureLevel.release3, state.mode != .single else { return }
         for cluster in state.clusters.sorted().map(\.value) where cluster.isActive {
             guard let leader = observation.leaders[cluster.group] else { continue }
             led[leader, default: []].append(cluster.group)

@@ -20,7 +20,7 @@ extension RebalancePlanner {
     /// leader.
     func slotMove(_ load: FleetLoad) -> [ManagementOperation]? {
         let shares = shares(load)
-        let knowsLeaders = draft.featureLevel >= FeatureLevel.growth
+        let knowsLeaders = draft.featureLevel >= FeatureLevel.release3
         guard
             let taker = shares.first(where: {
                 $0.surplus < 0 && (!knowsLeaders || observation.leaders[$0.group] != nil)

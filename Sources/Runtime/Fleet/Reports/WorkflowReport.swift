@@ -58,7 +58,7 @@ package struct WorkflowReport: Hashable, Sendable {
     package var endedWithin: UInt64 = 0
     /// The epoch of the seal in the cluster's log, from the moment that it is there; zero before.
     package var sealEpoch: UInt64 = 0
-    /// Replaces `started` and `ended` from `FeatureLevel.growth` on. A report with counts is whole.
+    /// Replaces `started` and `ended` from `FeatureLevel.release3` on. A report with counts is whole.
     package var counts: Counts?
 
     package var count: Int { started.count + ended.count }

@@ -4,7 +4,7 @@ import FlotillaValues
 
 extension ManagementState {
     package mutating func change(_ change: ServiceChange, time: Int64) throws(ManagementRefused) -> Bool {
-        guard featureLevel >= FeatureLevel.services else {
+        guard featureLevel >= FeatureLevel.release2 else {
             throw ManagementRefused(
                 .featureLevelUnsupported,
                 "the fleet has nodes that do not know services: upgrade them, and try again")
@@ -18,11 +18,6 @@ extension ManagementState {
         default: return try services.apply(change, time: time, level: featureLevel)
         }
     }
-}
-
-extension FeatureLevel {
-    /// From this level on the management group keeps services.
-    package static let services = tokens
 }
 
 extension FleetServices {

@@ -1,7 +1,7 @@
 import FlotillaActors
 import FlotillaValues
 
-// How the state starts, steers and ends rollouts. Below `FeatureLevel.operations`, every rule must match that of older
+// How the state starts, steers and ends rollouts. Below `FeatureLevel.release3`, every rule must match that of older
 // nodes to the byte.
 
 extension FleetServices {
@@ -16,7 +16,7 @@ extension FleetServices {
         let known = release.specs.filter { $0.value.runsSame(as: spec, atLevel: level) }.keys
         if spec.runsSame(as: release.wanted, atLevel: level) {
             release.specs[release.revision] = spec
-        } else if level < FeatureLevel.operations {
+        } else if level < FeatureLevel.release3 {
             release.turn(to: known.max() ?? lastRevision, spec, .change, time: time)
         } else if isRollback {
             release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
@@ -70,7 +70,7 @@ extension FleetServices {
             throw ManagementRefused(.nothingToUndo, "nothing is known that \(current.name) ran before")
         }
         let abortsRestart = release.cause == .restart && !release.isDone
-        if level < FeatureLevel.operations {
+        if level < FeatureLevel.release3 {
             (blueprint.services[index].version, blueprint.services[index].program) = (
                 previous.version, previous.program
             )
@@ -85,7 +85,7 @@ extension FleetServices {
         store(blueprint, time: time)
         let shelved = release.shelved
         release.turn(
-            to: former, blueprint.services[index], level < FeatureLevel.operations ? .change : .rollback, time: time)
+            to: former, blueprint.services[index], level < FeatureLevel.release3 ? .change : .rollback, time: time)
         if abortsRestart { release.former = shelved }
     }
 

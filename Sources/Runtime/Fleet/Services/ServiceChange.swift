@@ -34,7 +34,7 @@ package enum ServiceChange: Hashable, Sendable {
         case undo
         /// From the manager: everything is as it is wanted.
         case finish
-        /// Replaces all instances by a rollout of the same spec. From `FeatureLevel.operations` on.
+        /// Replaces all instances by a rollout of the same spec. From `FeatureLevel.release3` on.
         case restart
     }
 }
@@ -66,14 +66,14 @@ extension ServiceChange {
     /// Why the change cannot be made at a feature level; nil if it can. Proposers must ask first, because an older node
     /// stops at a command that it cannot decode.
     package func obstacle(atLevel level: UInt32) -> String? {
-        guard level < FeatureLevel.operations else { return nil }
+        guard level < FeatureLevel.release3 else { return nil }
         let what: String? =
             switch self {
             case .apply(let blueprint): blueprint.services.lazy.compactMap(\.newerSetting).first
             case .steer(_, .restart, _, _): "a restart"
             default: nil
             }
-        return what.map { "\($0) needs feature level \(FeatureLevel.operations): upgrade all nodes first" }
+        return what.map { "\($0) needs feature level \(FeatureLevel.release3): upgrade all nodes first" }
     }
 
     /// What it does, for people; nil for what is only noted.

@@ -1,6 +1,6 @@
 /// What one service runs, and what it is changed to.
 package struct ServiceRelease: Hashable, Sendable {
-    /// What began a rollout. Below `FeatureLevel.operations` it is always `change`.
+    /// What began a rollout. Below `FeatureLevel.release3` it is always `change`.
     package enum Cause: UInt32, Sendable {
         case change, rollback, restart
     }

@@ -37,10 +37,10 @@ package struct ServiceSpec: Hashable, Sendable {
     /// starts, so a new limit needs a rollout.
     package func runsSame(as other: ServiceSpec, atLevel level: UInt32) -> Bool {
         version == other.version && program == other.program
-            && (program == nil || level < FeatureLevel.operations || placement.memory == other.placement.memory)
+            && (program == nil || level < FeatureLevel.release3 || placement.memory == other.placement.memory)
     }
 
-    /// The first setting that nodes below `FeatureLevel.operations` would reject or fail to decode.
+    /// The first setting that nodes below `FeatureLevel.release3` would reject or fail to decode.
     var newerSetting: String? {
         if instances == 0 { return "instances: 0" }
         if program?.directory != nil { return "a working directory" }

@@ -92,8 +92,3 @@ package struct AccessSecret: Sendable, CustomStringConvertible, CustomReflectabl
     package var description: String { "\(Self.prefix)..." }
     package var customMirror: Mirror { Mirror(self, children: []) }
 }
-
-extension FeatureLevel {
-    /// From this level on the management group keeps tokens.
-    package static let tokens: UInt32 = 3
-}

@@ -83,7 +83,7 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
         self.rebalanceThreshold = rebalanceThreshold
     }
 
-    /// The default before `FeatureLevel.growth`. A log that sets no policy must still replay to this one.
+    /// The default before `FeatureLevel.release3`. A log that sets no policy must still replay to this one.
     package static let original = ExecutionClusterPolicy(maximumWorkflowsPerCluster: 20)
 
     /// Whether the number of clusters follows the number of nodes instead of the number of runs.
@@ -101,11 +101,11 @@ public struct ExecutionClusterPolicy: Hashable, Sendable {
     package func voterCount(nodes: Int) -> Int { targetVoterCount ?? (nodes >= 20 ? 5 : 3) }
 
     /// What is wrong with it, and what would be right; nil for nothing.
-    package var problem: String? { problem(atLevel: FeatureLevel.growth) }
+    package var problem: String? { problem(atLevel: FeatureLevel.release3) }
 
     /// The same at a feature level. These texts enter snapshots, so all versions must produce the same ones.
     package func problem(atLevel level: UInt32) -> String? {
-        if maximumWorkflowsPerCluster < (level < FeatureLevel.growth ? 1 : 0) {
+        if maximumWorkflowsPerCluster < (level < FeatureLevel.release3 ? 1 : 0) {
             return "a cluster runs at least one workflow, not \(maximumWorkflowsPerCluster)"
         }
         if !(1...Self.votersMax).contains(targetClusterSize) {

@@ -7,7 +7,7 @@ import FlotillaValues
 
 extension ManagementState {
     /// Whether clusters report counts. Below this level they name every run, and every node stores all the names.
-    package var countsRuns: Bool { featureLevel >= FeatureLevel.growth }
+    package var countsRuns: Bool { featureLevel >= FeatureLevel.release3 }
 
     /// Keeps only the counts of the runs that were reported by name.
     mutating func forgetNamedRuns() {

@@ -8,7 +8,7 @@ extension ManagementState {
 
     /// Those that have ended leave with it.
     package mutating func create(_ token: AccessToken, time: Int64) throws(ManagementRefused) -> Bool {
-        guard featureLevel >= FeatureLevel.tokens else {
+        guard featureLevel >= FeatureLevel.release2 else {
             throw ManagementRefused(
                 .featureLevelUnsupported,
                 "the fleet has nodes that do not know tokens: upgrade them, and try again")

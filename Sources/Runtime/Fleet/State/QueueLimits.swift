@@ -56,7 +56,7 @@ package struct QueueLimits: Codable, Hashable, Sendable {
 extension ManagementState {
     /// - Parameter limits: without any, the queue has none from now on.
     package mutating func limit(_ queue: String, _ limits: QueueLimits) throws(ManagementRefused) -> Bool {
-        guard featureLevel >= FeatureLevel.queueLimits else {
+        guard featureLevel >= FeatureLevel.release2 else {
             throw ManagementRefused(
                 .featureLevelUnsupported,
                 "the fleet has nodes that do not know limits of queues: upgrade them, and try again")
@@ -70,9 +70,4 @@ extension ManagementState {
         queueLimits[queue] = wanted
         return true
     }
-}
-
-extension FeatureLevel {
-    /// From this level on the management group keeps limits of queues.
-    package static let queueLimits = tokens
 }

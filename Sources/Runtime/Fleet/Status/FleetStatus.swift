@@ -162,7 +162,7 @@ extension ManagementState {
     /// A warning if the fleet still has the former default limit, and can drop it.
     package var policyWarning: String? {
         let limit = ExecutionClusterPolicy.original.maximumWorkflowsPerCluster
-        guard featureLevel >= FeatureLevel.growth, policy.maximumWorkflowsPerCluster == limit else { return nil }
+        guard featureLevel >= FeatureLevel.release3, policy.maximumWorkflowsPerCluster == limit else { return nil }
         return
             "the policy limits a cluster to \(limit) runs, the former default. From \(policy.singleClusterBelow) nodes "
             + "on, that creates many small clusters and slows down starts. To let the clusters follow the nodes instead, run: "

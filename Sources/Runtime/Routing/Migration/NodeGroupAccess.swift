@@ -46,7 +46,7 @@ package struct NodeGroupAccess: MigrationAccess {
         if let hosted = core.hosted[group] {
             return try await hosted.proposeEach(encoded).map { try WorkflowAnswer($0) }
         }
-        guard view.featureLevel >= FeatureLevel.growth else {
+        guard view.featureLevel >= FeatureLevel.release3 else {
             // Earlier versions do not know the request.
             var answers: [WorkflowAnswer] = []
             for operation in operations { answers.append(try await propose(operation, to: group)) }

@@ -41,7 +41,7 @@ extension WorkflowStateMachine {
         if case .sealed = cluster.phase { true } else { sealEpoch == 0 }
     }
 
-    /// The format below `FeatureLevel.growth`.
+    /// The format below `FeatureLevel.release3`.
     private func names(for cluster: ExecutionCluster, _ appliedIndex: LogIndex) -> WorkflowReport? {
         let heard = cluster.reportedThrough
         guard let changed = activity.changed(after: heard) else {

@@ -23,7 +23,7 @@ package struct OutboxMessage: Hashable, Sendable {
     /// The step of a child's start that an execution left behind, as that one would have recorded it. The child has
     /// it from its parent for good, whoever delivers the start.
     package var former: FormerStep?
-    /// Of a child's start, from `FeatureLevel.operations` on.
+    /// Of a child's start, from `FeatureLevel.release3` on.
     @Sparse package var options: StartOptions?
 
     package struct FormerStep: Hashable, Sendable {

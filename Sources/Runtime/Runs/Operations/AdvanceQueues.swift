@@ -2,7 +2,7 @@ import FlotillaIO
 
 extension WorkflowOperation {
     /// Ends delays, times runs out and admits queued runs, a portion at a time. The leader proposes it, from
-    /// `FeatureLevel.operations` on.
+    /// `FeatureLevel.release3` on.
     package struct AdvanceQueues: Hashable, Sendable {
         package var limit: UInt32
     }

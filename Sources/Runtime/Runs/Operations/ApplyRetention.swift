@@ -4,7 +4,7 @@ package import FlotillaValues
 extension WorkflowOperation {
     /// Removes the finished runs that the policy does not keep and remembers their IDs. Forgets the IDs that have expired.
     ///
-    /// The leader proposes it from `FeatureLevel.operations` on. `PruneFinished` frees the IDs instead.
+    /// The leader proposes it from `FeatureLevel.release3` on. `PruneFinished` frees the IDs instead.
     package struct ApplyRetention: Hashable, Sendable {
         package var policy: RetentionPolicy
         /// The most runs that it removes, and the most IDs that it forgets.

@@ -1,7 +1,7 @@
 import FlotillaIO
 
 extension WorkflowOperation {
-    /// Gives owners to a portion of the runs that need one. The leader proposes it, from `FeatureLevel.growth` on.
+    /// Gives owners to a portion of the runs that need one. The leader proposes it, from `FeatureLevel.release3` on.
     package struct AssignRuns: Hashable, Sendable {
         package var limit: UInt32
         /// Whether dormant runs that are due count, after orphans and parked runs.

@@ -78,7 +78,7 @@ extension WorkflowState {
             closeRelations(key, time: context.time)
         case (.pause, .running), (.pause, .parked):
             // An owner that pauses its own run has stopped it already.
-            let hasGracePeriod = context.featureLevel >= FeatureLevel.semantics && context.ownerEpoch == 0
+            let hasGracePeriod = context.featureLevel >= FeatureLevel.release3 && context.ownerEpoch == 0
             let owner = run.owner.flatMap { node -> Run.PausedOwner? in
                 guard isOwned(run, by: node) else { return nil }
                 return executors[node].map { Run.PausedOwner(node: node, registration: $0.registration) }

@@ -14,7 +14,7 @@ extension WorkflowOperation {
     package struct FinishRun: Hashable, Sendable {
         package var address: RunAddress
         package var result: RunResult
-        /// Comes with a failure, from `FeatureLevel.semantics` on.
+        /// Comes with a failure, from `FeatureLevel.release3` on.
         package var retryPlan: RetryPlan?
     }
 

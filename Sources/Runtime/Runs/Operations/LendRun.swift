@@ -1,11 +1,6 @@
-package import FlotillaActors
+import FlotillaActors
 import FlotillaIO
 import FlotillaValues
-
-extension FeatureLevel {
-    /// Bodies may run on workers from this level on.
-    package static let loans: UInt32 = 5
-}
 
 extension WorkflowOperation {
     /// Records which worker runs a run's body. Under the run's epoch.

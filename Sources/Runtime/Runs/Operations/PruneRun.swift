@@ -5,7 +5,7 @@ extension WorkflowOperation {
     /// Removes a run that has ended, with everything that it recorded, or frees an ID that is only remembered.
     package struct PruneRun: Hashable, Sendable {
         package var workflowID: String
-        /// Spares any other run that has the ID by now. From `FeatureLevel.operations` on.
+        /// Spares any other run that has the ID by now. From `FeatureLevel.release3` on.
         package var runID: RunID?
     }
 

@@ -5,7 +5,7 @@ package import FlotillaValues
 
 extension WorkflowOperation {
     /// Records how far a step had come when its run was paused or terminated. Under the epoch in which the step ran.
-    /// From `FeatureLevel.operations` on.
+    /// From `FeatureLevel.release3` on.
     package struct RecordLastProgress: Hashable, Sendable {
         package var address: RunAddress
         package var step: StepKey

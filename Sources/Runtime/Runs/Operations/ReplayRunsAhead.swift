@@ -4,7 +4,7 @@ import FlotillaValues
 
 extension WorkflowOperation {
     /// Reassigns a portion of the runs that recorded something while the group's time was ahead. Their replays shorten
-    /// the waits that they began then. From `FeatureLevel.operations` on.
+    /// the waits that they began then. From `FeatureLevel.release3` on.
     package struct ReplayRunsAhead: Hashable, Sendable {
         /// The `sequence` of the previous result, or 0.
         package var after: UInt64
@@ -44,6 +44,6 @@ extension WorkflowOperation.ReplayRunsAhead: ReplicatedOperation {
 extension ApplyContext {
     /// Whether something was recorded at a time that the group has not reached, because its time was set back since.
     func isAhead(_ recorded: Int64) -> Bool {
-        featureLevel >= FeatureLevel.operations && recorded > time(after: AgreedClock.tolerance)
+        featureLevel >= FeatureLevel.release3 && recorded > time(after: AgreedClock.tolerance)
     }
 }

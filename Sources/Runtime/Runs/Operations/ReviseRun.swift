@@ -4,7 +4,7 @@ package import FlotillaValues
 
 extension WorkflowOperation {
     /// Replaces the input and the attributes of a run whose work is one step, such as a job. From
-    /// `FeatureLevel.operations` on.
+    /// `FeatureLevel.release3` on.
     ///
     /// A running run gets a new epoch, so its function starts again with the new input. The caller must know that the
     /// function replays its record with that input.

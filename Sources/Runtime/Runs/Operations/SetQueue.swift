@@ -2,7 +2,7 @@ import FlotillaIO
 package import FlotillaValues
 
 extension WorkflowOperation {
-    /// Creates a workflow queue, replaces its limits or deletes it. From `FeatureLevel.operations` on.
+    /// Creates a workflow queue, replaces its limits or deletes it. From `FeatureLevel.release3` on.
     package struct SetQueue: Hashable, Sendable {
         package var name: String
         /// For the record of a new queue.

@@ -1,11 +1,6 @@
-package import FlotillaActors
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
-
-extension FeatureLevel {
-    /// A start may leave its version to the group from this level on.
-    package static let openVersions: UInt32 = 6
-}
 
 extension WorkflowOperation {
     /// Begins a run, unless the id's run is there already.
@@ -28,7 +23,7 @@ extension WorkflowOperation {
         package var trace: TraceContext?
         /// The group chooses the version, and names it in its answer; that of `type` does not count.
         package var isVersionOpen = false
-        /// From `FeatureLevel.operations` on, like `signal`.
+        /// From `FeatureLevel.release3` on, like `signal`.
         @Sparse package var options: StartOptions?
         /// Goes to the new run, or to the ID's open run whatever its input.
         @Sparse package var signal: StartSignal?

@@ -2,7 +2,7 @@ import FlotillaIO
 import FlotillaValues
 
 extension WorkflowOperation {
-    /// Makes runs dormant that only wait and have left their owner's memory. From `FeatureLevel.growth` on.
+    /// Makes runs dormant that only wait and have left their owner's memory. From `FeatureLevel.release3` on.
     package struct SuspendRuns: Hashable, Sendable {
         package struct Entry: Hashable, Sendable {
             var sequence: UInt64

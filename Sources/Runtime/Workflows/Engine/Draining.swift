@@ -36,7 +36,7 @@ extension RunExecution {
     /// Gives up the run after its grace period, so that it does not wait for the node's other steps.
     func releaseIfDrained() async {
         guard progress.withLock({ $0.isDraining && !$0.isTerminated }),
-            environment.context.featureLevel.agreed >= FeatureLevel.semantics
+            environment.context.featureLevel.agreed >= FeatureLevel.release3
         else { return }
         // A refusal means that the run has ended or has another owner already.
         _ = try? await environment.proposeUntilAnswered(.releaseRun(address), ownerEpoch: epoch)
@@ -57,8 +57,7 @@ extension WorkflowEngine {
         for execution in executions.sorted(by: { $0.key < $1.key }) {
             if execution.freeze() { busy.append(execution) } else { _ = execution.halt(.drained) }
         }
-        if hasPeers, !busy.isEmpty, let registration, environment.context.featureLevel.agreed >= FeatureLevel.semantics
-        {
+        if hasPeers, !busy.isEmpty, let registration, environment.context.featureLevel.agreed >= FeatureLevel.release3 {
             let draining = busy.map(\.recorded.sequence)
             // If it fails, the handover at the node's end moves the runs.
             environment.submit(.loseExecutor(node: node, registration: registration, draining: draining), ownerEpoch: 0)

@@ -202,7 +202,7 @@ extension WorkflowEngine {
         // Nobody can have begun a run with an id that was made for this one: there is nothing to look up.
         if let newest, request.placement == .generated { return WorkflowType(name, version: newest) }
         // A name that this node has is no mistake, which would only fill the log.
-        if newest == nil, environment.context.featureLevel.agreed >= FeatureLevel.openVersions,
+        if newest == nil, environment.context.featureLevel.agreed >= FeatureLevel.release2,
             definitions.keys.contains(where: { ByteText($0.name) == ByteText(name) })
         {
             return nil

@@ -12,7 +12,7 @@ extension WorkflowEngine {
     /// A dormant run wakes this early, so that its assignment and replay do not make its timer late.
     private static let wakeLead: Duration = .seconds(1)
 
-    private var maySuspend: Bool { environment.context.featureLevel.agreed >= FeatureLevel.growth }
+    private var maySuspend: Bool { environment.context.featureLevel.agreed >= FeatureLevel.release3 }
 
     /// How long runs are collected for one command, or when to look again whether all nodes are upgraded.
     var suspensionPause: Duration { maySuspend ? .milliseconds(50) : .seconds(5) }

@@ -40,7 +40,7 @@ package final class RetentionKeeper: Sendable {
         in machine: WorkflowStateMachine, of group: GroupID, level: UInt32, now: MonotonicTime, wallNow: WallTime
     ) -> LeaderDuty {
         let (finished, ids) = (machine.state.finished, machine.state.rememberedIDs)
-        let remembers = level >= FeatureLevel.operations
+        let remembers = level >= FeatureLevel.release3
         let times =
             remembers
             ? [finished.next(by: policy)?.due, ids.nextDue(cap: policy.rememberedIDsMax)]

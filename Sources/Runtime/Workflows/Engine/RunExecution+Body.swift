@@ -18,7 +18,7 @@ extension RunExecution {
         } catch let error as WorkflowError where error.code == .undecodableInput && hasLostInput {
             _ = stopForMismatch(error, at: nil)
             return
-        } catch let error where environment.context.featureLevel.agreed >= FeatureLevel.semantics {
+        } catch let error where environment.context.featureLevel.agreed >= FeatureLevel.release3 {
             result = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
             plan = progress.withLock { $0.failures }.plan(after: error)
         } catch {

@@ -32,7 +32,7 @@ extension RunExecution {
     package func failure(_ error: any Error, _ effort: StepEffort, _ pause: Int64?) -> StepFailure {
         var failed = StepFailure(failure: WorkflowFailure(error), effort: effort, delay: pause)
         // Older members would not understand it.
-        if pause == nil, environment.context.featureLevel.agreed >= FeatureLevel.places {
+        if pause == nil, environment.context.featureLevel.agreed >= FeatureLevel.release2 {
             failed.thrown = thrown(error)
         }
         return failed
@@ -67,7 +67,7 @@ extension RunExecution {
             return WorkflowError(.stepFailed, failed.message(for: step), failure: last)
         }
         if let thrown { return thrown }
-        if failed.thrown == nil, let original, environment.context.featureLevel.agreed < FeatureLevel.places {
+        if failed.thrown == nil, let original, environment.context.featureLevel.agreed < FeatureLevel.release2 {
             return original
         }
         if failed.failure.type == "CancellationError" { return CancellationError() }

@@ -92,7 +92,7 @@ package final class StepHeart: Sendable {
     /// Records how far an attempt had come that a pause or a termination has interrupted. It does not wait.
     fileprivate func recordLast(_ progress: [UInt8]) throws {
         let environment = execution.environment
-        guard environment.context.featureLevel.agreed >= FeatureLevel.operations, let node = execution.recorded.owner
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release3, let node = execution.recorded.owner
         else { return }
         let last = WorkflowOperation.RecordLastProgress(
             address: execution.address, step: step, value: try environment.codec.encode(progress),

@@ -217,7 +217,7 @@ extension WorkflowEngine {
     private func reportTraps() async throws {
         let (reports, suspects) = environment.context.traps.reports(for: environment.group)
         // Members of the first version know nothing of it.
-        guard !reports.isEmpty || !suspects.isEmpty, environment.context.featureLevel.agreed >= FeatureLevel.places
+        guard !reports.isEmpty || !suspects.isEmpty, environment.context.featureLevel.agreed >= FeatureLevel.release2
         else { return }
         if !suspects.isEmpty { try await reportDeath(suspects) }
         for report in reports {

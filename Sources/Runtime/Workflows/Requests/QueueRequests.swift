@@ -4,12 +4,12 @@ package import FlotillaRaft
 package import FlotillaRuns
 package import FlotillaValues
 
-// Requests about workflow queues and start options. Nodes know them from `FeatureLevel.operations` on.
+// Requests about workflow queues and start options. Nodes know them from `FeatureLevel.release3` on.
 
 extension FeatureLevel {
     /// - Throws: `WorkflowError` with `unavailable` while a node would not understand queues and start options.
     package func requireStartOptions() throws(WorkflowError) {
-        guard agreed < Self.operations else { return }
+        guard agreed < Self.release3 else { return }
         throw WorkflowError(
             .unavailable, "the fleet is being upgraded; queues and start options work once all nodes are upgraded")
     }

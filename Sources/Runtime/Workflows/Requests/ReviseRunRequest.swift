@@ -40,7 +40,7 @@ package struct ReviseRunRequest: RunRequest {
 
 extension WorkflowEngine {
     fileprivate func revise(_ request: ReviseRunRequest) async throws {
-        guard environment.context.featureLevel.agreed >= FeatureLevel.operations else {
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release3 else {
             throw WorkflowError(.unavailable, "this change works once all nodes are upgraded")
         }
         let key = RunKey(defaultNamespace, request.id)

@@ -18,7 +18,7 @@ package struct WorkflowStart: Codable, Sendable {
     package var parent: RunRelations.Parent?
     /// What it is asked for in.
     package var trace: TraceContext?
-    /// From `FeatureLevel.operations` on, like `signal`. Older nodes would ignore both.
+    /// From `FeatureLevel.release3` on, like `signal`. Older nodes would ignore both.
     package var options: StartOptions?
     package var signal: StartSignal?
 

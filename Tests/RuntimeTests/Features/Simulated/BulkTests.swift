@@ -271,7 +271,7 @@ struct BulkTests {
 
     @Test("during an upgrade, what an older node would widen is refused, and relative times work")
     func upgrade() async throws {
-        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = FeatureLevel.growth }
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = FeatureLevel.release2 }
         try await withSimulation(seed: 1, nodes: 3, workflows: Self.workflows, configure: configure) { simulation in
             try await simulation.untilFormed()
             let node = try simulation.node(1)

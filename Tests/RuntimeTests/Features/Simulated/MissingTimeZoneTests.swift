@@ -98,6 +98,32 @@ struct MissingTimeZoneTests {
         }
     }
 
+    @Test("a pause of a waiting schedule leaves out only the firings of the pause", arguments: [1, 2])
+    func pausedWhileWaiting(pauses: Int) async throws {
+        let zone = Zone("Paused\(pauses)")
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.quick]) { simulation in
+            let node = try simulation.node(1)
+            var schedule = Schedule("quick", cron: "* * * * *", timeZone: zone.name, input: 1)
+            (schedule.overlap, schedule.catchUpSeconds) = (.allow, 3_600)
+            let first = try #require(try await node.createSchedule("s", schedule).next.first)
+            await simulation.advance(by: .seconds(1))
+            zone.remove()
+            await simulation.advance(by: .nanoseconds(first - (try await simulation.time(in: .zero)).nanoseconds))
+            await simulation.advance(by: .seconds(10))
+            for _ in 1...pauses {
+                await simulation.advance(by: .seconds(120))
+                _ = try await node.changeSchedule("s", .pause(note: ""))
+                await simulation.advance(by: .seconds(120))
+                _ = try await node.changeSchedule("s", .resume)
+            }
+            zone.install()
+            await simulation.advance(by: .seconds(60))
+            let known = try await node.schedule("s")
+            let minutes = known.recent.map { ($0.time - first) / (60 * Schedule.second) }
+            #expect(minutes == (pauses == 1 ? [0, 1, 2, 5] : [0, 1, 2, 5, 6, 9]) && known.skipped == 0)
+        }
+    }
+
     @Test("a recurring job stays open and can be updated while it waits, and then continues")
     func job() async throws {
         let zone = Zone("Job")

@@ -107,7 +107,7 @@ struct StartOptionsTests {
 
     @Test("options are refused until every node knows them")
     func upgrade() async throws {
-        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = 8 }
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = FeatureLevel.release2 }
         try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all, configure: configure) { simulation in
             let (node, options) = (try simulation.node(1), StartOptions(delay: .seconds(1)))
             await Samples.expect(.unavailable) { try await node.setQueue("q", .init()) }

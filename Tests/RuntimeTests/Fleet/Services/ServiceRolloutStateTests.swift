@@ -13,7 +13,7 @@ struct ServiceRolloutStateTests {
         var state = ManagementState()
         var release: ServiceRelease? { state.services.releases["a"] }
 
-        init(level: UInt32 = FeatureLevel.operations) { state.featureLevel = level }
+        init(level: UInt32 = FeatureLevel.release3) { state.featureLevel = level }
 
         mutating func change(_ change: ServiceChange) throws {
             let operation = ManagementOperation.changeServices(change)
@@ -41,18 +41,18 @@ struct ServiceRolloutStateTests {
 
     @Test("a program's new memory limit starts a rollout, but not while older nodes apply the same command")
     func memory() throws {
-        for level in [FeatureLevel.growth, FeatureLevel.operations] {
+        for level in [FeatureLevel.release2, FeatureLevel.release3] {
             var fleet = Fleet(level: level)
             try fleet.apply(program(1, memory: 100))
             try fleet.steer(.finish)
             try fleet.apply(program(1, memory: 200))
-            #expect(fleet.release?.isWatched == (level == FeatureLevel.operations))
+            #expect(fleet.release?.isWatched == (level == FeatureLevel.release3))
         }
     }
 
     @Test("a rollback restores the whole spec, and only the version and program while there are older nodes")
     func wholeSpec() throws {
-        for level in [FeatureLevel.growth, FeatureLevel.operations] {
+        for level in [FeatureLevel.release2, FeatureLevel.release3] {
             var fleet = Fleet(level: level)
             var bad = program(2, memory: 20, instances: 5)
             (bad.placement.labels, bad.timeouts.start) = ([NodeLabel("gpu", "yes")], .seconds(1))
@@ -61,8 +61,8 @@ struct ServiceRolloutStateTests {
             try fleet.apply(bad)
             try fleet.steer(.undo)
             bad.version = 1
-            #expect(fleet.release?.described == (level == FeatureLevel.operations ? program(1, memory: 200) : bad))
-            #expect(fleet.release?.cause == (level == FeatureLevel.operations ? .rollback : .change))
+            #expect(fleet.release?.described == (level == FeatureLevel.release3 ? program(1, memory: 200) : bad))
+            #expect(fleet.release?.cause == (level == FeatureLevel.release3 ? .rollback : .change))
         }
     }
 
@@ -126,7 +126,7 @@ struct ServiceRolloutStateTests {
         var (moved, timed) = (program(1), program(1))
         moved.program?.directory = "/srv"
         timed.program?.timing.delay = .seconds(1)
-        var (old, new) = (Fleet(level: FeatureLevel.growth), Fleet())
+        var (old, new) = (Fleet(level: FeatureLevel.release2), Fleet())
         try old.apply(program(1))
         let before = old.state.serialize()
         for spec in [moved, timed, program(1, instances: 0)] {

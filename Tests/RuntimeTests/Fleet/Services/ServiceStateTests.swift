@@ -14,8 +14,8 @@ struct ServiceStateTests {
     private func bench() throws -> Bench {
         var bench = try Bench()
         var node = Bench.node(1)
-        node.featureLevel = FeatureLevel.services
-        try bench.apply(.registerNode(node), .raiseFeatureLevel(FeatureLevel.services))
+        node.featureLevel = FeatureLevel.release2
+        try bench.apply(.registerNode(node), .raiseFeatureLevel(FeatureLevel.release2))
         return bench
     }
 

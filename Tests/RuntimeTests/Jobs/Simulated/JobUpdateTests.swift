@@ -199,14 +199,14 @@ struct JobUpdateTests {
 
     @Test("a recurring job from before the upgrade is updated after it, and not before")
     func upgrade() async throws {
-        let level = Lock(FeatureLevel.growth)
+        let level = Lock(FeatureLevel.release2)
         let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = level.withLock { $0 } }
         try await withReceivers(configure: configure) { simulation, receivers in
             let (job, update) = (Job(Self.url, .every(seconds: 30)), JobUpdate.with { $0.url = Self.moved })
             try await simulation.node(1).jobs.create(job, id: "r")
             _ = try await simulation.node(1).describe(JobID.formerSchedule("r"))
             #expect(try await errorCode { try await simulation.node(1).jobs.update("r", update) } == .unavailable)
-            level.withLock { $0 = FeatureLevel.operations }
+            level.withLock { $0 = FeatureLevel.release3 }
             for number in 1...3 {
                 simulation.crash(number, dropUnsynced: false)
                 simulation.restart(number)

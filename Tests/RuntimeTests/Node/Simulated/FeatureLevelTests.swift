@@ -15,14 +15,14 @@ struct FeatureLevelTests {
     @Test("a fleet begins at the level of its founder, which counts from the founder's first command on")
     func founding() async throws {
         try await withSimulations(seeds: 3, nodes: 0, workflows: []) { simulation in
-            simulation.configure = { $0.featureLevel = 3 }
+            simulation.configure = { $0.featureLevel = 6 }
             simulation.addNode(workflows: [])
             let founder = try await simulation.node(1).running()
-            #expect(founder.machines.level.agreed == 3, "before any command is applied")
+            #expect(founder.machines.level.agreed == 6, "before any command is applied")
             simulation.addNode(workflows: [])
             simulation.addNode(workflows: [])
             try await simulation.untilFormed()
-            for node in simulation.nodes { #expect(try await simulation.node(node).status().featureLevel == 3) }
+            for node in simulation.nodes { #expect(try await simulation.node(node).status().featureLevel == 6) }
         }
     }
 
@@ -32,7 +32,7 @@ struct FeatureLevelTests {
             simulation.configure = { $0.featureLevel = 1 }
             for _ in 1...3 { simulation.addNode(workflows: []) }
             try await simulation.untilFormed()
-            simulation.configure = { $0.featureLevel = 2 }
+            simulation.configure = { $0.featureLevel = 6 }
             for node in simulation.nodes {
                 #expect(try await simulation.fleet(node).featureLevel == 1, "node \(node) has the older binary")
                 await simulation.stop(node)
@@ -40,7 +40,7 @@ struct FeatureLevelTests {
                 try await simulation.untilFormed()
             }
             try await simulation.wait(until: "all use the new level", within: .seconds(10)) {
-                for node in simulation.nodes where try await simulation.node(node).status().featureLevel != 2 {
+                for node in simulation.nodes where try await simulation.node(node).status().featureLevel != 6 {
                     return false
                 }
                 return true
@@ -48,19 +48,19 @@ struct FeatureLevelTests {
             await simulation.advance(by: .seconds(5))
             simulation.crash(2)
             simulation.restart(2)
-            #expect(try await simulation.node(2).running().machines.level.agreed == 2, "before its first command")
+            #expect(try await simulation.node(2).running().machines.level.agreed == 6, "before its first command")
         }
     }
 
     @Test("a new node that does not support the fleet's level is refused, and both levels are named")
     func joining() async throws {
         try await withSimulations(seeds: 2, nodes: 0, workflows: []) { simulation in
-            simulation.configure = { $0.featureLevel = 7 }
+            simulation.configure = { $0.featureLevel = 9 }
             simulation.addNode(workflows: [])
             try await simulation.untilFormed()
-            simulation.configure = { $0.featureLevel = 5 }
+            simulation.configure = { $0.featureLevel = 6 }
             simulation.addNode(workflows: [])
-            try await expectRefusal(of: 2, levels: (7, 5), simulation)
+            try await expectRefusal(of: 2, levels: (9, 6), simulation)
             simulation.configure = nil
         }
     }
@@ -68,31 +68,31 @@ struct FeatureLevelTests {
     @Test("a member that is started with a binary that does not support the fleet's level ends, and names both levels")
     func downgrade() async throws {
         try await withSimulations(seeds: 3, nodes: 0, workflows: []) { simulation in
-            simulation.configure = { $0.featureLevel = $0.id == NodeID(3) ? 2 : 1 }
+            simulation.configure = { $0.featureLevel = $0.id == NodeID(3) ? 6 : 1 }
             for _ in 1...3 { simulation.addNode(workflows: []) }
             try await simulation.untilFormed()
             // Its own disk says that the level is 1: it hears of the other one from the rest.
             await simulation.stop(3)
-            simulation.configure = { $0.featureLevel = 2 }
+            simulation.configure = { $0.featureLevel = 6 }
             for node in 1...2 {
                 await simulation.stop(node)
                 simulation.restart(node)
             }
             try await simulation.wait(until: "the level rises") {
-                for node in 1...2 where try await simulation.fleet(node).featureLevel != 2 { return false }
+                for node in 1...2 where try await simulation.fleet(node).featureLevel != 6 { return false }
                 return true
             }
             simulation.configure = { $0.featureLevel = 1 }
             simulation.restart(3)
-            try await expectRefusal(of: 3, levels: (2, 1), simulation)
+            try await expectRefusal(of: 3, levels: (6, 1), simulation)
             // Now its disk says it.
-            simulation.configure = { $0.featureLevel = 2 }
+            simulation.configure = { $0.featureLevel = 6 }
             simulation.restart(3)
             try await simulation.untilFormed()
             await simulation.stop(3)
             simulation.configure = { $0.featureLevel = 1 }
             simulation.restart(3)
-            try await expectRefusal(of: 3, levels: (2, 1), simulation)
+            try await expectRefusal(of: 3, levels: (6, 1), simulation)
         }
     }
 

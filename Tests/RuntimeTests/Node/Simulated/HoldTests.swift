@@ -106,7 +106,7 @@ import Testing
     @Test("a fleet with an older node refuses a hold, a backup and a reset of the time, and says why")
     func olderNode() async throws {
         try await withSimulation(
-            seed: 1, workflows: [], configure: { $0.featureLevel = FeatureLevel.operations - 1 },
+            seed: 1, workflows: [], configure: { $0.featureLevel = FeatureLevel.release2 },
             { simulation in
                 let node = try simulation.node(1)
                 let calls: [() async throws -> Void] = [

@@ -99,7 +99,7 @@ struct TokenSimulationTests {
     @Test("a fleet with a node of an earlier version has no tokens, until that is upgraded")
     func upgrade() async throws {
         try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
-            simulation.configure = { $0.featureLevel = 2 }
+            simulation.configure = { $0.featureLevel = 1 }
             for _ in 1...3 { simulation.addNode(workflows: []) }
             try await simulation.untilFormed()
             simulation.configure = nil

@@ -138,7 +138,7 @@ struct ApplyRetentionTests {
         #expect(try home.apply(.handOverIDs(epoch: 3, ids)).refusal == .notHome)
         let address = Transfers.Address(runID: RunID(high: 7, low: 1), group: GroupID(21), epoch: 1)
         let addresses = WorkflowOperation.transfer(.handOver(epoch: 3, [.init(key: key("a"), address: address)]))
-        #expect(try home.bench.apply([addresses], level: FeatureLevel.operations).refusal == .notHome)
+        #expect(try home.bench.apply([addresses], level: FeatureLevel.release3).refusal == .notHome)
         for operation in [.releaseSlots([slot], epoch: 2), TransferOperation.handOverIDs(epoch: 3, ids)] {
             #expect(try home.apply(operation).refusal == nil)
         }

@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 import FlotillaSimulation
 import Testing
@@ -73,7 +74,7 @@ import Testing
 
     @Test("new members of a graph are refused while an older node could own its run")
     func olderNodes() async throws {
-        let older: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = 8 }
+        let older: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = FeatureLevel.release2 }
         try await withSimulation(seed: 1, workflows: [], configure: older) { simulation in
             let refused = try await simulation.startGraph(#"{"tasks": {"a": {"timeouts": {"run": "1s"}}}}"#)
             #expect(refused.status == 503)

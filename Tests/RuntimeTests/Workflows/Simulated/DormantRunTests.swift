@@ -311,7 +311,7 @@ struct DormantRunTests {
         let tally = Tally()
         let nap = tally.nap
         try await withSimulation(seed: Simulation.seeds(1)[0], nodes: 0, workflows: []) { simulation in
-            let level = Lock(FeatureLevel.growth - 1)
+            let level = Lock(FeatureLevel.release2)
             simulation.configure = { configuration in
                 configuration.limits.restsAfter = .seconds(1)
                 configuration.featureLevel = level.withLock { $0 }

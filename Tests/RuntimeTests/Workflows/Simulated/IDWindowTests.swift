@@ -171,7 +171,7 @@ struct IDWindowTests {
         try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
             simulation.configure = {
                 Self.keepTwo(&$0)
-                $0.featureLevel = FeatureLevel.operations - 1
+                $0.featureLevel = FeatureLevel.release2
             }
             for _ in 1...3 { simulation.addNode(workflows: [ledger.workflow]) }
             try await simulation.untilFormed()
@@ -190,7 +190,7 @@ struct IDWindowTests {
             await simulation.stop(3)
             simulation.restart(3)
             try await simulation.wait(until: "the level rises") {
-                try await simulation.fleet(1).featureLevel >= FeatureLevel.operations
+                try await simulation.fleet(1).featureLevel >= FeatureLevel.release3
             }
             try await charge(0..<10, ledger, simulation)
             try await untilLeft(atMost: 2, simulation)

@@ -12,7 +12,7 @@ import Testing
 @Suite("Runs that only wait", .timeLimit(.minutes(5)))
 struct RestTests {
     /// Runs stay with their owners at this level. `DormantRunTests` covers what follows a rest at later ones.
-    static let level = FeatureLevel.growth - 1
+    static let level = FeatureLevel.release2
 
     static let limits: WorkflowLimits = {
         var limits = WorkflowLimits()

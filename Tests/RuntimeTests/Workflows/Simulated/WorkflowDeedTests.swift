@@ -38,16 +38,16 @@ struct WorkflowDeedTests {
 
     @Test("below the level that all members know a record is the same, byte for byte, whoever asked")
     func older() throws {
-        let former = FeatureLevel.deeds - 1
+        let former = UInt32(1)
         let named = try Self.bench(by: "certificate:ann", level: former).machine.snapshotView().serialize()
         #expect(try named == Self.bench(by: "", level: former).machine.snapshotView().serialize())
-        let known = try Self.bench(by: "certificate:ann", level: FeatureLevel.deeds)
+        let known = try Self.bench(by: "certificate:ann", level: FeatureLevel.release2)
         #expect(named != known.machine.snapshotView().serialize())
     }
 
     @Test("deeds and senders are in a snapshot, go with the run to its next execution, and stay in the former one")
     func kept() throws {
-        var bench = try Self.bench(by: "certificate:ann", level: FeatureLevel.deeds)
+        var bench = try Self.bench(by: "certificate:ann", level: FeatureLevel.release2)
         let deeds = try #require(bench.machine.run("a")?.deeds)
         #expect(deeds.map(\.kind) == [.start, .pause, .resume] && deeds.map(\.doneAt) == [1001, 1003, 1004])
         #expect(deeds.allSatisfy { $0.principal == "certificate:ann" })
@@ -66,12 +66,12 @@ struct WorkflowDeedTests {
 
     @Test("of many deeds the first and the latest are kept")
     func many() throws {
-        var bench = try Self.bench(by: "certificate:ann", level: FeatureLevel.deeds)
+        var bench = try Self.bench(by: "certificate:ann", level: FeatureLevel.release2)
         for number in 0..<Run.deedsMax {
             bench.time += 1
             let action: WorkflowAction = number.isMultiple(of: 2) ? .pause : .resume
             try bench.apply(
-                [.controlRun(workflowID: "a", action, reason: "")], by: "token:\(number)", level: FeatureLevel.deeds)
+                [.controlRun(workflowID: "a", action, reason: "")], by: "token:\(number)", level: FeatureLevel.release2)
         }
         let deeds = try #require(bench.machine.run("a")?.deeds)
         #expect(deeds.count == Run.deedsMax && deeds[0].kind == .start)
@@ -169,7 +169,7 @@ struct WorkflowDeedTests {
     @Test("a fleet with an older node records nobody and stays whole, until that is upgraded")
     func upgrade() async throws {
         try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
-            simulation.configure = { if $0.id == NodeID(1) { $0.featureLevel = FeatureLevel.deeds - 1 } }
+            simulation.configure = { if $0.id == NodeID(1) { $0.featureLevel = UInt32(1) } }
             for _ in 1...3 { simulation.addNode(workflows: [Self.desk]) }
             try await simulation.untilFormed()
             func deeds(of id: String) async throws -> [WorkflowDeed]? {
@@ -185,7 +185,7 @@ struct WorkflowDeedTests {
             simulation.restart(1)
             try await simulation.untilFormed()
             try await simulation.wait(until: "the level rises", within: .seconds(20)) {
-                for node in 1...3 where try await simulation.node(node).status().featureLevel < FeatureLevel.deeds {
+                for node in 1...3 where try await simulation.node(node).status().featureLevel < FeatureLevel.release2 {
                     return false
                 }
                 return true

@@ -13,7 +13,7 @@ import Testing
 struct WorkflowVersionTests {
     @Test(
         "a run of version 1 finishes on version 1 after version 2 was registered, whoever chooses the version",
-        arguments: [FeatureLevel.openVersions - 1, FeatureLevel.openVersions])
+        arguments: [UInt32(1), FeatureLevel.release2])
     func versions(level: UInt32) async throws {
         try await withCluster(featureLevel: level) { cluster in
             let one = Workflow("v", version: 1) {
@@ -54,7 +54,7 @@ struct WorkflowVersionTests {
             let areOpen = try cluster.log.flatMap(\.command.operations).compactMap { operation -> Bool? in
                 if case .startRun(let start) = try WorkflowOperation(operation) { start.isVersionOpen } else { nil }
             }
-            #expect(areOpen == [false] + Array(repeating: level == FeatureLevel.openVersions, count: 3))
+            #expect(areOpen == [false] + Array(repeating: level == FeatureLevel.release2, count: 3))
         }
     }
 

@@ -59,7 +59,7 @@ struct BodyTerms: Codable, Sendable {
         let limits = environment.limits
         (self.run, group) = (LinkBytes(run, key), environment.group)
         // No body is lent below that level.
-        featureLevel = max(environment.context.featureLevel.agreed, FeatureLevel.loans)
+        featureLevel = max(environment.context.featureLevel.agreed, FeatureLevel.release2)
         (inputBytesMax, resultBytesMax) = (limits.inputBytesMax, limits.resultBytesMax)
         (stepsInMemory, progressInterval) = (limits.stepsInMemory, limits.progressInterval)
         stepGracePeriod = limits.stepGracePeriod

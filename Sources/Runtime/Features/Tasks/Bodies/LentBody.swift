@@ -113,7 +113,7 @@ final class LentBody: BodyLoan {
 
     /// - Parameter execution: nil for a query, which records nothing.
     private func lend(_ execution: RunExecution?) async throws -> BodyEnd {
-        while execution != nil, environment.context.featureLevel.agreed < FeatureLevel.loans {
+        while execution != nil, environment.context.featureLevel.agreed < FeatureLevel.release2 {
             try await environment.loop.sleep(for: .seconds(1))
         }
         return try await withThrowingDiscardingTaskGroup { group in
@@ -177,7 +177,7 @@ final class LentBody: BodyLoan {
 
     /// A run that meets with one lost worker after the other is paused, as it is where nodes are lost.
     private func reportDeath(epoch: UInt64) async throws {
-        guard environment.context.featureLevel.agreed >= FeatureLevel.loans else { return }
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release2 else { return }
         let report = DeathReport(node: DeathReport.worker, suspects: [.init(sequence: run.sequence, epoch: epoch)])
         _ = try await environment.proposeUntilAnswered(.death(report), ownerEpoch: 0)
     }

@@ -35,7 +35,7 @@ extension MessageOperation.Reply: ReplicatedOperation {
         let result = try state.withOwnedRun(address, context) { run throws(Refused) in
             // The receipt may follow.
             guard let known = run.messages?.messages[message],
-                known.takenAt != nil || context.featureLevel >= FeatureLevel.places
+                known.takenAt != nil || context.featureLevel >= FeatureLevel.release2
             else {
                 throw Refused(.noSuchMessage, "run \(address.runID) has not received \(message)")
             }

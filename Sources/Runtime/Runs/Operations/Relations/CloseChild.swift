@@ -40,7 +40,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
             return OperationResult(wasDone: true)
         }
         let reason = "its parent has ended"
-        if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.semantics {
+        if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.release3 {
             state.update(key) { $0.withRelations { $0.isClosedByParent = true } }
         }
         switch policy {

@@ -44,7 +44,7 @@ extension TransferOperation.HandOver: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        if context.featureLevel >= FeatureLevel.operations {
+        if context.featureLevel >= FeatureLevel.release3 {
             for entry in entries { try state.checkReleased(entry.key.slot, before: epoch) }
         }
         let new = entries.filter { entry in

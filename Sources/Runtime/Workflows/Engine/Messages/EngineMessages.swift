@@ -103,7 +103,7 @@ extension WorkflowEngine {
     ///   the fleet has nodes of a version that does not know this.
     package func heartbeat(_ token: String) async throws {
         let token = try AwakeableToken(checking: token)
-        guard environment.context.featureLevel.agreed >= FeatureLevel.places else {
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release2 else {
             throw WorkflowError(
                 .unavailable, "the fleet is being upgraded; heartbeats work once all nodes are upgraded")
         }

@@ -95,7 +95,7 @@ extension RunExecution {
             return
         }
         progress.withLock { $0.openReceipts += 1 }
-        let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.places
+        let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.release2
         submit(
             .message(.take(address, ask: ask, number: isKnownToAll ? number : nil)),
             refused: { [self] _ in didRecordReceipt() }, done: { [self] _ in didRecordReceipt() })
@@ -130,7 +130,7 @@ extension RunExecution {
         if let value = content.value { content = .value(try environment.codec.encode(value)) }
         let record = RecordKey(.reply, message)
         // Older members answer what is received alone.
-        if environment.context.featureLevel.agreed < FeatureLevel.places { try await receiptsAreRecorded() }
+        if environment.context.featureLevel.agreed < FeatureLevel.release2 { try await receiptsAreRecorded() }
         _ = try await ask(record, .record) { [self, content] in
             submit(.message(.reply(address, message, content)), refused: { self.fail(record, $0) }) { result in
                 // Another branch has answered it.

@@ -104,7 +104,7 @@ extension RunExecution {
                 refused: { [self] in fail(box.rejection(of: message), $0) })
         }
         environment.logger.log(.error, failure.message, metadata)
-        guard environment.context.featureLevel.agreed >= FeatureLevel.places else { return }
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release2 else { return }
         submitFailure(StepFailure(failure: failure, effort: StepEffort()), of: .rejection(of: message))
     }
 }

@@ -88,7 +88,7 @@ extension RunExecution {
     /// Whether a wait began while the group's time was ahead. Proposing it again lets the group correct its deadline.
     func isAhead(_ start: Int64) -> Bool {
         start &- environment.loop.wallNow.nanoseconds > AgreedClock.tolerance
-            && environment.context.featureLevel.agreed >= FeatureLevel.operations
+            && environment.context.featureLevel.agreed >= FeatureLevel.release3
     }
 
     private func wait(for timer: StepKey, until deadline: Int64) {
@@ -102,7 +102,7 @@ extension RunExecution {
 
     /// Does what older members of the fleet do not know once there are none.
     package func whenAllAreUpgraded(_ record: RecordKey, _ work: @escaping @Sendable () -> Void) {
-        guard environment.context.featureLevel.agreed < FeatureLevel.places else { return work() }
+        guard environment.context.featureLevel.agreed < FeatureLevel.release2 else { return work() }
         let next = environment.loop.wallNow.nanoseconds.addingReportingOverflow(Duration.seconds(1).clampedNanoseconds)
         wait(record, until: next.partialValue) { self.whenAllAreUpgraded(record, work) }
     }

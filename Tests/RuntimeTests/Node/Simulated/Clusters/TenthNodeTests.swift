@@ -256,7 +256,7 @@ struct TenthNodeTests {
     func upgrade() async throws {
         try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
             simulation.configure = {
-                $0.featureLevel = FeatureLevel.growth - ($0.id.rawValue.isMultiple(of: 2) ? 0 : 1)
+                $0.featureLevel = $0.id.rawValue.isMultiple(of: 2) ? FeatureLevel.release3 : FeatureLevel.release2
             }
             for _ in 1...9 { simulation.addNode(workflows: Self.workflows) }
             try await simulation.untilFormed()
