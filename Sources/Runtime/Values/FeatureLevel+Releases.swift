@@ -20,7 +20,6 @@ extension FeatureLevel {
     package static let release3: UInt32 = 9
 
     /// Version 0.3.0. It enables:
-    /// - schedules that keep overdue firings across a pause;
-    /// - the refusal of a duplicate start whose run has been pruned.
+    /// - schedules that keep overdue firings across a pause.
     package static let release4: UInt32 = 10
 }

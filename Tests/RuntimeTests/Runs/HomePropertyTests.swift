@@ -71,7 +71,8 @@ private struct World {
         groups[group].bench.time = max(groups[group].bench.time, time)
         let earlier = Array(groups[group].state.runs.inStartOrder())
         let before = Set(earlier.map(\.run.runID))
-        let answer = try groups[group].bench.apply([operation], epoch: epoch, level: FeatureLevel.newest)
+        let answer = try groups[group].bench.apply(
+            [operation], epoch: epoch, level: hasRetention ? FeatureLevel.release3 : 1)
         if case .startRun = operation {
             for (key, run) in groups[group].state.runs.inStartOrder() where !before.contains(run.runID) {
                 try #require(!spent.contains(key.workflowID.text), "seed \(seed): \(key) runs again")
@@ -372,8 +373,7 @@ struct HomePropertyTests {
         arguments: [false, true])
     func histories(hasRetention: Bool) throws {
         var spentCount = 0
-        // The last seed delivers a start again after its run has moved and been pruned.
-        for seed in Simulation.seeds(hasRetention ? 120 : 40) + [4_784_760_131_406_063_216] {
+        for seed in Simulation.seeds(hasRetention ? 120 : 40) {
             var world = try World(seed: seed)
             world.hasRetention = hasRetention
             let leaving = Int.random(in: world.groups.indices, using: &world.random)

@@ -25,10 +25,6 @@ extension WorkflowState {
                 throw notHome(key)
             }
             if address != nil { throw absence(of: key) }
-            // A duplicate of a start whose run has moved away and been pruned since.
-            if context.featureLevel >= FeatureLevel.release4, transfers.departed.contains(start.runID) {
-                return .conflict
-            }
         case .reserved(let epoch):
             if let slot, slot.epoch > epoch {
                 throw Refused(.notHome, "'\(key.workflowID)' has another home than this start knows; ask that one")
