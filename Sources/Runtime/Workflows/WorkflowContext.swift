@@ -131,7 +131,7 @@ public struct WorkflowContext: Sendable {
     /// A replay sees the cancellation at the same call.
     /// - Parameter name: identifies the call. Concurrent branches must use different names.
     public func isCancelled(_ name: String = "") async throws -> Bool {
-        try await execution.lookForCancellation(name)
+        try await execution.checkCancellation(name)
     }
 
     /// Records a value under a key, separately from the steps.

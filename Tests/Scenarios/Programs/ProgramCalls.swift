@@ -162,7 +162,7 @@ extension ProgramExecution {
             return request.input.text
         case .awakeable:
             let awakeable = try await context.awakeable(program.name, as: Payload.self, within: limit)
-            if context.execution.replay == nil { ledger.note(token: awakeable.token) }
+            if !context.execution.isDryRun { ledger.note(token: awakeable.token) }
             do {
                 return try await awakeable.value().text
             } catch let error as WorkflowError where error.code == .undecodableResult {

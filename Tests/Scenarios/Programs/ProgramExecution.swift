@@ -53,7 +53,7 @@ struct ProgramExecution<Payload: ProgramPayload>: Sendable {
         guard isObserving else { return }
         let position = position.withLock { exchange(&$0, with: $0 + 1) }
         // A query's replay can get ahead of the run, for example to a message that waits for a paused run.
-        guard context.execution.replay == nil || position < ledger.observationCount(of: subject) else { return }
+        guard !context.execution.isDryRun || position < ledger.observationCount(of: subject) else { return }
         ledger.observe(line, at: position, by: subject)
     }
 

@@ -20,7 +20,7 @@ struct ObjectBody<State: Codable & Sendable> {
     /// again: replay starts from the recorded state.
     func serve(_ input: [UInt8]) async throws -> Never {
         var recorded = try execution.recorded.steps[.objectState].map { try execution.readable($0.value) }
-        if recorded != nil { execution.meet(RecordKey(.step, .objectState)) }
+        if recorded != nil { execution.claim(RecordKey(.step, .objectState)) }
         var json = try recorded ?? firstState(in: input)
         var state = try decodeRecorded(json)
         // The engine answers this query itself once a state is recorded.
@@ -32,10 +32,10 @@ struct ObjectBody<State: Codable & Sendable> {
                 let request = try await context.receive(ObjectCall.update)
                 callsLeft -= 1
                 guard execution.recorded.messages?.messages[request.message]?.reply == nil else {
-                    execution.meet(RecordKey(.reply, request.message))
+                    execution.claim(RecordKey(.reply, request.message))
                     continue
                 }
-                guard execution.replay == nil else { continue }
+                guard !execution.isDryRun else { continue }
                 let answer = try await perform(request.input, on: &state, &json)
                 let reply = try execution.environment.codec.encode(answer)
                 replies.append(.init(message: request.message, value: reply))
@@ -51,8 +51,7 @@ struct ObjectBody<State: Codable & Sendable> {
 
     /// A message that is no call is rejected and the wait goes on, so such a message must end the batch.
     private var hasWaitingCall: Bool {
-        let box = Mailbox(.update, ObjectCall.update.name).text
-        guard let payload = execution.progress.withLock({ $0.journal.mail.nextValue(in: box) }),
+        guard let payload = execution.nextPayload(in: Mailbox(.update, ObjectCall.update.name)),
             let bytes = try? execution.environment.codec.decode(payload)
         else { return false }
         return (try? JSONCoding.decode(ObjectCall.self, from: bytes)) != nil

@@ -51,7 +51,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             directory.read { $0.queueLimits[queue]?.concurrency } != nil
         }
         router.engines.tools.add(self)
-        router.engines.tools.add(self as any BodyLender)
+        router.engines.tools.add(self as any WorkflowDispatcher)
     }
 
     var node: NodeID { router.core.node }

@@ -75,7 +75,7 @@ extension WorkflowContext {
         if let exchange = execution.environment.context.tools.get(NodeTasks.self) {
             return try await exchange.owned.perform(offer, input: input, for: workflowID, in: step, ledger)
         }
-        guard let owner = execution.environment.owner as? BodyOwner else {
+        guard let owner = execution.remoteOwner as? BodyOwner else {
             throw WorkflowError(.unavailable, "this node does not dispatch tasks to workers")
         }
         guard offer.timeouts == nil || execution.environment.context.featureLevel.agreed >= FeatureLevel.release3

@@ -77,7 +77,7 @@ extension HostedExecution {
 
     private func call(_ item: Frame) async {
         // Each call has a new task, so the host keeps what its branch has heard.
-        if item.flags.contains(.heard), execution.isCancelled { execution.noteHearing() }
+        if item.flags.contains(.heard), execution.isCancelled { execution.noteObservation() }
         var (reply, failure) = (Frame(kind: .value, call: item.call), (any Error)?.none)
         do {
             guard !execution.isOver else { throw CancellationError() }
@@ -85,7 +85,7 @@ extension HostedExecution {
         } catch {
             (reply, failure) = (Frame(kind: .failure, call: item.call, payload: ErrorJSON.bytes(error)), error)
         }
-        if let hearing = execution.executor.hearing, hearing != .owed { reply.flags = .heard }
+        if let observation = execution.executor.observation, observation != .owed { reply.flags = .heard }
         let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
             let call = state.tree.remove(item.call)
             if let failure {

@@ -7,7 +7,7 @@ import FlotillaWorkflows
 /// `WorkflowContext` that the host asks for, so every rule of the engine exists once.
 ///
 /// The function runs in turns. A turn carries replies to the host, which runs until all its branches wait, and then sends
-/// its new calls. They start one at a time, in their order. Meanwhile the gate keeps the journal from telling the next
+/// its new calls. They start one at a time, in their order. Meanwhile the scheduler delivers no other
 /// outcome, so each replay has the same turns.
 final class HostedExecution: Sendable {
     struct State {
@@ -27,7 +27,7 @@ final class HostedExecution: Sendable {
         var hasReturned = false
         var isOver = false
 
-        var isOpen: Bool { !isInTurn && startedItems == items.count && outbox.isEmpty }
+        var isIdle: Bool { !isInTurn && startedItems == items.count && outbox.isEmpty }
 
         mutating func post(_ frame: Frame) { if !hasReturned { outbox.append(frame) } }
     }
@@ -114,14 +114,14 @@ final class HostedExecution: Sendable {
             return true
         }
         guard isValid else { throw ProtocolError("a \(frame.kind) frame came outside a turn of its execution") }
-        if frame.kind == .idle { execution.executor.ring() }
+        if frame.kind == .idle { execution.executor.wake() }
     }
 
     /// Has the host answer a query, once the function has seen everything that is recorded.
     func query(_ name: String, _ input: [UInt8]) async throws -> [UInt8] {
         let settled = Promise<Void>()
         state.withLock { if $0.isOver { settled.fulfill(()) } else { $0.settling.append(settled) } }
-        execution.executor.ring()
+        execution.executor.wake()
         try await settled.wait()
         guard !execution.isOver else { throw WorkflowError(.unavailable, "the run has stopped on this node") }
         let answer = try await link.perform(
@@ -130,23 +130,23 @@ final class HostedExecution: Sendable {
     }
 }
 
-extension HostedExecution: ExecutionGate {
-    var isOpen: Bool { state.withLock { $0.isOpen } }
-    var allowsShortcut: Bool { state.withLock { $0.isOpen && $0.allowsShortcut } }
+extension HostedExecution: ForeignFunction {
+    var isIdle: Bool { state.withLock { $0.isIdle } }
+    var allowsShortcut: Bool { state.withLock { $0.isIdle && $0.allowsShortcut } }
 
-    func advance() -> GateState {
-        let (gate, item) = state.withLock { state -> (GateState, Frame?) in
-            guard !state.isInTurn else { return (.closed, nil) }
-            guard state.startedItems < state.items.count else { return (state.outbox.isEmpty ? .open : .advanced, nil) }
+    func advance() -> ForeignTurn {
+        let (turn, item) = state.withLock { state -> (ForeignTurn, Frame?) in
+            guard !state.isInTurn else { return (.running, nil) }
+            guard state.startedItems < state.items.count else { return (state.outbox.isEmpty ? .idle : .advanced, nil) }
             state.startedItems += 1
             let item = state.items[state.startedItems - 1]
             if state.startedItems == state.items.count { (state.items, state.startedItems) = ([], 0) }
             return (.advanced, item)
         }
-        guard gate == .advanced else { return gate }
+        guard turn == .advanced else { return turn }
         guard let item else {
             openTurn()
-            return .closed
+            return .running
         }
         start(item)
         return .advanced
@@ -155,7 +155,7 @@ extension HostedExecution: ExecutionGate {
     private func openTurn() {
         let isReplaying = execution.isReplaying
         // An exported history has the start of its run in microseconds.
-        let time = withUnsafeBytes(of: (execution.toldTime / 1_000 * 1_000).littleEndian) { Array($0) }
+        let time = withUnsafeBytes(of: (execution.deliveredTime / 1_000 * 1_000).littleEndian) { Array($0) }
         state.withLock { state in
             guard !state.hasReturned, !state.isOver else {
                 state.outbox = []

@@ -34,7 +34,7 @@ extension RunExecution {
         }
         let step = count("$attributesRead", counter: .steps)
         let record = RecordKey(.step, step)
-        let reply = try await ask(record, .record) { [self] in
+        let reply = try await schedule(record, .record) { [self] in
             afterWrites { [self] _ in
                 inspect(about: nil) { run in self.submit(run.attributes.texts, as: step, mayLeave: true) }
             }
@@ -48,9 +48,9 @@ extension RunExecution {
         try RunAttributes.check(changes)
         let encoded = Dictionary(
             uniqueKeysWithValues: changes.map { (ByteText($0.key), $0.value.map { ByteText($0) }) })
-        let added = progress.withLock { progress in
-            progress.attributeNames.formUnion(encoded.keys)
-            return progress.attributeNames.count
+        let added = state.withLock { state in
+            state.attributeNames.formUnion(encoded.keys)
+            return state.attributeNames.count
         }
         guard enclosingStep == nil else { return try await setAttributesInsideStep(encoded) }
         let step = count(name.isEmpty ? "$attributes" : "$attributes/\(name)", counter: .steps)
@@ -58,7 +58,7 @@ extension RunExecution {
         if recorded.attributes.count + added <= WorkflowLimits.attributesMax, mayWriteBehind(RecordKey(.step, step)) {
             return writeBehind(.composition(.setAttributes(address, step, encoded)))
         }
-        let reply = try await ask(RecordKey(.step, step), .record) { [self] in
+        let reply = try await schedule(RecordKey(.step, step), .record) { [self] in
             submit(
                 .composition(.setAttributes(address, step, encoded)),
                 refused: { self.submitFailure(self.failure(Self.attributeError($0), StepEffort(), nil), of: step) })

@@ -100,9 +100,9 @@ extension WorkflowContext {
         let isRecorded = execution.enclosingStep == nil
         if isRecorded {
             let firstStep = scope.firstStep.withLock { $0 }
-            execution.progress.withLock { progress in
-                if !Task.isCancelled { progress.failures.join(error, causes: [error]) }
-                progress.failures.noteCompensation(from: firstStep)
+            execution.state.withLock { state in
+                if !Task.isCancelled { state.failures.join(error, causes: [error]) }
+                state.failures.noteCompensation(from: firstStep)
             }
         }
         let failures = execution.semantics == .v2 ? try await shielded { try await run(undos) } : try await run(undos)
@@ -116,7 +116,7 @@ extension WorkflowContext {
             failure: WorkflowFailure(withCauseOf: error))
         // A cancelled branch's error reaches nobody.
         logger.log(.error, "\(failed)")
-        if isRecorded { execution.progress.withLock { $0.failures.join(failed, causes: failures, isOfUndo: true) } }
+        if isRecorded { execution.state.withLock { $0.failures.join(failed, causes: failures, isOfUndo: true) } }
         return failed
     }
 

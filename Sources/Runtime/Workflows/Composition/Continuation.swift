@@ -39,13 +39,13 @@ extension RunExecution {
     /// - Parameter kept: children that the next execution can ask for, by the keys that they were started under.
     package func continueAsNew(_ input: [UInt8], version: UInt32?, keeping kept: [StepKey]) async throws -> Never {
         try checkOutsideStep("continueAsNew")
-        let record = RecordKey(.step, EndRequest.continuation)
+        let record = RecordKey(.step, StepKey.continuation)
         // It hears of a cancellation even inside a shield, because the next execution would not.
         let reply = try await BranchScope.with(
-            { $0.isShielded = false }, { try await ask(record, semantics == .v2 ? .wait : .step) })
+            { $0.isShielded = false }, { try await schedule(record, semantics == .v2 ? .wait : .step) })
         if case .cancelled = reply { throw Self.cancelled }
         // Only reached if the run goes on as this execution.
-        defer { progress.withLock { _ = $0.journal.remove(record) } }
+        defer { state.withLock { _ = $0.scheduler.remove(record) } }
         // What the body has not received the next execution does.
         try await receiptsAreRecorded()
         let limit = environment.limits.inputBytesMax

@@ -50,10 +50,10 @@ struct FanOut {
         _ items: [(label: String, item: Item)], _ body: @escaping @Sendable (Item) async throws -> Value
     ) async throws -> BranchResults<Value> {
         var results = [Result<Value, any Error>?](repeating: nil, count: items.count)
-        let hearing = execution.executor.hearing
+        let observation = execution.executor.observation
         let listens =
             execution.semantics == .v2 && !isInStep && !BranchScope.current.isShielded
-            && (hearing == nil || hearing == .owed)
+            && (observation == nil || observation == .owed)
         var (next, succeeded, failed, isCancelled) = (0, 0, 0, false)
         let end = try await withThrowingTaskGroup(of: Keyed<Int, Result<Value, any Error>>.self) {
             group -> BranchResults<Value>.End in
@@ -97,10 +97,10 @@ struct FanOut {
             return .completed
         }
         guard !isCancelled else {
-            if listens { execution.noteHearing() }
+            if listens { execution.noteObservation() }
             throw RunExecution.cancelled
         }
-        execution.restore(hearing)
+        execution.restore(observation)
         let outcome = BranchResults(results: results, end: end)
         if end == .tooManyFailed, !isInStep, let first = outcome.errors.first {
             _ = execution.joinFailures(outcome.errors, as: first)

@@ -21,13 +21,13 @@ extension RunExecution {
         try checkName(id)
         // One answer for the run, however often it asks.
         let step = StepKey("$patched/\(id)", 0)
-        if let known = progress.withLock({ $0.patches[step.name] }) { return known }
+        if let known = state.withLock({ $0.patches[step.name] }) { return known }
         let known: Bool? = try recorded.steps[step].map { try decode($0.value, "patch '\(id)'") }
         // A step always runs the deployed code, and its calls record nothing.
         guard enclosingStep == nil else { return known ?? true }
         // What is recorded behind this place was recorded by code without the change.
-        let isNew = hasCaughtUp && progress.withLock { $0.startedCalls.isEmpty }
-        guard replay == nil || known != nil || isNew else { return false }
+        let isNew = hasCaughtUp && state.withLock { $0.claims.startedCalls.isEmpty }
+        guard !isDryRun || known != nil || isNew else { return false }
         var answer = false
         if semantics == .v1 || known ?? isNew {
             answer = try await value(at: step) { _ in isNew }
@@ -35,9 +35,9 @@ extension RunExecution {
             // The old code did not wait here. Waiting would let another branch overtake this one and win its race.
             submit(false, as: step)
         } else {
-            meet(RecordKey(.step, step))
+            claim(RecordKey(.step, step))
         }
-        progress.withLock { $0.patches[step.name] = answer }
+        state.withLock { $0.patches[step.name] = answer }
         return answer
     }
 }

@@ -55,7 +55,7 @@ extension RunExecution {
                     }
                     hasExpired = await group.next() == true
                     if hasExpired, let timer {
-                        progress.withLock { $0.failures.noteExpiry(of: timer, as: expired) }
+                        state.withLock { $0.failures.noteExpiry(of: timer, as: expired) }
                     }
                     group.cancelAll()
                 }
@@ -65,17 +65,17 @@ extension RunExecution {
             guard let timer else { throw isTimeout ? expired : error }
             // A retry starts the timeout over, or it would expire at once.
             let (redo, isBranchCancelled) = (RetryPlan(timers: [timer]), Task.isCancelled)
-            progress.withLock { progress in
+            state.withLock { state in
                 if isBranchCancelled {
-                    progress.failures.noteCancelled(redo)
+                    state.failures.noteCancelled(redo)
                 } else if isTimeout {
-                    progress.failures.join(expired, causes: [expired])
+                    state.failures.join(expired, causes: [expired])
                 } else {
-                    progress.failures.join(error, causes: [error], redo: redo)
+                    state.failures.join(error, causes: [error], redo: redo)
                 }
             }
             guard !isTimeout else { throw expired }
-            if isCancelled, isCancellation(error), !BranchScope.current.isShielded { noteHearing() }
+            if isCancelled, isCancellation(error), !BranchScope.current.isShielded { noteObservation() }
             throw error
         }
     }
@@ -95,8 +95,8 @@ extension RunExecution {
     }
 
     func shielded<Result>(_ body: () async throws -> Result) async throws -> Result {
-        let hearing = executor.hearing
-        defer { restore(hearing) }
+        let observation = executor.observation
+        defer { restore(observation) }
         let preference: any TaskExecutor = enclosingStep == nil ? executor : environment.context.pool
         return try await LentClosure.lend(body) { lent in
             // A child task would inherit the cancellation. This task is awaited here, and cancelled if the execution stops.

@@ -6,15 +6,21 @@ import FlotillaValues
 // The grace period of running steps. An execution whose run is paused, or whose node stops, starts nothing more. It
 // stops when its running steps are recorded, or when the grace period is over.
 
-extension RunExecution {
+extension RunListener {
     /// Starts the grace period. Idempotent; any thread.
     package func drain() {
-        let isFirst = progress.withLock { progress in
-            defer { (progress.isDraining, progress.journal.isFrozen) = (true, true) }
-            return !progress.isDraining
+        let isFirst = execution.state.withLock { state in
+            state.scheduler.isFrozen = true
+            return state.lifecycle.beginDrain()
         }
         guard isFirst else { return }
-        if let loan { loan.tell(.drain) } else { executor.ring() }
+        didBeginDrain()
+        execution.haltAfterGracePeriod()
+    }
+}
+
+extension RunExecution {
+    fileprivate func haltAfterGracePeriod() {
         let (loop, gracePeriod) = (environment.loop, environment.limits.stepGracePeriod)
         loop.execute { [weak self] in
             let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in _ = self?.halt(.drained)
@@ -24,18 +30,9 @@ extension RunExecution {
         }
     }
 
-    /// Keeps the body from starting anything.
-    /// - Returns: whether it may have steps to finish.
-    fileprivate func freeze() -> Bool {
-        progress.withLock { progress in
-            progress.journal.isFrozen = true
-            return !progress.isOver && (loan != nil || progress.journal.hasStepsToFinish)
-        }
-    }
-
     /// Gives up the run after its grace period, so that it does not wait for the node's other steps.
     func releaseIfDrained() async {
-        guard progress.withLock({ $0.isDraining && !$0.isTerminated }),
+        guard state.withLock({ $0.lifecycle.isDraining && !$0.lifecycle.isTerminated }),
             environment.context.featureLevel.agreed >= FeatureLevel.release3
         else { return }
         // A refusal means that the run has ended or has another owner already.
@@ -48,25 +45,25 @@ extension WorkflowEngine {
     /// - Parameter hasPeers: whether there are other nodes.
     /// - Returns: the executions that are finishing steps.
     package func drain(hasPeers: Bool) -> [RunExecution] {
-        let (executions, registration) = state.withLock { state in
+        let (listeners, registration) = state.withLock { state in
             state.registration.leave()
             state.isDraining = true
-            return (state.running.values.compactMap(\.execution), state.registration.number)
+            return (state.listeners, state.registration.number)
         }
-        var busy: [RunExecution] = []
-        for execution in executions.sorted(by: { $0.key < $1.key }) {
-            if execution.freeze() { busy.append(execution) } else { _ = execution.halt(.drained) }
+        var busy: [any RunListener] = []
+        for listener in listeners {
+            if listener.freeze() { busy.append(listener) } else { _ = listener.execution.halt(.drained) }
         }
         if hasPeers, !busy.isEmpty, let registration, environment.context.featureLevel.agreed >= FeatureLevel.release3 {
-            let draining = busy.map(\.recorded.sequence)
+            let draining = busy.map(\.execution.recorded.sequence)
             // If it fails, the handover at the node's end moves the runs.
             environment.submit(.loseExecutor(node: node, registration: registration, draining: draining), ownerEpoch: 0)
             {
                 _ in
             }
         }
-        for execution in busy { execution.drain() }
-        return busy
+        for listener in busy { listener.drain() }
+        return busy.map(\.execution)
     }
 }
 
@@ -75,8 +72,7 @@ extension WorkflowEngine {
 
     /// Gives the running steps their grace period, after `EngineContext.isHeld` was set. The runs stay assigned.
     package func hold() {
-        let executions = state.withLock { $0.running.values.compactMap(\.execution) }
-        for execution in executions.sorted(by: { $0.key < $1.key }) { execution.drain() }
+        for listener in state.withLock({ $0.listeners }) { listener.drain() }
     }
 
     /// Looks at all of this node's runs again, because their assignments were dropped during the hold.

@@ -17,7 +17,7 @@ extension WorkflowEngine {
     private static let crowdedPause: Duration = .milliseconds(100)
 
     private var restPause: Duration? {
-        let range = RunExecution.restPauses
+        let range = RunExecution.evictionDelays
         return environment.limits.restsAfter.map { min(max($0, range.lowerBound), range.upperBound) }
     }
 
@@ -95,7 +95,7 @@ extension WorkflowEngine {
             let hasTurns = state.takeTurns(now, limit: Self.runsPerTurn)
             return (stops, late, hasTurns || !due.isEmpty || !tried.isEmpty)
         }
-        for stop in stops { stop.fulfill(.rests) }
+        for stop in stops { stop.fulfill(.evicted) }
         for execution in late { nameUnresponsive(execution) }
         if wakes { ring() }
         suspendRestingRuns()
@@ -126,7 +126,7 @@ extension EngineState {
     ) -> [Promise<RunExecution.Stop>] {
         var found: [(key: RunKey, until: Int64?)] = []
         for (key, here) in running where here.rest == nil {
-            guard let until = here.execution?.rest(after: pause * (1 << min(here.wakeCount, 10))) else { continue }
+            guard let until = here.execution?.evict(after: pause * (1 << min(here.wakeCount, 10))) else { continue }
             found.append((key, until))
             if found.count == limit { break }
         }

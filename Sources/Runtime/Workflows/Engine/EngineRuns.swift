@@ -13,11 +13,11 @@ extension WorkflowEngine: WorkflowObserver {
         let isRegistered = executor.map { $0.isAlive && $0.boot == boot } ?? false
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
-        var paused: [RunExecution] = []
+        var paused: [any RunListener] = []
         var endings: [(Promise<Ending>, Ending)] = []
         let moved = Set(changes.moved)
         var hasPutOff = false
-        var concerned: [(execution: RunExecution, run: RunKey, child: StepKey?)] = []
+        var concerned: [(listener: any RunListener, run: RunKey, child: StepKey?)] = []
         let told = changes.told + changes.childEnds.map(\.run)
         let hasWork = state.withLock { state in
             let keys =
@@ -39,11 +39,11 @@ extension WorkflowEngine: WorkflowObserver {
                     state.receive(
                         assignment, waitsForRoom: assignment.epoch > 1 && run.value.cancellation == nil,
                         isPunctual: changes.punctual.contains(key))
-                    state.listener(of: key)?.touch()
+                    state.listener(of: key)?.execution.touch()
                     state.keepFirstRecord(run, of: key)
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
-                } else if let run, isRegistered, let execution = state.execution(ofPaused: run.value, key, on: node) {
-                    paused.append(execution)
+                } else if let run, isRegistered, let listener = state.listener(ofPaused: run.value, key, on: node) {
+                    paused.append(listener)
                 } else {
                     if let here = state.running[key], !(run.map { here.hasEndedItself($0.value) } ?? false) {
                         let wasEnded = run.map { $0.value.status == .terminated } ?? !moved.contains(key)
@@ -67,14 +67,14 @@ extension WorkflowEngine: WorkflowObserver {
         }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
-        for execution in paused { execution.drain() }
+        for listener in paused { listener.drain() }
         for here in cancels {
             here.cancel.make()
-            here.execution?.requestEnd()
+            here.listener?.didRequestCancellation()
         }
-        for (execution, key, child) in concerned where changes.everything || execution.looks(at: child) {
-            guard let run = machine.state.runs[key], run.epoch == execution.epoch else { continue }
-            if changes.everything { execution.lookAgain(at: run) } else { execution.look(at: run, child: child) }
+        for (listener, key, child) in concerned where changes.everything || listener.watches(child) {
+            guard let run = machine.state.runs[key], run.epoch == listener.execution.epoch else { continue }
+            if changes.everything { listener.didReplace(run) } else { listener.didChange(run, child: child) }
         }
         for (waiter, ending) in endings { waiter.fulfill(ending) }
         environment.bells.ring(changes.everything ? nil : changes.runs + changes.published)
@@ -88,15 +88,15 @@ extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands, before `workflowsDidChange`.
     package func runsDidRecord(_ changes: WorkflowChanges, in machine: WorkflowStateMachine) {
         let records = changes.records
-        let executions = state.withLock { state in
+        let listeners = state.withLock { state in
             state.hasListeners ? records.map { state.listener(of: $0.run) } : []
         }
-        for (number, execution) in executions.enumerated() {
+        for (number, listener) in listeners.enumerated() {
             let (key, record) = records[number]
-            guard let execution else { continue }
-            guard let run = machine.state.runs.shared(key), run.value.epoch == execution.epoch else { continue }
+            guard let listener, let run = machine.state.runs.shared(key), run.value.epoch == listener.execution.epoch
+            else { continue }
             let outcome = run.value.outcome(of: record) ?? changes.archivedOutcome(of: record, in: key)
-            if let outcome { execution.learn(record, outcome) }
+            if let outcome { listener.didRecord(record, outcome) }
         }
     }
 
@@ -168,7 +168,8 @@ extension WorkflowEngine: WorkflowObserver {
     private func execute(
         _ assignment: Assignment, stop: Promise<RunExecution.Stop>, cancel: CancelRequest
     ) async {
-        guard let execution = await read(assignment, stop: stop, cancel: cancel) else { return }
+        guard let listener = await read(assignment, stop: stop, cancel: cancel) else { return }
+        let (execution, remote) = (listener.execution, (listener as? RemoteListener)?.remote)
         guard let definition = definitions[execution.recorded.type] else {
             // Not a failure of the run: it stays recorded, and the next registration of this node moves it.
             environment.logger.log(
@@ -186,13 +187,13 @@ extension WorkflowEngine: WorkflowObserver {
         environment.logger.log(.debug, "run begins on \(node)", execution.metadata)
         // The one task that its creator may leave behind: a body that never ends would hold up the node's end, and the
         // next life of its run, for ever.
-        let body = Task(executorPreference: execution.loan == nil ? execution.executor : nil) {
-            if let loan = execution.loan {
-                await self.serve(loan, execution)
+        let body = Task(executorPreference: remote == nil ? execution.executor : nil) {
+            if let remote {
+                await self.serve(remote, execution)
             } else {
-                await TrapMark.$current.withValue(execution.mark) { await execution.runBody(definition) }
+                await TrapMark.$current.withValue(execution.mark) { await execution.runFunction(definition) }
             }
-            execution.endBody()
+            execution.endFunction()
             stop.fulfill(.ended)
             self.state.withLock { $0.clearUnresponsive(execution) }
         }
@@ -207,12 +208,12 @@ extension WorkflowEngine: WorkflowObserver {
             execution.end(isTerminated: reason == .terminated)
             body.cancel()
             // One that is put to rest is looked after by who put it there.
-            if reason != .rests { watchGracePeriod(of: execution) }
+            if reason != .evicted { watchGracePeriod(of: execution) }
         }
         await execution.releaseIfDrained()
         if reason != .ended { await execution.departure.wait() }
         // What its task took is free before the run counts as ended, so that it can be given back with the others'.
-        if execution.bodyHasEnded { await body.value }
+        if execution.functionHasEnded { await body.value }
         await execution.pauseForMismatch()
     }
 
@@ -220,24 +221,24 @@ extension WorkflowEngine: WorkflowObserver {
     /// recorded.
     private func read(
         _ assignment: Assignment, stop: Promise<RunExecution.Stop>, cancel: CancelRequest
-    ) async -> RunExecution? {
+    ) async -> (any RunListener)? {
         do {
             while true {
                 guard let run = try await record(of: assignment, stop)?.value else { return nil }
                 if run.cancellation != nil { cancel.make() }
                 // Not on the loop, whose memory has the state: what is free between its parts is not given back.
                 let execution = RunExecution(
-                    key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel,
-                    loan: loan(of: run, assignment.key))
+                    key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel)
+                let listener = listener(for: execution)
                 let (isEntered, mayRun) = state.withLock { state in
-                    guard isHeld else { return (state.enter(execution), !state.isDraining) }
+                    guard isHeld else { return (state.enter(listener), !state.isDraining) }
                     // The hold may end before this task does, so the assignment goes back to the supervisor.
                     let rest = EngineState.Rest(until: nil, beganAt: environment.loop.now, isOver: true)
                     if state.holds(stop, for: assignment.key) { _ = state.setRest(rest, of: assignment.key) }
                     return (false, false)
                 }
                 guard mayRun else { return nil }
-                if isEntered { return execution }
+                if isEntered { return listener }
             }
         } catch is CancellationError {
             return nil
@@ -271,7 +272,7 @@ extension WorkflowEngine: WorkflowObserver {
         let loop = environment.loop
         let deadline = loop.now.advanced(by: environment.limits.stepGracePeriod)
         loop.execute { [self, weak execution] in
-            guard let execution, !execution.bodyHasEnded else { return }
+            guard let execution, !execution.functionHasEnded else { return }
             _ = loop.schedule(at: deadline) { [self, weak execution] in
                 if let execution { nameUnresponsive(execution) }
             }
@@ -282,8 +283,8 @@ extension WorkflowEngine: WorkflowObserver {
     package func nameUnresponsive(_ execution: RunExecution) {
         // Under the lock that the body's end takes after it has set its mark: none is left behind.
         let isUnresponsive = state.withLock { state in
-            if !execution.bodyHasEnded { state.markUnresponsive(execution) }
-            return !execution.bodyHasEnded
+            if !execution.functionHasEnded { state.markUnresponsive(execution) }
+            return !execution.functionHasEnded
         }
         guard isUnresponsive else { return }
         let names = execution.runningNames.joined(separator: ", ")

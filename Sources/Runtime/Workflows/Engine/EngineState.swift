@@ -17,7 +17,8 @@ package struct EngineState {
         package var stop: Promise<RunExecution.Stop>
         package var cancel: CancelRequest
         /// Nil until the record is read.
-        package var execution: RunExecution?
+        package var listener: (any RunListener)?
+        package var execution: RunExecution? { listener?.execution }
         /// Something has happened since it was read of which nobody could hear.
         package var isOutdated = false
         /// How often the body was put to rest although a branch of it went on.
@@ -150,7 +151,7 @@ package struct EngineState {
             return false
         }
         replays.removeSettled(at: now) { [running, inbox] key in
-            running[key].map { $0.execution?.isCatchingUp ?? true } ?? (inbox[key] != nil)
+            running[key].map { $0.listener?.isCatchingUp ?? true } ?? (inbox[key] != nil)
         }
         let limit = min(limit, replays.room)
         guard limit > 0 else { return false }
@@ -199,11 +200,11 @@ package struct EngineState {
     }
 
     /// The execution that may still record steps of a paused run, if it is in memory here.
-    func execution(ofPaused run: Run, _ key: RunKey, on node: NodeID) -> RunExecution? {
+    func listener(ofPaused run: Run, _ key: RunKey, on node: NodeID) -> (any RunListener)? {
         guard run.pausedOwner?.node == node, let here = running[key], here.epoch == run.epoch, here.rest == nil,
             !here.isFormer
         else { return nil }
-        return here.execution
+        return here.listener
     }
 
     /// A run is not this node's any more.
@@ -250,13 +251,16 @@ package struct EngineState {
     }
 
     /// Whom to tell of something that has happened to a run.
-    package mutating func listener(of key: RunKey) -> RunExecution? {
+    package mutating func listener(of key: RunKey) -> (any RunListener)? {
         if !firstRecords.isEmpty { firstRecords[key] = nil }
         guard let place = running.index(forKey: key) else { return nil }
-        if let execution = running.values[place].execution { return execution }
+        if let listener = running.values[place].listener { return listener }
         running.values[place].isOutdated = true
         return nil
     }
+
+    /// In the order of their keys, so that a simulation is repeatable.
+    var listeners: [any RunListener] { running.sorted { $0.key < $1.key }.compactMap(\.value.listener) }
 
     /// Whether `listener(of:)` has to be asked at all.
     package var hasListeners: Bool { !running.isEmpty || !firstRecords.isEmpty }
@@ -282,10 +286,11 @@ package struct EngineState {
 
     /// The run's body begins.
     /// - Returns: false where the record has to be read again.
-    package mutating func enter(_ execution: RunExecution) -> Bool {
+    package mutating func enter(_ listener: any RunListener) -> Bool {
+        let execution = listener.execution
         guard let here = running[execution.key], here.stop.id == execution.stop.id else { return true }
         guard !here.isOutdated else { return false }
-        running[execution.key]?.execution = execution
+        running[execution.key]?.listener = listener
         return true
     }
 
@@ -311,7 +316,7 @@ package struct EngineState {
         running[assignment.key] = nil
         replays.remove(assignment.key)
         guard let rest = here.rest else { return false }
-        let isDisturbed = here.execution?.isDisturbed ?? false
+        let isDisturbed = here.execution?.wasEvictedPrematurely ?? false
         if isDisturbed { wakeCount[assignment.key, default: 0] += 1 }
         guard !isDisturbed, !rest.isOver || mutated(.missesWakes) else {
             receive(assignment)

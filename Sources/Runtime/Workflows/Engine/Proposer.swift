@@ -11,8 +11,6 @@ package struct EngineEnvironment: Sendable {
     package let context: EngineContext
     /// Ring where runs of the group change.
     package let bells: RunBells
-    /// Set on a worker, where it is asked in place of the group and the history.
-    package var owner: (any DistantOwner)?
 }
 
 extension EngineEnvironment {
@@ -49,9 +47,6 @@ extension EngineEnvironment {
         _ operation: WorkflowOperation, ownerEpoch: UInt64,
         completion: @escaping @Sendable (Result<OperationResult, any Error>) -> Void
     ) {
-        if let owner {
-            return owner.propose(operation.encoded) { answer in completion(Result { try result(of: answer.get()) }) }
-        }
         submit([operation.encoded], ownerEpoch: ownerEpoch, completion: completion)
     }
 

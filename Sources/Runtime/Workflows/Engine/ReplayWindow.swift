@@ -27,15 +27,3 @@ struct ReplayWindow {
         }
     }
 }
-
-extension RunExecution {
-    /// Whether the body is still replaying, or waits for its first commit.
-    var isCatchingUp: Bool {
-        guard loan == nil else { return false }
-        return progress.withLock { progress in
-            let activity = progress.activity
-            guard !progress.isOver, activity.recordCount <= activity.openCommands else { return false }
-            return activity.openCommands > 0 || progress.journal.asks.count == 0
-        }
-    }
-}

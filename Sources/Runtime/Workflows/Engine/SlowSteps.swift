@@ -37,14 +37,14 @@ final class SlowSteps: Sendable {
 extension RunExecution {
     func watchForSlowSteps() {
         // Flotilla's own workflows use no patches.
-        guard replay == nil, recorded.type.name.utf8.first != UInt8(ascii: "$") else { return }
+        guard !isDryRun, recorded.type.name.utf8.first != UInt8(ascii: "$") else { return }
         environment.context.slowSteps.watch(self)
     }
 
     fileprivate func recordSlowSteps() {
-        let (slow, hasMore) = progress.withLock { progress in
-            let found = progress.journal.takeSlowSteps()
-            progress.isWatched = found.hasMore
+        let (slow, hasMore) = state.withLock { state in
+            let found = state.scheduler.takeSlowSteps()
+            state.isWatched = found.hasMore
             return found
         }
         for step in slow where recorded.begunAt(of: step) == nil {

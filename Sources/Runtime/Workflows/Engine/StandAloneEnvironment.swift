@@ -5,10 +5,9 @@ package import FlotillaRuns
 
 extension EngineEnvironment {
     /// Makes the world of a body outside of any node: one that is replayed against a history, or runs on a worker.
-    package init(withoutReplicaOf group: GroupID, context: EngineContext, owner: (any DistantOwner)? = nil) {
+    package init(withoutReplicaOf group: GroupID, context: EngineContext) {
         self.init(
-            client: AbsentReplica(), group: group, context: context, bells: RunBells(of: Lock(EngineState())),
-            owner: owner)
+            client: AbsentReplica(), group: group, context: context, bells: RunBells(of: Lock(EngineState())))
     }
 }
 

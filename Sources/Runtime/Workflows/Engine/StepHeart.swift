@@ -97,7 +97,7 @@ package final class StepHeart: Sendable {
         let last = WorkflowOperation.RecordLastProgress(
             address: execution.address, step: step, value: try environment.codec.encode(progress),
             attempt: UInt32(clamping: attempt), node: node)
-        environment.submit(.recordLastProgress(last), ownerEpoch: execution.epoch) { _ in }
+        execution.forward(.recordLastProgress(last)) { _ in }
     }
 
     /// Returns the next occurrence of a name among the calls inside this attempt.

@@ -5,7 +5,7 @@ import FlotillaValues
 import FlotillaWorkflows
 
 /// The owner of a run as its body on a worker asks it: each call is a line of the link, and has its answer there.
-final class BodyOwner: DistantOwner, SpanSink {
+final class BodyOwner: OwnerProxy, SpanSink {
     typealias Link = BodyLink<BodyNews, BodyCall>
     private typealias Handler = @Sendable (Result<BodyNews.Answer, any Error>) -> Void
 

@@ -70,7 +70,7 @@ package struct BodyWorker: Sendable {
             throw WorkflowError(.unknownWorkflow, "this worker does not have \(lent.run.type)")
         }
         let environment = environment(terms, owner)
-        let body = terms.query == nil ? BorrowedBody(lent.run, lent.key, environment) : nil
+        let body = terms.query == nil ? BorrowedBody(lent.run, lent.key, environment, owner: owner) : nil
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask {
                 if let body {
@@ -79,7 +79,7 @@ package struct BodyWorker: Sendable {
                     }
                 } else {
                     let replay = QueryReplay(
-                        key: lent.key, run: lent.run, definition: definition, environment: environment)
+                        key: lent.key, run: lent.run, definition: definition, environment: environment, owner: owner)
                     owner.say(.end(.answered(query: await answer(terms, by: replay))))
                 }
             }
@@ -115,7 +115,7 @@ package struct BodyWorker: Sendable {
             featureLevel: FeatureLevel(agreed: min(terms.featureLevel, FeatureLevel.newest)),
             spans: terms.wantsSpans ? owner : nil, logger: logger, random: random, tokenOffset: terms.tokenOffset ?? 0)
         context.caller.set { try await owner.update($0, $1, $2, id: $3) }
-        return EngineEnvironment(withoutReplicaOf: terms.group, context: context, owner: owner)
+        return EngineEnvironment(withoutReplicaOf: terms.group, context: context)
     }
 }
 

@@ -9,10 +9,11 @@ struct BorrowedBody: Sendable {
     /// How many changes of the run the body has heard of; held while it hears of one, or is put to rest.
     private let changeCount = Lock(0)
 
-    init(_ run: Run, _ key: RunKey, _ environment: EngineEnvironment) {
+    init(_ run: Run, _ key: RunKey, _ environment: EngineEnvironment, owner: any OwnerProxy) {
         let cancel = CancelRequest()
         if run.cancellation != nil { cancel.make() }
-        execution = RunExecution(key: key, recorded: run, environment: environment, stop: Promise(), cancel: cancel)
+        execution = RunExecution(
+            key: key, recorded: run, environment: environment, mode: .worker(owner), cancel: cancel)
     }
 
     private var loop: any Loop { execution.environment.loop }
@@ -21,14 +22,14 @@ struct BorrowedBody: Sendable {
         switch news {
         case .recorded(let bytes):
             let known = try RecordedOutcome(decoding: bytes)
-            change { execution.learn(RecordKey(known.place.kind, known.place.key), known) }
+            change { execution.didRecord(RecordKey(known.place.kind, known.place.key), known) }
         case .childEnded(let child, let excerpt):
             let run = try excerpt.run.run
-            change { execution.look(at: run, child: child) }
+            change { execution.didChange(run, child: child) }
         case .endRequested:
             change {
                 execution.cancel.make()
-                execution.requestEnd()
+                execution.didRequestCancellation()
             }
         case .drain: execution.drain()
         case .terms, .answer, .terminated: break
@@ -53,8 +54,8 @@ struct BorrowedBody: Sendable {
         let hasEnded = Promise<Void>()
         // No child, as on a node: a body that ignores cancellation would keep its place for ever.
         let body = Task(executorPreference: execution.executor) {
-            await execution.runBody(definition)
-            execution.endBody()
+            await execution.runFunction(definition)
+            execution.endFunction()
             execution.stop.fulfill(.ended)
             hasEnded.fulfill(())
         }
@@ -83,7 +84,8 @@ struct BorrowedBody: Sendable {
         try? await hasEnded.wait()
         guard !Task.isCancelled else { return nil }
         if let until = rest {
-            return .rests(until: until, changes: changeCount.withLock { $0 }, isDisturbed: execution.isDisturbed)
+            return .rests(
+                until: until, changes: changeCount.withLock { $0 }, isDisturbed: execution.wasEvictedPrematurely)
         }
         let unreadable = execution.unreadable.map {
             "its worker cannot read its record (\($0.message)); give workers the nodes' --payload-keys, then resume the run"
@@ -94,7 +96,7 @@ struct BorrowedBody: Sendable {
     private func untilRest(after pause: Duration) async -> Int64?? {
         while true {
             do { try await loop.sleep(for: pause / 2) } catch { return nil }
-            if let until = changeCount.withLock({ _ in execution.rest(after: pause) }) { return .some(until) }
+            if let until = changeCount.withLock({ _ in execution.evict(after: pause) }) { return .some(until) }
         }
     }
 }

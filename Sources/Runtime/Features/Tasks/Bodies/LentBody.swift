@@ -5,16 +5,16 @@ package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
-extension NodeTasks: BodyLender {
+extension NodeTasks: WorkflowDispatcher {
     /// A body that only waits gives up its place on a worker sooner than its memory on a node.
     private static let restsAfterMax: Duration = .seconds(1)
 
-    package func loan(
-        of run: Run, _ key: RunKey, to queue: String, wakeCount: Int, in environment: EngineEnvironment
-    ) -> any BodyLoan {
+    package func dispatch(
+        _ run: Run, _ key: RunKey, to queue: String, wakeCount: Int, in environment: EngineEnvironment
+    ) -> any RemoteExecution {
         var terms = BodyTerms(run, key, environment)
         terms.restsAfter = environment.limits.restsAfter.map { pause in
-            min(max(pause, RunExecution.restPauses.lowerBound), Self.restsAfterMax) * (1 << min(wakeCount, 14))
+            min(max(pause, RunExecution.evictionDelays.lowerBound), Self.restsAfterMax) * (1 << min(wakeCount, 14))
         }
         return LentBody(run, key, terms, queue: queue, environment, self)
     }
@@ -29,7 +29,7 @@ extension NodeTasks: BodyLender {
 }
 
 /// One life of a body on a worker, on the node that owns its run: from the offer to what follows from its end.
-final class LentBody: BodyLoan {
+final class LentBody: RemoteExecution {
     typealias Link = BodyLink<BodyCall, BodyNews>
 
     /// Each worker has one of this resource, so that two runs which may both have ended workers never share one.
@@ -59,7 +59,7 @@ final class LentBody: BodyLoan {
         link.send(.terms(terms))
     }
 
-    func tell(_ change: RunChange) {
+    func send(_ change: RunChange) {
         changeCount.withLock { $0 += 1 }
         switch change {
         case .recorded(let record, let outcome):
@@ -83,10 +83,10 @@ final class LentBody: BodyLoan {
             switch try await lend(execution) {
             case .rests(let until, _, let isDisturbed):
                 _ = try await execution.propose(.lendRun(execution.address, to: nil))
-                execution.progress.withLock { $0.activity.isDisturbed = isDisturbed }
+                if isDisturbed { execution.notePrematureEviction() }
                 return .some(until)
             case .mismatch(let reason):
-                execution.progress.withLock { $0.mismatch = reason.cut(WorkflowLimits.reasonBytesMax - 16) }
+                execution.note(mismatch: reason.cut(WorkflowLimits.reasonBytesMax - 16))
                 return nil
             case .lost: try await reportDeath(epoch: run.epoch)
             case .released, .answered: break

@@ -32,8 +32,8 @@ extension WorkflowEngine {
             throw WorkflowError(
                 .wrongState, "workflow '\(id)' no longer accepts queries: \(StoredWording.traps.display(traps.reason))")
         }
-        if let queue = definitions[run.type]?.queue, let lender {
-            return try await lender.answer(name, input: input, of: run, key, on: queue, in: environment)
+        if let queue = definitions[run.type]?.queue, let dispatcher {
+            return try await dispatcher.answer(name, input: input, of: run, key, on: queue, in: environment)
         }
         let address = RunAddress(workflowID: id, runID: run.runID)
         let mark = environment.context.traps.mark(queryOf: run, address, in: environment.group)
@@ -83,10 +83,10 @@ extension WorkflowEngine {
 
 extension RunExecution {
     package func setQuery(_ name: String, _ answer: @escaping QueryAnswer) {
-        progress.withLock { $0.queries[ByteText(name)] = answer }
+        state.withLock { $0.queries[ByteText(name)] = answer }
     }
 
-    package func query(_ name: String) -> QueryAnswer? { progress.withLock { $0.queries[ByteText(name)] } }
+    package func query(_ name: String) -> QueryAnswer? { state.withLock { $0.queries[ByteText(name)] } }
 }
 
 /// Runs a body against its record until the record has nothing to tell it any more, without any effect: for what it
@@ -95,17 +95,19 @@ package struct QueryReplay {
     private let execution: RunExecution
     private let definition: WorkflowDefinition
 
-    package init(key: RunKey, run: Run, definition: WorkflowDefinition, environment: EngineEnvironment) {
+    package init(
+        key: RunKey, run: Run, definition: WorkflowDefinition, environment: EngineEnvironment,
+        owner: (any OwnerProxy)? = nil
+    ) {
         self.definition = definition
         execution = RunExecution(
-            key: key, recorded: run, environment: environment, stop: Promise(), cancel: CancelRequest(),
-            replay: ReplayNotes())
+            key: key, recorded: run, environment: environment, mode: .replay(ReplayNotes(), owner: owner))
     }
 
     package func answer(_ name: String, input: [UInt8]) async throws -> [UInt8] {
         var answer: Result<[UInt8], WorkflowError>?
         // Before the function is unwound, since its cleanup may change what the handler reads.
-        let replayed = await execution.replayBody(
+        let replayed = await execution.replayFunction(
             definition, input: try await execution.input(), within: Self.timeLimit
         ) { [execution] in
             guard !Task.isCancelled, let handler = execution.query(name) else { return }

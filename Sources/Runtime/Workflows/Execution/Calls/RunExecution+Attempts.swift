@@ -1,0 +1,180 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// The attempts at a step that has no recorded outcome. However they end, the end is recorded before the body is told:
+// a cancellation that stops them is recorded as the step's failure.
+
+extension RunExecution {
+    /// Makes attempts until the step has ended, and waits until the body may be told.
+    /// - Returns: also what the last one threw.
+    func attempts(
+        at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
+    ) async throws -> (PendingCall.Reply, (any Error)?) {
+        try await untilWritten()
+        let tried = recorded.attempts[step]
+        let first = Int(tried?.effort.attempt ?? 0) + 1
+        if call.runs == .atMostOnce, hasBegun(attempt: first, at: step) {
+            let unknown = Self.unknownOutcome(of: step, "had begun when its owner was lost")
+            let reply = try await end(step, with: failure(unknown, StepEffort(attempt: UInt32(clamping: first)), nil))
+            return (reply, nil)
+        }
+        if let nextAt = tried?.nextAt, nextAt > environment.loop.wallNow.nanoseconds {
+            let reply = try await nextAttempt(at: step, nextAt)
+            guard case .begin = reply else { return (reply, nil) }
+        }
+        var (begunAt, heart) = (recorded.begunAt(of: step), StepHeart?.none)
+        for attempt in first... {
+            // No effects of a run that is being stopped.
+            guard !isOver else { throw CancellationError() }
+            var stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
+            // A time limit counts from the first attempt of the first owner, so that beginning is recorded too.
+            if stop == nil, call.runs == .atMostOnce || call.policy?.timeLimit != nil && begunAt == nil {
+                _ = try await proposeUncancellably(
+                    .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))
+                begunAt = begunAt ?? environment.loop.wallNow.nanoseconds
+                stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
+            }
+            if let stop {
+                let reply = try await end(step, with: stop)
+                return (reply, nil)
+            }
+            let deadline = call.policy?.deadline(from: begunAt)
+            let here = try self.heart(of: step, attempt: attempt, after: heart)
+            heart = here
+            let (outcome, effort) = try await makeAttempt(attempt, here, call, scope, until: deadline, body)
+            switch outcome {
+            case .success(let bytes):
+                let keeping = UInt64(max(1, environment.limits.stepsInMemory))
+                submit(
+                    .recordStep(address, step, value: bytes, effort, keeping: keeping),
+                    refused: { [self] in submitFailure(failure($0, effort, nil), of: step) })
+                let reply = try await nextReply(to: RecordKey(.step, step))
+                return (reply, nil)
+            case .failure(let error):
+                let reply = try await fail(error, of: step, effort, here.unrecordedProgress, call, until: deadline)
+                guard case .begin = reply else { return (reply, error) }
+            }
+        }
+        preconditionFailure("attempts are counted without an end")
+    }
+
+    /// Whether an earlier owner recorded the start of this attempt.
+    func hasBegun(attempt: Int, at step: StepKey) -> Bool {
+        recorded.progress[step].map { $0.begunAt != 0 && $0.attempt >= attempt } ?? false
+    }
+
+    private static func unknownOutcome(of step: StepKey, _ why: String) -> WorkflowError {
+        WorkflowError(.outcomeUnknown, "step \(step) \(why), and may have done its work; it does not run again")
+            .permanent
+    }
+
+    private func makeAttempt(
+        _ attempt: Int, _ heart: StepHeart, _ call: StepCall, _ scope: BranchScope, until deadline: Int64?,
+        _ body: (StepContext) async throws -> [UInt8]
+    ) async throws -> (Result<[UInt8], any Error>, StepEffort) {
+        let (step, policy) = (heart.step, call.policy)
+        let (start, wallStart) = (environment.loop.now, environment.loop.wallNow)
+        let context = stepContext(step, attempt: attempt, heart)
+        let observesCancellation = policy?.isCancelledWithRun == true && listens(step)
+        var inner = scope
+        if semantics == .v2 { inner = BranchScope(step: StepScope(context, runs: call.runs)) }
+        mark?.enter()
+        let outcome = await TrapMark.$part.withValue(step.name.text) {
+            await BranchScope.$current.withValue(inner) {
+                call.staysOnExecutor
+                    ? await self.outcomeInPlace(
+                        of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
+                    : await self.outcome(
+                        of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
+            }
+        }
+        mark?.leave()
+        heart.end()
+        guard !isOver else { throw CancellationError() }
+        let duration = start.duration(to: environment.loop.now).clampedNanoseconds
+        switch outcome {
+        case .success: report(step, context, from: wallStart, nil)
+        case .failure(let error): report(step, context, from: wallStart, error)
+        }
+        return (outcome, StepEffort(attempt: UInt32(clamping: attempt), duration: duration))
+    }
+
+    /// Whether the cancellation of the run concerns the step. It does not if the step is cleanup.
+    private func listens(_ step: StepKey) -> Bool {
+        state.withLock { state in
+            state.scheduler.calls[RecordKey(.step, step)]?.traits.listens == true
+                && (semantics == .v2 || !state.scheduler.cancellation.isDelivered)
+        }
+    }
+
+    /// Whether the run was cancelled while the step was running, so that the step makes no further attempt.
+    private func wasRunningAtCancellation(_ step: StepKey) -> Bool {
+        state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) ?? false }
+    }
+
+    /// Returns the failure to record instead of an attempt, if the step's branch or run was cancelled.
+    private func cancellation(of step: StepKey, before attempt: Int, isFirst: Bool) -> StepFailure? {
+        let isBranchCancelled = Task.isCancelled
+        guard isBranchCancelled || wasRunningAtCancellation(step) else { return nil }
+        // Only running the step again can tell whether an earlier owner's attempt had an effect to compensate.
+        let isInDoubt = state.withLock { $0.scheduler.calls[RecordKey(.step, step)]?.traits.isInDoubt ?? false }
+        guard !isFirst || !isInDoubt else { return nil }
+        return StepFailure(
+            failure: isBranchCancelled ? .cancelledStep : .stepOfCancelledRun,
+            effort: StepEffort(attempt: UInt32(clamping: attempt)))
+    }
+
+    /// Records the step's final failure, and waits until the body may be told.
+    private func end(_ step: StepKey, with failed: StepFailure) async throws -> PendingCall.Reply {
+        submitFailure(failed, of: step)
+        return try await nextReply(to: RecordKey(.step, step))
+    }
+
+    /// An attempt has failed.
+    /// - Returns: `begin` for another one.
+    private func fail(
+        _ error: any Error, of step: StepKey, _ effort: StepEffort, _ progress: [UInt8]?, _ call: StepCall,
+        until deadline: Int64?
+    ) async throws -> PendingCall.Reply {
+        if Task.isCancelled {
+            let failure: WorkflowFailure = call.runs == .atMostOnce ? .interruptedStep : .cancelledStep
+            return try await end(step, with: StepFailure(failure: failure, effort: effort))
+        }
+        if call.policy?.isCancelledWithRun == true, cancel.isMade, listens(step) {
+            // The body hears of it in this backoff.
+            return try await nextAttempt(at: step, soon)
+        }
+        var error = error
+        if call.runs == .atMostOnce, call.policy != nil, (error as? WorkflowError)?.code == .stepTimedOut {
+            error = Self.unknownOutcome(of: step, "timed out")
+        }
+        let left = deadline.map { $0 - environment.loop.wallNow.nanoseconds }
+        let pause = call.policy?.backoff(after: error, Int(effort.attempt), within: left, random: environment.random)
+        var failed = failure(error, effort, pause)
+        failed.progress = try progress.map { try environment.codec.encode($0) }
+        guard pause != nil else { return try await end(step, with: failed) }
+        let nextAt = try await proposeUncancellably(.recordFailure(address, step, failed)).deadline
+        return try await nextAttempt(at: step, nextAt)
+    }
+
+    /// Waits out a backoff, during which the run may be evicted. A cancellation ends the backoff immediately.
+    private func nextAttempt(at step: StepKey, _ time: Int64) async throws -> PendingCall.Reply {
+        let record = RecordKey(.step, step)
+        let endBackoff: @Sendable () -> Void = { [self] in
+            state.withLock { $0.scheduler.endBackoff(record) }
+            executor.wake()
+        }
+        wait(record, until: time) { [self] in
+            state.withLock { $0.scheduler.retry(record) }
+            executor.wake()
+        }
+        if wasRunningAtCancellation(step) { endBackoff() }
+        return try await withTaskCancellationHandler {
+            try await nextReply(to: record)
+        } onCancel: {
+            endBackoff()
+        }
+    }
+}

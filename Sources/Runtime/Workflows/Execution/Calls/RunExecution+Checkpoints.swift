@@ -1,0 +1,91 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+extension RunExecution {
+    package func setCheckpoint<Value: Codable & Sendable>(_ name: String, _ value: Value) async throws {
+        try checkName(name)
+        try await append(value, to: name)
+    }
+
+    package func emit<Value: Codable & Sendable>(_ value: Value, to stream: String) async throws {
+        try checkName(stream)
+        try await append(value, to: StreamKey.text(stream))
+    }
+
+    private func append<Value: Codable & Sendable>(_ value: Value, to name: String) async throws {
+        // Before a number is taken: a value that is refused must not leave a gap.
+        let bytes = try encode(value, "checkpoint '\(name)'")
+        let key = ByteText(name)
+        guard enclosingStep == nil else { return try await appendInsideStep(bytes, to: key) }
+        try begin("checkpoint", name, counter: .checkpoints)
+        defer { finish("checkpoint", name) }
+        _ = count(name, counter: .checkpoints)
+        let slot = withWriter(of: key) { $0.claimForFunction() }
+        let record = RecordKey(.checkpoint, StepKey(name, slot.number))
+        if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
+            withWriter(of: key, { $0.skipQueue(slot, value: bytes) })
+        {
+            writeBehind(.setCheckpoint(address, record.key, value: bytes))
+            return state.withLock { $0.checkpoints.didWrite(bytes, to: key) }
+        }
+        let reply = try await schedule(record, .record) { [self] in
+            write(bytes, to: key, slot) { if let error = $0 { self.fail(record, error) } }
+        }
+        guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
+        state.withLock { $0.checkpoints.didWrite(latest, to: key) }
+    }
+
+    private func appendInsideStep(_ bytes: [UInt8], to key: ByteText) async throws {
+        guard !isOver else { throw CancellationError() }
+        let written = Promise<(any Error)?>()
+        write(bytes, to: key, withWriter(of: key) { $0.claimForStep() }) { written.fulfill($0) }
+        if let error = try await written.wait() { throw error }
+    }
+
+    private func withWriter<Result>(of key: ByteText, _ body: (inout CheckpointWriter) -> Result) -> Result {
+        state.withLock { $0.checkpoints.withWriter(of: key, in: recorded, body) }
+    }
+
+    private func write(
+        _ bytes: [UInt8], to key: ByteText, _ slot: CheckpointWriter.Slot,
+        _ done: @escaping @Sendable ((any Error)?) -> Void
+    ) {
+        guard !isOver else { return }
+        withWriter(of: key) { $0.enqueue(CheckpointWriter.Write(slot: slot, value: bytes, done: done)) }
+        submitNextWrite(to: key)
+    }
+
+    private func submitNextWrite(to key: ByteText) {
+        guard let write = withWriter(of: key, { $0.takeNext() }) else { return }
+        let submitValue: @Sendable () -> Void = { [self] in
+            let checkpoint = StepKey(key.text, write.slot.number)
+            submit(.setCheckpoint(address, checkpoint, value: write.value), refused: write.done) { _ in
+                self.withWriter(of: key) { $0.didWrite(write) }
+                write.done(nil)
+                self.submitNextWrite(to: key)
+            }
+        }
+        guard let marker = write.slot.marker else { return submitValue() }
+        let number = Array("\(write.slot.number)".utf8)
+        submit(.recordStep(address, marker, value: number), refused: write.done) { _ in submitValue() }
+    }
+
+    package func latestCheckpoint<Value: Codable>(_ name: String, as type: Value.Type) throws -> Value? {
+        try checkName(name)
+        let key = ByteText(name)
+        let isInStep = enclosingStep != nil
+        // The function sees only its own writes, because a step's writes have no position in the replay.
+        guard
+            let latest = isInStep
+                ? withWriter(of: key, { $0.latest }) : state.withLock({ $0.checkpoints.latestValue(of: key) })
+        else { return nil }
+        do {
+            // Nothing is a value as well.
+            return .some(try decode(latest, "checkpoint '\(name)'") as Value)
+        } catch let error as WorkflowError where error.code == .undecodableResult && !isInStep {
+            throw mismatch(error.message)
+        }
+    }
+}

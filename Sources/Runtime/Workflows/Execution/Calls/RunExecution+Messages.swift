@@ -1,0 +1,161 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRuns
+package import FlotillaValues
+
+// How a body hears from outside. A message is taken when the body is told of it, in the order of what is recorded; the
+// receipt is recorded behind that, for histories, for the next execution, and so that the mailbox has room again.
+
+extension RunExecution {
+    /// Waits for the next message of a mailbox, and decodes it.
+    /// - Parameters:
+    ///   - limit: nil waits as long as it takes; a time that is over is recorded as well.
+    ///   - hasEnd: whether what it waits for has a time of its own, which others may move.
+    package func receive<Value: Decodable>(
+        _ box: Mailbox, as type: Value.Type, within limit: WaitLimit? = nil, hasEnd: Bool = false
+    ) async throws -> Received<Value> {
+        try checkOutsideStep("a wait for \(box.kind) '\(box.name)'")
+        try begin("\(box.kind)", box.name, counter: .receives)
+        defer { finish("\(box.kind)", box.name) }
+        let ask = count(box.text.text, counter: .receives)
+        let record = RecordKey(.receipt, ask)
+        if let known = recorded.messages?.asks[ask], let deadline = known.deadline, !isAhead(known.recordedAt) {
+            limit?.keep(deadline)
+        }
+        let reply = try await self.schedule(record, .wait) { [self] in
+            let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
+            if hasEnd { return waitForEnd(of: ask, within: left) }
+            wait(record, as: ask, within: left) { self.endWait(ask) }
+        }
+        switch reply {
+        case .outcome(.receipt(let receipt)):
+            let verdict = try await verdict(on: receipt)
+            let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict)
+            if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }
+            return received
+        case .cancelled: throw Self.cancelled
+        case .outcome, .begin: throw unexpected(record)
+        }
+    }
+
+    private func accept<Value: Decodable>(
+        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox, _ verdict: WrongType?
+    ) throws -> Received<Value> {
+        // After a rejection, so that a receipt without one proves that the code accepted the message.
+        defer { recordReceipt(receipt, for: ask) }
+        switch try readable(receipt) {
+        case .timedOut: return .timedOut
+        case .message(_, .failure(let failure), _): return .failure(failure)
+        case .message(let number, .value(let bytes), let sender):
+            return try decodeMessage(bytes, StepKey(box.text.text, number), in: box, from: sender, verdict)
+        }
+    }
+
+    /// The time of a wait is over.
+    private func endWait(_ ask: StepKey) {
+        let record = RecordKey(.receipt, ask)
+        submit(
+            .message(.take(address, ask: ask, isDue: true)),
+            // This clock has been set back, or runs ahead of the one that stamped the command.
+            refused: { [self] _ in wait(record, until: soon) { self.endWait(ask) } })
+    }
+
+    /// Waits for something that has an end of its own as well.
+    private func waitForEnd(of ask: StepKey, within limit: Duration?) {
+        let known = recorded.messages?.asks[ask]
+        let operation: MessageOperation
+        if let limit, known?.deadline == nil {
+            operation = .limit(address, ask: ask, max(0, limit.clampedNanoseconds))
+        } else if known == nil {
+            operation = .announce(address, ask: ask)
+        } else {
+            return waitForEnd(of: ask, from: 0)
+        }
+        submit(
+            .message(operation), refused: { self.fail(RecordKey(.receipt, ask), $0) },
+            done: { _ in self.waitForEnd(of: ask, from: 0) })
+    }
+
+    /// - Parameter earliest: before this there is no other try.
+    private func waitForEnd(of ask: StepKey, from earliest: Int64) {
+        inspect(about: ask) { [self] run in
+            let end = run.messages?.end(of: ask) ?? .max
+            wait(RecordKey(.receipt, ask), until: max(end, earliest)) { [self] in
+                submit(
+                    .message(.take(address, ask: ask, isDue: true)),
+                    // It was moved, or the clocks differ.
+                    refused: { _ in self.waitForEnd(of: ask, from: self.soon) })
+            }
+        }
+    }
+
+    /// Nobody waits for it, but for the next execution of the run.
+    private func recordReceipt(_ receipt: MessageReceipt, for ask: StepKey) {
+        guard case .message(let number, _, _) = receipt, !isDryRun, recorded.messages?.receipt(of: ask) == nil
+        else {
+            return
+        }
+        state.withLock { $0.receipts.open() }
+        let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.release2
+        submit(
+            .message(.take(address, ask: ask, number: isKnownToAll ? number : nil)),
+            refused: { [self] _ in didRecordReceipt() }, done: { [self] _ in didRecordReceipt() })
+    }
+
+    private func didRecordReceipt() {
+        for waiter in state.withLock({ $0.receipts.close() }) { waiter.fulfill(()) }
+    }
+
+    /// Waits until the receipts of all delivered messages are recorded.
+    func receiptsAreRecorded() async throws {
+        let waiter = Promise<Void>()
+        if state.withLock({ $0.receipts.add(waiter) }) { try await waiter.wait() }
+    }
+
+    /// Returns the payload of a mailbox's next message, without consuming it.
+    package func nextPayload(in box: Mailbox) -> [UInt8]? {
+        state.withLock { $0.scheduler.inbox.nextValue(in: box.text) }
+    }
+
+    // MARK: Answers
+
+    /// Answers an update that was received; the first answer stands.
+    package func reply(to message: StepKey, _ content: MessageContent) async throws {
+        try checkOutsideStep("the reply to an update")
+        var content = content
+        if let value = content.value { content = .value(try environment.codec.encode(value)) }
+        let record = RecordKey(.reply, message)
+        // Older members answer what is received alone.
+        if environment.context.featureLevel.agreed < FeatureLevel.release2 { try await receiptsAreRecorded() }
+        _ = try await schedule(record, .record) { [self, content] in
+            submit(.message(.reply(address, message, content)), refused: { self.fail(record, $0) }) { result in
+                // Another branch has answered it.
+                if result.wasDone { self.resolve(record) }
+            }
+        }
+    }
+
+    // MARK: Awakeables
+
+    /// Makes an awakeable; its key, and what outside systems know it by.
+    package func createAwakeable(
+        _ name: String, _ limits: MessageOperation.AwakeableLimits
+    ) async throws -> (key: StepKey, token: String) {
+        try checkName(name)
+        try checkOutsideStep("awakeable '\(name)'")
+        let awakeable = count(BranchScope.name(name), counter: .awakeables)
+        let record = RecordKey(.awakeable, awakeable)
+        let reply = try await schedule(record, .record) { [self] in
+            var writer = ProtobufWriter()
+            writer.fixed64(1, environment.random())
+            writer.fixed64(2, environment.random())
+            let operation = MessageOperation.createAwakeable(
+                address, awakeable, secret: writer.bytes, limits: limits)
+            let work = { @Sendable in self.submit(.message(operation), refused: { self.fail(record, $0) }) }
+            if limits.isEmpty { work() } else { whenAllAreUpgraded(record, work) }
+        }
+        guard case .outcome(.value(let secret)) = reply else { throw unexpected(record) }
+        let token = AwakeableToken(group: environment.group, run: address, awakeable: awakeable, secret: secret)
+        return (awakeable, token.text)
+    }
+}

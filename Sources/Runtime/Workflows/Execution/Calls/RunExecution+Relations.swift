@@ -1,0 +1,175 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRaft
+package import FlotillaRuns
+package import FlotillaValues
+
+// How a body reaches other runs. What it tells them is in its record before they hear of it, and the group's leader
+// delivers it there; the answer is recorded like a step's result, by that leader.
+
+extension RunExecution {
+    package func signal(_ id: String, name: String, _ value: [UInt8]) async throws {
+        try checkOutsideStep("a signal to '\(id)'")
+        // Signals that are sent at the same time to different runs are told apart.
+        let step = count("$signal/\(id)/\(name)", counter: .steps)
+        let message = OutboxMessage(
+            workflowID: id,
+            content: .signal(name: name, value: try environment.codec.encode(JSONCoding.canonical(value))),
+            step: step, createdAt: 0)
+        _ = try await outcome(of: message, step)
+    }
+
+    /// - Parameter policy: nil for a child whose end is nothing to this run.
+    package func startChild(
+        _ type: WorkflowType, name: String, id: String?, _ input: [UInt8], _ attributes: [String: String],
+        _ policy: ParentClosePolicy?, options: StartOptions? = nil
+    ) async throws -> (key: StepKey, id: String, runID: RunID) {
+        try checkName(name)
+        try options?.check()
+        try checkOutsideStep("child '\(name)'")
+        let name = BranchScope.name(name)
+        try begin("child", name, counter: .steps)
+        defer { finish("child", name) }
+        let step = count(ChildKey.start(name), counter: .steps)
+        if let id { return try await startChild(type, id, as: step, input, attributes, policy, options) }
+        let execution = recorded.execution == 1 ? "" : "\(recorded.execution)."
+        let id = "\(key.workflowID)/\(execution)\(name)/\(step.occurrence)"
+        do {
+            return try await startChild(type, id, as: step, input, attributes, policy, options)
+        } catch let error as WorkflowError where error.code == .conflict && semantics == .v2 {
+            // A child of an earlier, pruned run with this workflow ID still has the ID.
+            return try await startChild(
+                type, "\(id)/\(runID)", as: ChildKey.restart(of: step), input, attributes, policy, options)
+        }
+    }
+
+    private func startChild(
+        _ type: WorkflowType, _ id: String, as step: StepKey, _ input: [UInt8], _ attributes: [String: String],
+        _ policy: ParentClosePolicy?, _ options: StartOptions?
+    ) async throws -> (key: StepKey, id: String, runID: RunID) {
+        try WorkflowLimits.checkID(id)
+        let limit = environment.limits.inputBytesMax
+        guard input.count <= limit else {
+            throw WorkflowError(
+                .resultTooLarge, "the input of child '\(id)' takes \(input.count) bytes, the limit is \(limit)")
+        }
+        let content = OutboxMessage.Content.startChild(
+            type: type, input: try environment.codec.encode(JSONCoding.canonical(input)),
+            attributes: try RunAttributes(checking: attributes))
+        var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
+        message.options = options
+        let outcome = try await outcome(of: message, step, policy)
+        guard let runID = outcome.runID else {
+            throw WorkflowError(.undecodableResult, "the record of child '\(id)' has no run ID")
+        }
+        return (step, id, runID)
+    }
+
+    /// Waits for the end of a child, and decodes its output.
+    func result<Output: Decodable>(of child: RetryPlan.Child, as type: Output.Type) async throws -> Output {
+        try checkOutsideStep("a wait for child '\(child.workflowID)'")
+        let redo = RetryPlan(children: [child])
+        let outcome: WorkflowOutcome
+        do {
+            outcome = try await end(of: child.key, id: child.workflowID)
+        } catch let error as CancellationError {
+            state.withLock { $0.failures.noteCancelled(redo) }
+            throw error
+        }
+        do {
+            return try outcome.value(of: child.workflowID, as: type)
+        } catch let error as WorkflowError where error.code == .undecodableResult {
+            throw mismatch(error.message, at: RecordKey(.step, ChildKey.end(of: child.key)))
+        } catch {
+            state.withLock { $0.failures.note(error, redo: redo) }
+            throw error
+        }
+    }
+
+    /// Waits for the end of a child.
+    package func end(of child: StepKey, id: String) async throws -> WorkflowOutcome {
+        let step = ChildKey.end(of: child)
+        let record = RecordKey(.step, step)
+        let look: @Sendable (Run) -> Void = { [self] run in
+            if run.relations?.children[child]?.end != nil { submit(.relation(.takeEnd(address, child: child))) }
+        }
+        let reply = try await schedule(record, .wait, watcher: PendingCall.Watcher(child: child, check: look)) {
+            [self] in
+            wait(record, until: nil)
+            inspect(about: child, look)
+        }
+        switch reply {
+        case .outcome(.value(let end)):
+            // Asked for again it is the same.
+            state.withLock { $0.childEnds[step] = end }
+            return try readable(try decode(end, "the end of child '\(id)'") as WorkflowOutcome)
+        case .cancelled: throw Self.cancelled
+        case .outcome, .begin: throw unexpected(record)
+        }
+    }
+
+    /// Sends something to another run, unless that was done, and waits for what came of it.
+    package func outcome(
+        of message: OutboxMessage, _ step: StepKey, _ policy: ParentClosePolicy? = nil
+    ) async throws -> DeliveryOutcome {
+        let record = RecordKey(.step, step)
+        let reply = try await schedule(record, .wait) { [self] in
+            wait(record, until: nil)
+            guard recorded.relations?.number(of: step) == nil else { return }
+            do throws(WorkflowError) {
+                if message.options != nil { try environment.context.featureLevel.requireStartOptions() }
+            } catch {
+                // Recorded, so that a replay after the upgrade fails in the same way.
+                return submitFailure(failure(error, StepEffort(), nil), of: step)
+            }
+            submit(
+                .relation(.send(address, message, policy)),
+                refused: { error in
+                    // So that each life of the body gets it.
+                    let error = (error as? Refused).map { WorkflowError(.outboxFull, $0.message) } ?? error
+                    self.submitFailure(self.failure(error, StepEffort(), nil), of: step)
+                })
+        }
+        if case .cancelled = reply { throw Self.cancelled }
+        noteOutcome(of: step, in: BranchScope.current)
+        do {
+            switch reply {
+            case .outcome(.value(let value)): return try DeliveryOutcome(recorded: value)
+            case .outcome(.failure(let failed)): throw error(of: failed, at: step)
+            case .outcome, .begin, .cancelled: throw unexpected(record)
+            }
+        } catch {
+            noteFailure(error, of: step)
+            throw error
+        }
+    }
+}
+
+/// The outcome of a message to another run, as it is recorded.
+package struct DeliveryOutcome: Codable, Hashable, Sendable {
+    /// The run id of a child that was started.
+    package var runID: RunID?
+    /// Why it cannot be done, and never will.
+    package var code: String?
+    package var message: String?
+    /// Nil instead of false, which keeps the bytes of all other outcomes as they were.
+    package var hasAlreadyRun: Bool?
+
+    package init(runID: RunID? = nil) { self.runID = runID }
+
+    package init(_ error: WorkflowError) {
+        (code, message, hasAlreadyRun) = (error.code.rawValue, error.message, error.hasAlreadyRun ? true : nil)
+    }
+
+    /// - Throws: `WorkflowError` with what it is about, where it could not be done.
+    package init(recorded value: [UInt8]) throws {
+        do {
+            self = try JSONCoding.decode(DeliveryOutcome.self, from: value)
+        } catch {
+            throw WorkflowError(.undecodableResult, "the record of a message to another run is damaged: \(error)")
+        }
+        guard let code else { return }
+        if hasAlreadyRun == true { throw WorkflowError.alreadyRun(message: message ?? "") }
+        throw WorkflowError(WorkflowError.Code(rawValue: code) ?? .unexpectedAnswer, message ?? "")
+    }
+}

@@ -1,0 +1,160 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRuns
+package import FlotillaValues
+
+// Steps. How a step ended is recorded before the body is told of it, a failure as a result is.
+
+/// A step as the workflow function calls it.
+package struct StepCall {
+    package var name: String
+    /// Tells steps of one name apart; see `BranchScope.text(ofKey:)`.
+    package var key: String?
+    /// Nil for a step that is tried once, whose error the body gets.
+    package var policy: RetryPolicy?
+    package var runs = StepRuns.atLeastOnce
+    /// Whether another step of the name may be running.
+    package var mayOverlap = false
+    /// The closure only waits for another thread, so it need not leave the run's executor.
+    package var staysOnExecutor = false
+
+    var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
+}
+
+extension StepCall {
+    /// A step of a function in another language.
+    package init(hosted name: String, key: String?, policy: RetryPolicy?, runs: StepRuns) {
+        self.init(name: name, key: key, policy: policy, runs: runs, staysOnExecutor: true)
+    }
+}
+
+extension RunExecution {
+    package func step<Result: Codable & Sendable>(
+        _ call: StepCall, _ body: (StepContext) async throws -> Result
+    ) async throws -> Result {
+        try checkName(call.name)
+        let scope = BranchScope.current
+        if let outer = enclosingStep(in: scope) { return try await outer.step(call, in: scope, body) }
+        var made: Result?
+        let (step, value) = try await recordedStep(call, scope) { context, step in
+            let result = try await body(context)
+            do {
+                let bytes = try encode(result, "the result of step \(step)")
+                // Other types may come out of JSON otherwise than they went in, and have to be the same in each life.
+                let isPlain =
+                    Result.self == Int.self || Result.self == String.self || Result.self == Bool.self
+                    || Result.self == JSONText.self
+                made = .some(isPlain ? result : try decode(bytes, "step \(step)") as Result)
+                return bytes
+            } catch let error as WorkflowError {
+                // The effect has happened, and another attempt would only repeat it.
+                throw error.permanent
+            }
+        }
+        if let made { return made }
+        return try recordedValue(value, of: RecordKey(.step, step), "step \(step)")
+    }
+
+    /// A step whose result is bytes: nothing here depends on its type, so that there is one copy of it.
+    private func recordedStep(
+        _ call: StepCall, _ scope: BranchScope, _ body: (StepContext, StepKey) async throws -> [UInt8]
+    ) async throws -> (step: StepKey, value: [UInt8]) {
+        let name = scope.name(call.keyedName)
+        if !call.mayOverlap { try begin("step", name, counter: .steps) }
+        let step = count(name, counter: .steps)
+        defer { if !call.mayOverlap { finish("step", name) } }
+        let record = RecordKey(.step, step)
+        let observation = executor.observation
+        var reply = try await schedule(record, .step, traits: traits(of: call, step, scope))
+        var thrown: (any Error)?
+        if case .begin = reply {
+            (reply, thrown) = try await attempts(at: step, call, scope) { try await body($0, step) }
+            if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
+        }
+        switch reply {
+        case .outcome(.value(let value)):
+            noteOutcome(of: step, in: scope)
+            return (step, value)
+        case .outcome(.failure(let failed)):
+            noteOutcome(of: step, in: scope)
+            let error = error(of: failed, at: step, call, thrown)
+            if isCancelled, isCancellation(error), !scope.isShielded { noteObservation() }
+            noteFailure(error, of: step, failed.failure)
+            throw error
+        case .cancelled: throw Self.cancelled
+        case .outcome, .begin: throw unexpected(record)
+        }
+    }
+
+    private func traits(of call: StepCall, _ step: StepKey, _ scope: BranchScope) -> PendingCall.Traits {
+        var traits = PendingCall.Traits()
+        traits.listens = !scope.isShielded
+        traits.hasGracePeriod = call.policy?.hasGracePeriod ?? true
+        guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
+        let tried = recorded.attempts[step]
+        if call.runs == .atMostOnce {
+            traits.isInDoubt = hasBegun(attempt: Int(tried?.effort.attempt ?? 0) + 1, at: step)
+        } else if call.policy?.isCancelledWithRun != true {
+            traits.isInDoubt = tried?.nextAt ?? .min <= recorded.interruptedAt
+        }
+        return traits
+    }
+
+    /// What an owner of another version has recorded.
+    package func unexpected(_ record: RecordKey) -> WorkflowError {
+        WorkflowError(
+            .undecodableResult, "the record of \(record.kind) \(record.key) is unknown to this version")
+    }
+
+    package func submitFailure(_ failed: StepFailure, of step: StepKey) {
+        submit(.recordFailure(address, step, failed), refused: { [self] in fail(RecordKey(.step, step), $0) })
+    }
+
+    package func stepContext(_ step: StepKey, attempt: Int, _ heart: StepHeart) -> StepContext {
+        StepContext(
+            fencingToken: epoch &+ environment.context.tokenOffset, epoch: epoch, attempt: attempt,
+            clock: NodeClock(loop: environment.loop), cancel: cancel, heart: heart,
+            payloads: environment.codec, trace: span(of: step, attempt: attempt))
+    }
+
+    // MARK: Values
+
+    /// A small value that is computed here and recorded like a step. Several of one name may run at the same time.
+    package func value<Value: Codable & Sendable>(
+        _ kind: String, _ name: String, _ compute: @escaping @Sendable (EngineEnvironment) -> Value
+    ) async throws -> Value {
+        if !name.isEmpty { try checkName(name) }
+        guard enclosingStep == nil else { return compute(environment) }
+        let name = BranchScope.name(name)
+        let step = count(name.isEmpty ? kind : "\(kind)/\(name)", counter: .steps)
+        let record = RecordKey(.step, step)
+        guard mayWriteBehind(record) else { return try await value(at: step, compute) }
+        let bytes = try encode(compute(environment), "the result of step \(step)")
+        writeBehind(.recordStep(address, step, value: bytes, keeping: UInt64(max(1, environment.limits.stepsInMemory))))
+        return try recordedValue(bytes, of: record, "\(step)")
+    }
+
+    package func value<Value: Codable & Sendable>(
+        at step: StepKey, _ compute: @escaping @Sendable (EngineEnvironment) -> Value
+    ) async throws -> Value {
+        let record = RecordKey(.step, step)
+        let reply = try await schedule(record, .record) { [self] in
+            submit(compute(environment), as: step, mayLeave: true)
+        }
+        guard case .outcome(.value(let value)) = reply else { throw unexpected(record) }
+        return try recordedValue(value, of: record, "\(step)")
+    }
+
+    /// Records a value like a step's.
+    /// - Parameter mayLeave: memory, once there are many of that name.
+    package func submit<Value: Codable & Sendable>(_ value: Value, as step: StepKey, mayLeave: Bool = false) {
+        let record = RecordKey(.step, step)
+        do {
+            let bytes = try encode(value, "the result of step \(step)")
+            let keeping = mayLeave ? UInt64(max(1, environment.limits.stepsInMemory)) : 0
+            submit(.recordStep(address, step, value: bytes, keeping: keeping), refused: { self.fail(record, $0) })
+        } catch {
+            fail(record, error)
+        }
+    }
+}

@@ -1,0 +1,141 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRuns
+package import FlotillaValues
+
+// Waits that the wall clock ends. One timer serves all of a run: for the first of them.
+
+extension RunExecution {
+    /// Nothing is to be done about something that the body asked for until something happens, or its time comes.
+    /// - Parameters:
+    ///   - deadline: of the wall clock, in nanoseconds since 1970; nil where only others end the wait.
+    ///   - due: what is to be done then. On the loop.
+    package func wait(
+        _ record: RecordKey, until deadline: Int64?, isToBeAnnounced: Bool = false,
+        _ due: (@Sendable () -> Void)? = nil
+    ) {
+        let isFirst = state.withLock {
+            $0.alarm.wasSet = $0.alarm.wasSet || deadline != nil
+            return $0.scheduler.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due)
+        }
+        if isFirst { environment.loop.execute { [weak self] in self?.setAlarm() } }
+    }
+
+    /// On the loop.
+    private func setAlarm() {
+        let loop = environment.loop
+        let (now, wallNow) = (loop.now, loop.wallNow.nanoseconds)
+        let (old, first) = state.withLock { state in
+            (state.alarm.token.take(), state.scheduler.firstDeadline)
+        }
+        if let old { loop.cancel(old) }
+        guard let first else { return }
+        let (left, overflow) = first.subtractingReportingOverflow(wallNow)
+        // The wall clock may be set forward.
+        let interval = environment.limits.wallClockCheckInterval
+        let pause = overflow ? interval : min(interval, .nanoseconds(max(0, left)))
+        let token = loop.schedule(at: now.advanced(by: pause)) { [weak self] in self?.fireAlarm() }
+        state.withLock { $0.alarm.token = token }
+    }
+
+    /// On the loop.
+    private func fireAlarm() {
+        let wallNow = environment.loop.wallNow.nanoseconds
+        let due = state.withLock { state in
+            state.alarm.token = nil
+            return state.scheduler.takeDue(at: wallNow)
+        }
+        for work in due { work() }
+        setAlarm()
+    }
+
+    package func clearAlarm() {
+        guard !isDryRun, state.withLock({ $0.alarm.wasSet }) else { return }
+        environment.loop.execute { [self] in
+            if let alarm = state.withLock({ $0.alarm.token }) { environment.loop.cancel(alarm) }
+        }
+    }
+
+    // MARK: Sleeps
+
+    package func sleep(_ setting: WorkflowOperation.TimerSetting, name: String) async throws {
+        try checkName(name)
+        if enclosingStep != nil { return try await sleepInsideStep(setting) }
+        let name = BranchScope.name(name)
+        try begin("sleep", name, counter: .timers)
+        defer { finish("sleep", name) }
+        try await sleep(setting, as: count(name, counter: .timers))
+    }
+
+    /// - Parameter listens: whether the cancellation of the run ends the sleep.
+    package func sleep(_ setting: WorkflowOperation.TimerSetting, as timer: StepKey, listens: Bool = true) async throws
+    {
+        var traits = PendingCall.Traits()
+        traits.listens = listens
+        let reply = try await schedule(RecordKey(.sleep, timer), .wait, traits: traits) { [self] in
+            if let known = recorded.timers[timer], !isAhead(known.startedAt) {
+                wait(for: timer, until: known.deadline)
+            } else {
+                submit(
+                    .startTimer(address, timer, setting), refused: { self.fail(RecordKey(.sleep, timer), $0) },
+                    done: { self.wait(for: timer, until: $0.deadline) })
+            }
+        }
+        if case .cancelled = reply { throw Self.cancelled }
+    }
+
+    /// Whether a wait began while the group's time was ahead. Proposing it again lets the group correct its deadline.
+    func isAhead(_ start: Int64) -> Bool {
+        start &- environment.loop.wallNow.nanoseconds > AgreedClock.tolerance
+            && environment.context.featureLevel.agreed >= FeatureLevel.release3
+    }
+
+    private func wait(for timer: StepKey, until deadline: Int64) {
+        wait(RecordKey(.sleep, timer), until: deadline) { [self] in
+            submit(
+                .fireTimer(address, timer),
+                // This clock has been set back, or runs ahead of the one that stamped the command.
+                refused: { _ in self.wait(for: timer, until: self.soon) })
+        }
+    }
+
+    /// Does what older members of the fleet do not know once there are none.
+    package func whenAllAreUpgraded(_ record: RecordKey, _ work: @escaping @Sendable () -> Void) {
+        guard environment.context.featureLevel.agreed < FeatureLevel.release2 else { return work() }
+        let next = environment.loop.wallNow.nanoseconds.addingReportingOverflow(Duration.seconds(1).clampedNanoseconds)
+        wait(record, until: next.partialValue) { self.whenAllAreUpgraded(record, work) }
+    }
+
+    /// A moment from now, for what came too early.
+    package var soon: Int64 {
+        environment.loop.wallNow.nanoseconds.addingReportingOverflow(Backoff.delayMin.clampedNanoseconds).partialValue
+    }
+
+    // MARK: Waits that are told of
+
+    /// Waits for something that others do, within a time that goes on across changes of the owner.
+    /// - Parameters:
+    ///   - ask: under what the wait is recorded, so that every node can tell of it.
+    ///   - late: what is to be done when the time is over.
+    package func wait(
+        _ record: RecordKey, as ask: StepKey, within limit: Duration?, late: @escaping @Sendable () -> Void
+    ) {
+        let known = recorded.messages?.asks[ask]
+        if let known, let deadline = known.deadline, limit == nil || !isAhead(known.recordedAt) {
+            return wait(record, until: deadline, late)
+        }
+        guard let limit else {
+            guard known == nil else { return wait(record, until: nil) }
+            // Most are over before they are worth an entry.
+            let time = environment.loop.wallNow.nanoseconds.addingReportingOverflow(
+                WorkflowLimits.waitAnnouncedAfter.clampedNanoseconds
+            ).partialValue
+            return wait(record, until: time, isToBeAnnounced: true) { [self] in
+                submit(.message(.announce(address, ask: ask)), done: { _ in self.wait(record, until: nil) })
+            }
+        }
+        submit(
+            .message(.limit(address, ask: ask, max(0, limit.clampedNanoseconds))), refused: { self.fail(record, $0) },
+            done: { self.wait(record, until: $0.deadline, late) })
+    }
+}

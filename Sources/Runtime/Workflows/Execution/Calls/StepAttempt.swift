@@ -1,0 +1,118 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaValues
+
+// One attempt at a step, within its limits.
+
+extension RunExecution {
+    /// One attempt, within its time. A body that returns a value although its time was over has done its work.
+    /// - Parameter observesCancellation: whether the cancellation of the run cancels the attempt.
+    package func outcome(
+        of body: (StepContext) async throws -> [UInt8], _ context: StepContext, _ policy: RetryPolicy?,
+        until deadline: Int64?, observesCancellation: Bool
+    ) async -> Result<[UInt8], any Error> {
+        do {
+            return try await executor.leaving(for: environment.context.pool) {
+                await outcomeInPlace(
+                    of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
+            }
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// The same for a caller that is not on the run's executor.
+    func outcomeInPlace(
+        of body: (StepContext) async throws -> [UInt8], _ context: StepContext, _ policy: RetryPolicy?,
+        until deadline: Int64?, observesCancellation: Bool
+    ) async -> Result<[UInt8], any Error> {
+        let left = deadline.map { Duration.nanoseconds(max(0, $0 - environment.loop.wallNow.nanoseconds)) }
+        let limit = policy?.attemptTimeout.map { min($0, left ?? $0) } ?? left
+        guard limit != nil || policy?.heartbeatTimeout != nil || observesCancellation else {
+            do { return .success(try await body(context)) } catch { return .failure(error) }
+        }
+        guard limit.map({ $0 > .zero }) ?? true else {
+            return .failure(WorkflowError(.stepTimedOut, "attempt \(context.attempt) came too late to begin"))
+        }
+        func watched(_ body: @escaping Attempt) async -> Result<[UInt8], any Error> {
+            await self.watched(
+                body, context, limit, policy?.heartbeatTimeout, observesCancellation: observesCancellation)
+        }
+        return await withoutActuallyEscaping(body, do: watched)
+    }
+
+    package typealias Attempt = nonisolated(nonsending) (StepContext) async throws -> [UInt8]
+
+    /// Lends the body to a task that can be cancelled without the caller's. Only that task uses it, and the caller
+    /// waits for its end.
+    private struct Lent: @unchecked Sendable {
+        let body: Attempt
+    }
+
+    private func watched(
+        _ body: @escaping Attempt, _ context: StepContext, _ limit: Duration?, _ heartbeatLimit: Duration?,
+        observesCancellation: Bool
+    ) async -> Result<[UInt8], any Error> {
+        let lent = Lent(body: body)
+        return await withTaskGroup(of: AttemptEnd.self) { group in
+            group.addTask {
+                do { return .body(.success(try await lent.body(context))) } catch { return .body(.failure(error)) }
+            }
+            func watch(_ end: @escaping @Sendable () async throws -> WorkflowError) {
+                group.addTask {
+                    do { return .stopped(try await end()) } catch { return .body(.failure(error)) }
+                }
+            }
+            if limit != nil || heartbeatLimit != nil {
+                watch { try await self.timeout(of: context, limit, heartbeatLimit) }
+            }
+            if observesCancellation { watch { try await self.cancellation() } }
+            let first = await group.next()
+            group.cancelAll()
+            switch first {
+            case .stopped(let error)?:
+                for await case .body(.success(let value)) in group { return .success(value) }
+                return .failure(error)
+            case .body(let outcome)?:
+                await group.waitForAll()
+                return outcome
+            case nil: preconditionFailure("the body is a task of the group")
+            }
+        }
+    }
+
+    private enum AttemptEnd: Sendable {
+        case body(Result<[UInt8], any Error>)
+        case stopped(WorkflowError)
+    }
+
+    /// Waits until the run is to end.
+    private func cancellation() async throws -> WorkflowError {
+        let request = Promise<Void>()
+        cancel.wake(request)
+        defer { cancel.forget(request) }
+        try await request.wait()
+        return Self.cancelled
+    }
+
+    /// Waits until the attempt has taken too long, or has told nothing for too long.
+    private func timeout(
+        of context: StepContext, _ limit: Duration?, _ heartbeatLimit: Duration?
+    ) async throws -> WorkflowError {
+        let loop = environment.loop
+        let end = limit.map { loop.now.advanced(by: $0) }
+        while true {
+            let now = loop.now
+            if let limit, let end, now >= end {
+                return WorkflowError(.stepTimedOut, "attempt \(context.attempt) took longer than \(limit)")
+            }
+            let silentAt = heartbeatLimit.map { context.heart.silentSince.advanced(by: $0) }
+            if let heartbeatLimit, let silentAt, now >= silentAt {
+                return WorkflowError(
+                    .stepTimedOut, "attempt \(context.attempt) sent no heartbeat for \(heartbeatLimit)")
+            }
+            guard let next = [end, silentAt].compactMap(\.self).min() else { preconditionFailure("no limit") }
+            try await loop.sleep(for: now.duration(to: next))
+        }
+    }
+}

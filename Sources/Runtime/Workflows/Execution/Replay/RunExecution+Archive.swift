@@ -1,0 +1,101 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// Reads the records that have left the state machine's memory: older steps and checkpoints, and archived inputs.
+
+/// The page of each series that a replay is reading.
+struct ArchivePages {
+    private var pages: [ByteText: [CheckpointRecord]] = [:]
+
+    mutating func keep(_ page: [CheckpointRecord], of series: ByteText) { pages[series] = page.count > 1 ? page : nil }
+
+    /// Branches may read a page in any order, so it is kept until its last record is read.
+    mutating func take(_ number: UInt64, of series: ByteText) -> CheckpointRecord? {
+        guard let page = pages[series], let first = page.first, number >= first.sequence,
+            // Some numbers may be missing, so the record is at its offset or before it.
+            let found = page.prefix(Int(clamping: number - first.sequence) + 1).last(where: { $0.sequence <= number }),
+            found.sequence == number
+        else { return nil }
+        if number == page.last?.sequence { pages[series] = nil }
+        return found
+    }
+}
+
+extension RunExecution {
+    /// The number of records that a replay reads at a time.
+    package static let replayPage = 256
+
+    /// Returns the run's input. That of a run that has finished once may be archived.
+    package func input() async throws -> [UInt8] {
+        guard recorded.content?.inputBytes != nil else { return try readable(recorded.input) }
+        return try readable(try await record(0, of: HistorySeries(name: ArchivedContent.inputSeries, end: 1)).value)
+    }
+
+    /// Returns the outcome of an archived step or checkpoint, or nil if the record is not archived.
+    func archivedOutcome(of record: RecordKey) async throws -> RecordedOutcome? {
+        let series: HistorySeries
+        switch record.kind {
+        case .step:
+            guard let archive = recorded.archives?[record.key.name], archive.holds(record.key.occurrence) else {
+                return nil
+            }
+            series = HistorySeries(name: StepArchive.series(of: record.key.name), end: archive.end)
+        case .checkpoint:
+            guard let latest = recorded.checkpoints[record.key.name], record.key.occurrence < latest.count else {
+                return nil
+            }
+            series = HistorySeries(name: record.key.name, end: latest.count)
+        case .sleep, .message, .receipt, .reply, .awakeable: return nil
+        }
+        let found = try await self.record(record.key.occurrence, of: series)
+        let place = EventPosition(time: found.recordedAt, kind: record.kind, key: record.key)
+        guard record.kind == .step else { return RecordedOutcome(place: place, outcome: .value(found.value)) }
+        return RecordedOutcome(place: place, outcome: .value(try step(in: found, named: record.key.name).value))
+    }
+
+    private func step(in record: CheckpointRecord, named name: ByteText) throws -> Run.Step {
+        do throws(WireError) {
+            return try record.step
+        } catch {
+            let step = StepKey(name.text, record.sequence)
+            environment.logger.log(.error, "step \(step) in the history cannot be decoded: \(error)", metadata)
+            throw halt(.shutdown)
+        }
+    }
+
+    private func record(_ number: UInt64, of series: HistorySeries) async throws -> CheckpointRecord {
+        if let record = state.withLock({ $0.archive.take(number, of: series.name) }) { return record }
+        // Nothing is delivered meanwhile, because this record may be the earliest.
+        state.withLock { $0.scheduler.beginRead() }
+        defer { state.withLock { $0.scheduler.endRead() } }
+        let page = try await page(of: series, from: number)
+        state.withLock { $0.archive.keep(page, of: series.name) }
+        return page[0]
+    }
+
+    /// A store that fails is no failure of the run, which continues elsewhere. A missing record pauses the run.
+    private func page(of series: HistorySeries, from number: UInt64) async throws -> [CheckpointRecord] {
+        do {
+            if let remoteOwner { return try await remoteOwner.page(of: series.name, from: number) }
+            let key = CheckpointKey(run: recorded.checkpointRun(key, in: environment.group), name: series.name)
+            return try await environment.checkpoints.page(
+                of: key, from: number, limit: Self.replayPage, until: series.end)
+        } catch let error as LogError {
+            // A replica that installs a snapshot gets no history for runs that have moved or been pruned since. Its own
+            // state does not show that yet, so this read goes through the leader.
+            if error.code == .damaged, !isDryRun {
+                let isStale = try? await environment.readMachine { [key, epoch, runID = recorded.runID] machine in
+                    machine.state.runs.read(key) { $0.runID != runID || $0.epoch != epoch || $0.status.isEndOfBody }
+                        ?? true
+                }
+                if isStale == true { throw halt(.lost) }
+                // The store works and lacks only this record, so the node's other runs can continue.
+                if isStale == false, environment.checkpoints.warning == nil { throw stopForLostHistory(error) }
+            }
+            environment.logger.log(.error, "the history of checkpoints cannot be used: \(error)", metadata)
+            throw halt(.shutdown)
+        }
+    }
+}

@@ -1,0 +1,91 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// How an execution stops, and what its function gets if it makes calls after that.
+
+extension RunExecution {
+    package var isOver: Bool { state.withLock { $0.isOver } }
+    package var isFinishing: Bool { state.withLock { $0.lifecycle.isFinishing } }
+    package var functionHasEnded: Bool { state.withLock { $0.lifecycle.functionHasEnded } }
+    package var isTerminated: Bool { state.withLock { $0.lifecycle.isTerminated } }
+
+    /// From here on, the execution records nothing and delivers nothing.
+    package func end(isTerminated: Bool) {
+        let (waiters, handlers) = state.withLock { state in
+            let handlers = state.lifecycle.end(isTerminated: isTerminated)
+            // Both may retain the execution.
+            state.checkpoints.removeWriters()
+            state.foreign = nil
+            return (state.scheduler.removeAll(), handlers)
+        }
+        clearAlarm()
+        for waiter in waiters { waiter.resume(throwing: CancellationError()) }
+        for handler in handlers { handler() }
+    }
+
+    /// Calls `handler` when the execution stops, unless it is removed first.
+    /// - Returns: nil if the execution has stopped already, in which case `handler` has been called.
+    package func onStop(_ handler: @escaping @Sendable () -> Void) -> UInt64? {
+        let number = state.withLock { $0.lifecycle.add(handler) }
+        if number == nil { handler() }
+        return number
+    }
+
+    /// - Returns: false if the handler has been called.
+    @discardableResult
+    func removeStopHandler(_ number: UInt64) -> Bool { state.withLock { $0.lifecycle.removeHandler(number) } }
+
+    /// Call this when the function has returned.
+    package func endFunction() {
+        end(isTerminated: false)
+        state.withLock { $0.lifecycle.functionHasEnded = true }
+        departure.open()
+    }
+
+    /// Stops the execution.
+    /// - Returns: the error that unwinds the function.
+    package func halt(_ reason: Stop) -> CancellationError {
+        end(isTerminated: reason == .terminated)
+        stop.fulfill(reason)
+        return CancellationError()
+    }
+
+    // MARK: Late calls
+
+    /// This many calls after the stop fail immediately. A function that rethrows the first error makes none.
+    private static let immediateLateCalls = 3
+    private static let lateBackoffMax: Duration = .seconds(60)
+
+    /// Fails a call that is made after the execution has stopped. Each such call backs off longer, so that a function
+    /// that ignores every error uses little CPU.
+    func refuse() async throws -> Never {
+        let (count, error) = state.withLock { state -> (Int, any Error) in
+            state.eviction.noteLateCall()
+            let isMisuse = state.lifecycle.functionHasEnded && !state.eviction.isEvicted
+            return (state.lifecycle.countLateCall(), isMisuse ? contextEnded : CancellationError())
+        }
+        guard count > Self.immediateLateCalls else { throw error }
+        if count == Self.immediateLateCalls + 1, !functionHasEnded { abandonFunction() }
+        let delay = Backoff.delay(from: .milliseconds(10), after: count, upTo: Self.lateBackoffMax)
+        let (loop, hasClock) = (environment.loop, !isDryRun)
+        await withUnsafeContinuation { (waiter: UnsafeContinuation<Void, Never>) in
+            guard hasClock else { return }
+            loop.execute { _ = loop.schedule(at: loop.now.advanced(by: delay)) { waiter.resume() } }
+        }
+        throw error
+    }
+
+    private var contextEnded: WorkflowError {
+        WorkflowError(.contextEnded, "the context of run \(runID) was used after the run had ended on this node")
+    }
+
+    private func abandonFunction() {
+        environment.logger.log(
+            .warning,
+            "run \(key) was stopped on this node, but its workflow function ignores every error: it is abandoned, and "
+                + "has no effect; rethrow CancellationError", metadata)
+        departure.open()
+    }
+}

@@ -1,0 +1,94 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRuns
+import FlotillaValues
+
+// What a run has recorded, by the owner of its epoch. What comes of it the body is told from the record.
+
+extension RunExecution {
+    /// Proposes as this run's owner, and does not wait. What says that it is not the owner any more stops the run
+    /// here.
+    /// - Parameters:
+    ///   - refused: gets what concerns the body, or a `CancellationError` where the run stops here. On the loop, or by
+    ///     the caller.
+    ///   - done: on the loop.
+    package func submit(
+        _ operation: WorkflowOperation, refused: (@Sendable (any Error) -> Void)? = nil,
+        done: (@Sendable (OperationResult) -> Void)? = nil
+    ) {
+        let isBehindWrites = state.withLock { state -> Bool? in
+            guard !state.isOver else { return nil }
+            state.eviction.countRecord()
+            state.eviction.openCommand()
+            return state.writeBehind.isPending
+        }
+        guard let isBehindWrites else { return }
+        guard isBehindWrites else { return send(operation, refused, done) }
+        afterWrites { [self] areCommitted in
+            if areCommitted { send(operation, refused, done) } else { refused?(CancellationError()) }
+        }
+    }
+
+    private func send(
+        _ operation: WorkflowOperation, _ refused: (@Sendable (any Error) -> Void)?,
+        _ done: (@Sendable (OperationResult) -> Void)?
+    ) {
+        forward(operation) { [self] result in
+            state.withLock { $0.eviction.closeCommand() }
+            switch result {
+            case .success(let result):
+                if case .finishRun(let finish) = operation, case .failure(let failure) = finish.result {
+                    environment.context.tools.get(FailedRuns.self)?
+                        .note(key.workflowID.text, type: recorded.type.name, failure)
+                }
+                done?(result)
+            case .failure(let error): refused?(stopping(error))
+            }
+        }
+    }
+
+    /// Proposes under the run's epoch, through the owner if this is a worker. It also works after the execution stops.
+    func forward(
+        _ operation: WorkflowOperation, completion: @escaping @Sendable (Result<OperationResult, any Error>) -> Void
+    ) {
+        guard let remoteOwner else { return environment.submit(operation, ownerEpoch: epoch, completion: completion) }
+        remoteOwner.propose(operation.encoded) { [environment] answer in
+            completion(Result { try environment.result(of: answer.get()) })
+        }
+    }
+
+    /// Like `submit`, for a caller that waits. To the body a stop looks like the cancellation that follows.
+    package func propose(_ operation: WorkflowOperation) async throws -> OperationResult {
+        let result = Promise<Result<OperationResult, any Error>>()
+        submit(operation, refused: { result.fulfill(.failure($0)) }, done: { result.fulfill(.success($0)) })
+        // Where the run had stopped here nobody answers.
+        guard !isOver else { throw CancellationError() }
+        return try await result.wait().get()
+    }
+
+    /// The same, but a cancelled task keeps waiting. An error that came from the timing of a cancellation would not be
+    /// in the record, so a replay could not repeat it.
+    package func proposeUncancellably(_ operation: WorkflowOperation) async throws -> OperationResult {
+        if mutated(.cancelsUnrecorded) { return try await propose(operation) }
+        return try await withUnsafeThrowingContinuation { waiter in
+            guard let handler = onStop({ waiter.resume(throwing: CancellationError()) }) else { return }
+            submit(
+                operation, refused: { if self.removeStopHandler(handler) { waiter.resume(throwing: $0) } },
+                done: { if self.removeStopHandler(handler) { waiter.resume(returning: $0) } })
+        }
+    }
+
+    /// - Returns: what the body gets; `CancellationError` where the run has stopped here.
+    func stopping(_ error: any Error) -> any Error {
+        switch error {
+        case let refused as Refused where refused.concernsBody: return refused
+        case let refused as Refused:
+            environment.logger.log(.info, "run \(key) stops on this node: \(refused.message)", metadata)
+            return halt(refused.code == .runEnded ? .terminated : .lost)
+        case let error as GroupError where error.code == .tooLarge:
+            return WorkflowError(.resultTooLarge, "the group rejected it: \(error.message)")
+        case is GroupError: return halt(.shutdown)
+        default: return error
+        }
+    }
+}

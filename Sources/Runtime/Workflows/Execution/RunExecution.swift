@@ -1,0 +1,143 @@
+import FlotillaActors
+package import FlotillaIO
+package import FlotillaRuns
+package import FlotillaValues
+
+/// One pass of a workflow function: it replays the run's history from the start, and then continues the run.
+///
+/// All mutable state is in `ExecutionState`, behind one lock. The calls of `WorkflowContext` are in `Calls/`, and each
+/// of them waits in the `ReplayScheduler`.
+package final class RunExecution: Sendable {
+    /// Where the function runs, and whether it may have effects.
+    package enum Mode: Sendable {
+        /// On the node that owns the run.
+        case local
+        /// On a worker, which has no replica and asks the owner.
+        case worker(any OwnerProxy)
+        /// Only against the history, without effects. A worker reads archived records from `owner`.
+        case replay(ReplayNotes, owner: (any OwnerProxy)? = nil)
+    }
+
+    /// Why an execution stops.
+    package enum Stop: Sendable {
+        /// The function has ended.
+        case ended
+        /// The run has another owner, or none.
+        case lost
+        /// The run was terminated.
+        case terminated
+        /// The function only waits.
+        case evicted
+        /// The code does not match the history.
+        case mismatch
+        /// The run was paused or its node is stopping, and its running steps have finished or used their grace period.
+        case drained
+        /// The node or the group is stopping.
+        case shutdown
+    }
+
+    package let key: RunKey
+    /// The run as it was when this execution began. The copy shares its storage with the state machine.
+    package let recorded: Run
+    package let environment: EngineEnvironment
+    package let mode: Mode
+    package let stop: Promise<Stop>
+    package let cancel: CancelRequest
+    /// The run ID, followed by the execution's number after a `continueAsNew`.
+    package let executionName: String
+    package let watchers = VariableWatchers()
+    package let executor: RunExecutor
+    /// Names the run if its code crashes the process. Nil in replay mode.
+    package let mark: TrapMark?
+    /// Opens when the function has ended, or has been abandoned.
+    package let departure = Latch()
+    let state: Lock<ExecutionState>
+
+    package init(
+        key: RunKey, recorded: Run, environment: EngineEnvironment, mode: Mode = .local,
+        stop: Promise<Stop> = Promise(),
+        cancel: CancelRequest = CancelRequest()
+    ) {
+        self.key = key
+        self.recorded = recorded
+        self.environment = environment
+        self.mode = mode
+        self.stop = stop
+        self.cancel = cancel
+        executionName = recorded.execution == 1 ? "\(recorded.runID)" : "\(recorded.runID).\(recorded.execution)"
+        var cancellation = CancellationState()
+        if let position = recorded.steps[StepKey.endRequest] {
+            // If this is unreadable, so is every earlier record, and the first of those stops the execution.
+            cancellation.record(try? environment.codec.decode(position.value), at: position.recordedAt)
+        } else if cancel.isMade {
+            cancellation.request()
+        }
+        let isReplay = if case .replay = mode { true } else { false }
+        state = Lock(
+            ExecutionState(
+                scheduler: ReplayScheduler(recorded, cancellation: cancellation, isReplay: isReplay),
+                claims: RecordClaims(recorded), eviction: EvictionState(at: environment.loop.now)))
+        let address = RunAddress(workflowID: key.workflowID.text, runID: recorded.runID)
+        mark = isReplay ? nil : environment.context.traps.mark(recorded, address, in: environment.group)
+        executor = RunExecutor(on: environment.loop)
+        executor.host = self
+    }
+
+    package var runID: RunID { recorded.runID }
+    package var epoch: UInt64 { recorded.epoch }
+    package var semantics: SemanticsVersion { recorded.semantics }
+    package var address: RunAddress { RunAddress(workflowID: key.workflowID.text, runID: recorded.runID) }
+    package var metadata: FlotillaLogger.Metadata { ["workflow": "\(key)", "run": "\(runID)", "epoch": "\(epoch)"] }
+
+    /// Whether the execution only replays the history, without effects.
+    package var isDryRun: Bool { notes != nil }
+
+    var notes: ReplayNotes? { if case .replay(let notes, _) = mode { notes } else { nil } }
+
+    /// The run's owner, if this process is a worker.
+    package var remoteOwner: (any OwnerProxy)? {
+        switch mode {
+        case .local: nil
+        case .worker(let owner): owner
+        case .replay(_, let owner): owner
+        }
+    }
+
+    // MARK: Names
+
+    package func checkName(_ name: String) throws {
+        guard !name.isEmpty, name.utf8.count <= WorkflowLimits.nameBytesMax, !name.hasPrefix("$")
+        else {
+            throw WorkflowError(
+                .invalidName,
+                "'\(name)' is not a name of 1 to \(WorkflowLimits.nameBytesMax) bytes that does not begin with '$'"
+            )
+        }
+    }
+
+    /// Returns the next occurrence of a name.
+    package func count(_ name: String, counter: CallNames.Counter) -> StepKey {
+        state.withLock { $0.names.next(name, counter) }
+    }
+
+    /// Marks a call as running, until `finish`.
+    /// - Throws: if a call of this name is running, because the order of the two would depend on timing.
+    func begin(_ kind: String, _ name: String, counter: CallNames.Counter) throws {
+        let isFirst = state.withLock { state in
+            // Other languages name a step after its function, and their calls start in the order of their making.
+            state.names.begin(kind, name) || state.foreign != nil && counter != .receives && counter != .checkpoints
+        }
+        guard isFirst else {
+            throw WorkflowError(
+                .duplicateStep,
+                "two concurrent calls of \(kind) '\(name)' have the same name; give each a unique name"
+                    + (kind == "step" ? ", or a key" : "")
+            )
+        }
+    }
+
+    func finish(_ kind: String, _ name: String) { state.withLock { $0.names.finish(kind, name) } }
+
+    /// Describes the steps and sleeps that are running.
+    package var runningNames: [String] { state.withLock { $0.names.running } }
+}

@@ -1,0 +1,378 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+/// Makes replay deterministic. Whenever the function is idle, the scheduler delivers the earliest recorded outcome
+/// among its pending calls. A call without an outcome starts only when no outcome can be delivered. So every
+/// execution observes the same outcomes in the same order.
+struct ReplayScheduler {
+    private struct Deadline: Comparable {
+        var time: Int64
+        var number: UInt64
+        static func < (a: Deadline, b: Deadline) -> Bool { (a.time, a.number) < (b.time, b.number) }
+    }
+
+    /// Updated in place, because copying a call costs more than everything else that is done with it.
+    private(set) var calls = BucketedMap<RecordKey, PendingCall>()
+    private(set) var watchers = CallWatchers()
+    private var lastNumber: UInt64 = 0
+    private var lastWaiter: UInt64 = 0
+    /// The calls whose outcomes can be delivered.
+    private var ready = OrderedMap<EventPosition, RecordKey>()
+    /// The calls that have no outcome and have not started.
+    private var new = OrderedMap<UInt64, RecordKey>()
+    private var deadlines = OrderedMap<Deadline, RecordKey>()
+    /// The number of outcomes that are being read from the archive, and whose positions are not known yet.
+    private var openReads = 0
+    /// Outcomes that were recorded during this execution, before the function made their calls.
+    private var early: [RecordKey: RecordedOutcome] = [:]
+    /// Records that the function has submitted and is about to wait for. Another thread may apply them first.
+    var expected: Set<RecordKey> = []
+    var inbox: Inbox
+    var cancellation: CancellationState
+    /// No call starts, because the execution is a dry run.
+    private let isReplay: Bool
+    private let semantics: SemanticsVersion
+    /// Nothing is delivered and no step starts, while the running steps finish.
+    var isFrozen = false
+    /// The time of the latest delivered outcome.
+    private(set) var deliveredUntil = Int64.min
+    /// The same for steps and waits alone. Other records may be written behind, before their time is known.
+    private(set) var waitedUntil = Int64.min
+
+    init(_ recorded: Run, cancellation: CancellationState, isReplay: Bool) {
+        inbox = Inbox(recorded.messages)
+        self.cancellation = cancellation
+        self.isReplay = isReplay
+        semantics = recorded.semantics
+    }
+}
+
+// MARK: Calls
+
+extension ReplayScheduler {
+    /// Adds a call of the function.
+    /// - Parameters:
+    ///   - known: its outcome, if that is in the history.
+    ///   - isLast: the function has nothing else to do, so the reply need not wait until it is idle.
+    /// - Returns: nil if the caller has to wait.
+    mutating func add(
+        _ key: RecordKey, _ kind: PendingCall.Kind, _ known: RecordedOutcome?, isLast: Bool,
+        _ work: (@Sendable () -> Void)?, watcher: PendingCall.Watcher? = nil,
+        traits: PendingCall.Traits = PendingCall.Traits()
+    ) -> PendingCall.Reply? {
+        if cancellation.position != nil { cancellation.version1.reach(key) }
+        var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
+        if key.kind == .receipt { known = inbox.wait(key.key) }
+        if isLast, openReads == 0, !cancellation.isPending, !isFrozen {
+            if let known, ready.first.map({ known.place < $0.key }) ?? true {
+                if case .receipt(let receipt) = known.outcome { inbox.take(receipt, for: key.key) }
+                noteDelivery(at: known.place, kind)
+                return .outcome(known.outcome)
+            }
+            if known == nil, kind == .step, ready.first == nil, !isReplay {
+                insert(key, kind, traits, nil, nil, nil, .started)
+                return .begin
+            }
+        }
+        if !calls.contains(key) { insert(key, kind, traits, known, work, watcher) }
+        return nil
+    }
+
+    /// Whether no call, read or cancellation is pending.
+    var isEmpty: Bool { calls.count == 0 && openReads == 0 && !cancellation.isPending && !isFrozen }
+
+    /// The function has continued past a new record, whose position is not known yet.
+    mutating func noteDelivery(after time: Int64) {
+        deliveredUntil = max(deliveredUntil, time == .max ? time : time + 1)
+    }
+
+    private mutating func noteDelivery(at place: EventPosition, _ kind: PendingCall.Kind = .wait) {
+        guard place.time != .max else { return }
+        deliveredUntil = max(deliveredUntil, place.time)
+        if kind != .record { waitedUntil = max(waitedUntil, place.time) }
+    }
+
+    private mutating func insert(
+        _ key: RecordKey, _ kind: PendingCall.Kind, _ traits: PendingCall.Traits, _ known: RecordedOutcome?,
+        _ work: (@Sendable () -> Void)?, _ watcher: PendingCall.Watcher?, _ phase: PendingCall.Phase = .new
+    ) {
+        lastNumber += 1
+        let call = PendingCall(
+            number: lastNumber, kind: kind, traits: traits, phase: phase, outcome: known, work: work, watcher: watcher)
+        calls.insert(call, for: key)
+        if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
+    }
+
+    mutating func makeWaiterID() -> UInt64 {
+        lastWaiter += 1
+        return lastWaiter
+    }
+
+    /// Suspends a caller until its call has a reply.
+    /// - Returns: false if the call is no longer pending.
+    mutating func attach(_ waiter: PendingCall.Waiter, _ id: UInt64, to key: RecordKey, listens: Bool? = nil) -> Bool {
+        let queue = calls.update(key) { $0.attach(waiter, id, listens: listens ?? $0.traits.listens) }
+        guard let queue else { return false }
+        switch queue {
+        case .none: break
+        case .ready(let place): ready.insert(key, for: place)
+        case .new(let number): new.insert(key, for: number)
+        }
+        return true
+    }
+
+    /// The caller's task was cancelled. A wait ends immediately and consumes nothing; other calls continue.
+    /// - Returns: the caller to resume.
+    mutating func cancel(_ key: RecordKey, waiter id: UInt64) -> PendingCall.Waiter? {
+        guard let call = calls[key], call.kind == .wait, let index = call.waiters.firstIndex(where: { $0.id == id })
+        else { return nil }
+        if call.waiters.count == 1 { remove(key) } else { calls.update(key) { _ = $0.waiters.remove(at: index) } }
+        return call.waiters[index].waiter
+    }
+
+    @discardableResult
+    mutating func remove(_ key: RecordKey) -> PendingCall? {
+        guard let call = calls.remove(key) else { return nil }
+        if let outcome = call.outcome { ready.remove(outcome.place) }
+        new.remove(call.number)
+        if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
+        if key.kind == .receipt { inbox.forget(key.key) }
+        if case .waiting(let time?) = call.phase { deadlines.remove(Deadline(time: time, number: call.number)) }
+        return call
+    }
+
+    /// Removes all calls, and returns their callers in call order.
+    mutating func removeAll() -> [PendingCall.Waiter] {
+        let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
+        (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
+        watchers = CallWatchers()
+        return waiters
+    }
+
+    mutating func beginRead() { openReads += 1 }
+    mutating func endRead() { openReads -= 1 }
+}
+
+// MARK: Events
+
+extension ReplayScheduler {
+    /// An outcome or a message was recorded.
+    mutating func resolve(_ key: RecordKey, _ outcome: RecordedOutcome) {
+        if !expected.isEmpty, expected.remove(key) != nil { return resolveEarly(key, outcome) }
+        var (key, outcome) = (key, outcome)
+        if key.kind == .message {
+            guard let receiver = inbox.add(key.key, outcome) else { return }
+            (key, outcome) = (RecordKey(.receipt, receiver), inbox.outcome(of: receiver) ?? outcome)
+        }
+        guard let (number, watcher, hasWaiters) = calls.update(key, { $0.resolve(outcome) }) ?? nil else { return }
+        new.remove(number)
+        if let watcher { watchers.remove(watcher, of: number) }
+        if hasWaiters { ready.insert(key, for: outcome.place) }
+    }
+
+    /// The same for a call that an earlier execution started, and that this one may not have reached yet.
+    mutating func resolveEarly(_ key: RecordKey, _ outcome: RecordedOutcome) {
+        if calls.contains(key) { resolve(key, outcome) } else { early[key] = outcome }
+    }
+
+    /// Lets a call wait for an event or a deadline.
+    /// - Returns: whether its deadline is now the earliest.
+    mutating func wait(
+        _ key: RecordKey, until: Int64?, isToBeAnnounced: Bool = false, due: (@Sendable () -> Void)? = nil
+    ) -> Bool {
+        guard let call = calls[key] else { return false }
+        if case .waiting(let time?) = call.phase { deadlines.remove(Deadline(time: time, number: call.number)) }
+        calls.update(key) { ($0.phase, $0.due, $0.isToBeAnnounced) = (.waiting(until: until), due, isToBeAnnounced) }
+        guard let until else { return false }
+        let deadline = Deadline(time: until, number: call.number)
+        deadlines.insert(key, for: deadline)
+        return deadlines.first?.key == deadline
+    }
+
+    var firstDeadline: Int64? { deadlines.first?.key.time }
+
+    /// Returns the work of the waits whose deadlines have passed.
+    mutating func takeDue(at time: Int64) -> [@Sendable () -> Void] {
+        var due: [@Sendable () -> Void] = []
+        while let (deadline, key) = deadlines.first, deadline.time <= time {
+            deadlines.remove(deadline)
+            calls.update(key) { call in
+                call.phase = .started
+                if let work = call.due.take() { due.append(work) }
+            }
+        }
+        return due
+    }
+
+    /// Queues the next attempt of a step whose backoff is over.
+    mutating func retry(_ key: RecordKey) {
+        let number = calls.update(key) { call -> UInt64? in
+            (call.phase, call.due) = (.new, nil)
+            // Without a waiter, `attach` queues it.
+            return call.waiters.isEmpty || call.outcome != nil ? nil : call.number
+        }
+        if let number = number ?? nil { new.insert(key, for: number) }
+    }
+
+    /// Ends a step's backoff early, if the step is in one.
+    mutating func endBackoff(_ key: RecordKey) {
+        guard let call = calls[key], case .waiting(let time?) = call.phase else { return }
+        deadlines.remove(Deadline(time: time, number: call.number))
+        retry(key)
+    }
+
+    /// Whether a pause or a shutdown has a step to wait for.
+    var hasStepsToFinish: Bool {
+        var found = false
+        calls.visit { _, call in found = found || call.isRunningStep && call.traits.hasGracePeriod }
+        return found
+    }
+
+    /// Returns the steps that were running at the previous call too, each once, and whether others may follow.
+    mutating func takeSlowSteps() -> (slow: [StepKey], hasMore: Bool) {
+        var candidates: [RecordKey] = []
+        calls.visit { key, call in
+            if call.kind == .step, call.sweeps < 2, key.key != .continuation { candidates.append(key) }
+        }
+        let slow = candidates.filter { key in
+            calls.update(key) { call in
+                if case .new = call.phase { return false }
+                call.sweeps += 1
+                return call.sweeps == 2 && call.isRunningStep
+            } ?? false
+        }
+        return (slow.map(\.key).sorted(), slow.count < candidates.count)
+    }
+
+    /// The calls without an outcome, in call order.
+    var unresolved: [RecordKey] {
+        calls.members.filter { $0.value.outcome == nil }.sorted { $0.value.number < $1.value.number }.map(\.key)
+    }
+
+    /// Whether all calls only wait, and the earliest of their deadlines.
+    var waiting: (onlyWaits: Bool, until: Int64?) {
+        guard calls.count > 0, openReads == 0 else { return (false, nil) }
+        // Nothing would wake a run that is evicted between its cancellation and the delivery to the function.
+        guard !cancellation.isPending || semantics == .v1 && cancellation.version1.listener(among: calls) == nil
+        else { return (false, nil) }
+        var onlyWaits = true
+        calls.visit { _, call in
+            guard onlyWaits, !mutated(.restsBesideSteps) else { return }
+            if case .waiting = call.phase, call.outcome == nil, !call.isToBeAnnounced { return }
+            onlyWaits = false
+        }
+        return onlyWaits ? (true, firstDeadline) : (false, nil)
+    }
+}
+
+// MARK: When the function is idle
+
+extension ReplayScheduler {
+    enum Action {
+        case deliver([PendingCall.Waiter], PendingCall.Reply)
+        case work(@Sendable () -> Void)
+        /// Records the position of the cancellation, with the steps that finish first.
+        case recordCancellation(runningSteps: [StepKey])
+        /// Records the call that observes the cancellation under `SemanticsVersion.v1`.
+        case recordVersion1Cancellation(RecordKey)
+        /// The frozen function has no step left to wait for.
+        case drained
+        /// All calls wait for events that have not happened.
+        case none
+        /// A dry run has delivered everything that it can.
+        case settled
+    }
+
+    mutating func next() -> Action {
+        cancellation.noteIdle()
+        guard !isFrozen else { return nextWhileFrozen() }
+        guard openReads == 0 else { return .none }
+        defer { cancellation.version1.lastIdleCall = lastNumber }
+        let first = ready.first
+        if let position = cancellation.position, first.map({ position < $0.key }) ?? true,
+            let action = deliverCancellation(at: position)
+        {
+            return action
+        }
+        if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
+        guard !isReplay else { return .settled }
+        if cancellation.isRequested, let action = recordCancellation() { return action }
+        guard !cancellation.isBeingRecorded, let (number, key) = new.first else { return .none }
+        return begin(key, number)
+    }
+
+    /// Only records still start, because a running step's own writes may be queued behind them.
+    private mutating func nextWhileFrozen() -> Action {
+        guard let (number, key) = new.elements.first(where: { calls[$0.value]?.kind == .record }) else {
+            return hasStepsToFinish ? .none : .drained
+        }
+        return begin(key, number)
+    }
+
+    private mutating func begin(_ key: RecordKey, _ number: UInt64) -> Action {
+        new.remove(number)
+        return calls.update(key) { $0.begin() } ?? .none
+    }
+
+    private mutating func deliver(_ key: RecordKey) -> Action {
+        if key.kind == .receipt, case .receipt(let receipt)? = calls[key]?.outcome?.outcome {
+            inbox.take(receipt, for: key.key)
+        }
+        guard let call = remove(key), let outcome = call.outcome else {
+            preconditionFailure("\(key) has no outcome to deliver")
+        }
+        noteDelivery(at: outcome.place, call.kind)
+        return .deliver(call.waiters.map(\.waiter), .outcome(outcome.outcome))
+    }
+
+    private mutating func recordCancellation() -> Action? {
+        guard semantics != .v1 else {
+            guard let key = cancellation.version1.choose(among: calls) else { return nil }
+            cancellation.beginRecording(runningSteps: nil)
+            return .recordVersion1Cancellation(key)
+        }
+        // A continuation that is under way carries the request over to the next execution.
+        if case .started? = calls[RecordKey(.step, .continuation)]?.phase { return Action.none }
+        let steps = runningSteps
+        cancellation.beginRecording(runningSteps: steps)
+        return .recordCancellation(runningSteps: steps)
+    }
+
+    /// The steps that a cancellation lets finish: those that run here, and those that an earlier owner may have run.
+    private var runningSteps: [StepKey] {
+        calls.members.filter { _, call in
+            guard call.traits.listens else { return false }
+            if case .new = call.phase { return call.traits.isInDoubt && call.outcome == nil }
+            return call.isRunningStep
+        }.map(\.key.key).sorted()
+    }
+
+    /// Ends every wait, backoff and unstarted step whose caller listens, in call order.
+    private mutating func deliverCancellation(at position: EventPosition) -> Action? {
+        guard semantics != .v1 else {
+            guard cancellation.version1.hasReachedCall, let key = cancellation.version1.listener(among: calls)
+            else { return nil }
+            cancellation.deliver()
+            return .deliver(remove(key)?.waiters.map(\.waiter) ?? [], .cancelled)
+        }
+        cancellation.deliver()
+        noteDelivery(at: position)
+        var cancelled: [PendingCall.Waiter] = []
+        for (key, call) in calls.members.sorted(by: { $0.value.number < $1.value.number }) {
+            let listeners = call.waiters.filter(\.listens)
+            guard !listeners.isEmpty, call.kind == .wait || cancellation.runningSteps?.contains(key.key) != true else {
+                continue
+            }
+            if listeners.count == call.waiters.count {
+                remove(key)
+            } else {
+                calls.update(key) { $0.waiters.removeAll(where: \.listens) }
+            }
+            cancelled += listeners.map(\.waiter)
+            if mutated(.cancelsOneBranch) { break }
+        }
+        return .deliver(cancelled, .cancelled)
+    }
+}

@@ -1,0 +1,199 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRuns
+import FlotillaValues
+
+// Connects the function's calls and its executor to the `ReplayScheduler`.
+
+extension RunExecution {
+    /// Makes a call, and waits until the scheduler delivers its reply.
+    /// - Parameters:
+    ///   - watcher: checks on the loop whether a change of the run is what the call waits for.
+    ///   - work: starts the call if it has no recorded outcome. A step's caller does that itself.
+    func schedule(
+        _ record: RecordKey, _ kind: PendingCall.Kind, watcher: PendingCall.Watcher? = nil,
+        traits: PendingCall.Traits = PendingCall.Traits(), work: (@Sendable () -> Void)? = nil
+    ) async throws -> PendingCall.Reply {
+        if isOver { try await refuse() }
+        if kind == .wait { try Task.checkCancellation() }
+        var traits = traits
+        traits.listens = traits.listens && kind != .record && (kind == .step || !BranchScope.current.isShielded)
+        let observation = executor.observation
+        if traits.listens, semantics == .v2 {
+            if observesCancellation(observation) { return .cancelled }
+            traits.listens = observation == nil || observation == .owed
+        }
+        do {
+            let reply = try await enter(record, kind, watcher, traits, work)
+            if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
+            return reply
+        } catch {
+            restore(observation)
+            throw error
+        }
+    }
+
+    private func enter(
+        _ record: RecordKey, _ kind: PendingCall.Kind, _ watcher: PendingCall.Watcher?, _ traits: PendingCall.Traits,
+        _ work: (@Sendable () -> Void)?
+    ) async throws -> PendingCall.Reply {
+        let known = try await claimOutcome(of: record)
+        let isLast = executor.isLastJob
+        let now = environment.loop.now
+        let (reply, isToBeWatched) = state.withLock { state -> (PendingCall.Reply?, Bool) in
+            state.eviction.touch(at: now)
+            if kind != .record { state.failures.noteCall() }
+            var traits = traits
+            traits.isInDoubt = traits.isInDoubt && state.scheduler.deliveredUntil <= recorded.interruptedAt
+            let isToBeWatched = kind == .step && known == nil && !state.isWatched
+            if isToBeWatched { state.isWatched = true }
+            let isLast = isLast && state.foreign?.function.allowsShortcut != false
+            let reply = state.scheduler.add(record, kind, known, isLast: isLast, work, watcher: watcher, traits: traits)
+            return (reply, isToBeWatched)
+        }
+        if isToBeWatched { watchForSlowSteps() }
+        if let reply { return reply }
+        guard kind == .wait else { return try await nextReply(to: record) }
+        let id = state.withLock { $0.scheduler.makeWaiterID() }
+        return try await withTaskCancellationHandler {
+            try await self.reply(to: record, id, listens: traits.listens)
+        } onCancel: {
+            cancel(record, waiter: id)
+        }
+    }
+
+    /// Waits for the next reply to a pending call.
+    func nextReply(to record: RecordKey) async throws -> PendingCall.Reply { try await reply(to: record, 0) }
+
+    /// - Parameter id: identifies a caller that can be cancelled, and is 0 for others.
+    private func reply(to record: RecordKey, _ id: UInt64, listens: Bool? = nil) async throws -> PendingCall.Reply {
+        try await withUnsafeThrowingContinuation { waiter in
+            let isAttached = state.withLock {
+                !$0.isOver && $0.scheduler.attach(waiter, id, to: record, listens: listens)
+            }
+            guard isAttached else { return waiter.resume(throwing: CancellationError()) }
+            if id != 0, Task.isCancelled { cancel(record, waiter: id) }
+            executor.wake()
+        }
+    }
+
+    private func cancel(_ record: RecordKey, waiter id: UInt64) {
+        state.withLock { $0.scheduler.cancel(record, waiter: id) }?.resume(throwing: CancellationError())
+    }
+
+    /// Gives a pending call an outcome that is not recorded.
+    func resolve(_ record: RecordKey, _ outcome: Outcome = .done) {
+        let place = EventPosition(time: .max, kind: record.kind, key: record.key)
+        state.withLock { $0.scheduler.resolve(record, RecordedOutcome(place: place, outcome: outcome)) }
+        executor.wake()
+    }
+
+    /// Fails a pending call with an error that is not recorded.
+    func fail(_ record: RecordKey, _ error: any Error) {
+        let waiters = state.withLock { $0.scheduler.remove(record)?.waiters ?? [] }
+        for waiting in waiters { waiting.waiter.resume(throwing: error) }
+    }
+
+    // MARK: Claims
+
+    /// Returns the outcome of a call if the history has it, and marks the record as claimed.
+    private func claimOutcome(of record: RecordKey) async throws -> RecordedOutcome? {
+        let childEnd = state.withLock { state in
+            state.claims.reach(record)
+            return record.kind == .step ? state.childEnds[record.key] : nil
+        }
+        if record.kind == .receipt {
+            if recorded.messages?.receipt(of: record.key) != nil { claim(record) }
+            return nil
+        }
+        if let childEnd {
+            return RecordedOutcome(
+                place: EventPosition(time: .min, kind: .step, key: record.key), outcome: .value(childEnd))
+        }
+        var known = recorded.outcome(of: record)
+        if known == nil { known = try await archivedOutcome(of: record) }
+        if known != nil || record.kind == .sleep && recorded.timers[record.key] != nil { claim(record) }
+        return known
+    }
+
+    /// The function has repeated the call that made a record.
+    package func claim(_ record: RecordKey) {
+        state.withLock { $0.claims.claim() }
+        notes?.claim(record)
+    }
+
+    /// Whether the function has claimed all outcomes of the history.
+    package var hasCaughtUp: Bool {
+        let position: UInt64 = recorded.steps[StepKey.endRequest] == nil ? 0 : 1
+        return state.withLock { state in
+            // Under `v2` the position of a cancellation belongs to no call.
+            let isPassed = state.scheduler.cancellation.isDelivered || semantics == .v2
+            return state.claims.claimedCount + (isPassed ? position : 0) >= state.claims.recordCount
+        }
+    }
+
+    /// Whether an earlier execution got further than this point.
+    package var isReplaying: Bool { isDryRun || !hasCaughtUp || !state.withLock { $0.claims.startedCalls.isEmpty } }
+}
+
+extension RunExecution: RunExecutorHost {
+    package func functionIsIdle() -> Bool {
+        let (action, foreign) = state.withLock { state -> (ReplayScheduler.Action, (any ForeignFunction)?) in
+            if let foreign = state.foreign { return (.none, foreign.function) }
+            return (state.isOver ? .none : state.scheduler.next(), nil)
+        }
+        guard let foreign else { return perform(action) }
+        let turn = foreign.advance()
+        guard turn == .idle || turn == .running && mutated(.opensGate) else { return turn == .advanced }
+        let next = state.withLock { state in
+            let next = state.isOver ? .none : state.scheduler.next()
+            if case .none = next { state.foreign?.isDelivering = false } else { state.foreign?.isDelivering = true }
+            return next
+        }
+        if perform(next) { return true }
+        foreign.didSettle()
+        return false
+    }
+
+    /// - Returns: whether the function may have something to do now.
+    private func perform(_ action: ReplayScheduler.Action) -> Bool {
+        switch action {
+        case .deliver(let waiters, let reply):
+            if case .cancelled = reply {
+                notes?.claim(RecordKey(.step, StepKey.endRequest))
+                if semantics == .v2 { executor.trackObservations() }
+            }
+            for waiter in waiters { waiter.resume(returning: reply) }
+        case .work(let work): work()
+        case .recordCancellation(let steps): recordCancellation(steps)
+        case .recordVersion1Cancellation(let call): recordCancellation(Version1Cancellation.name(of: call))
+        case .drained:
+            _ = halt(.drained)
+            return false
+        case .none: return false
+        case .settled:
+            notes?.end.fulfill(nil)
+            return false
+        }
+        return true
+    }
+
+    package func functionIsBusy() {
+        let now = environment.loop.now
+        guard state.withLock({ $0.eviction.reportsBusy(at: now) }), !isDryRun else { return }
+        environment.logger.log(
+            .warning,
+            "the workflow function of run \(key) has not suspended for a second, so it receives no events: to wait "
+                + "for another branch, use context.condition instead of a loop", metadata)
+    }
+
+    private func recordCancellation(_ position: some Encodable) {
+        do {
+            let value = try environment.codec.encode(JSONCoding.encode(position))
+            submit(.recordStep(address, StepKey.endRequest, value: value))
+        } catch {
+            environment.logger.log(.error, "the end of run \(key) cannot be recorded: \(error)", metadata)
+            _ = halt(.shutdown)
+        }
+    }
+}

@@ -1,0 +1,39 @@
+package import FlotillaValues
+
+/// Counts the occurrences of each name, and tracks which named calls are running.
+package struct CallNames {
+    /// Each kind of call has its own occurrences.
+    package enum Counter {
+        case steps, timers, checkpoints, cancellationChecks, awakeables, conditions, maps
+        /// By mailbox.
+        case receives
+    }
+
+    struct Name: Hashable {
+        var counter: Counter
+        var text: ByteText
+    }
+
+    private struct Call: Hashable {
+        var kind: String
+        var name: String
+    }
+
+    private(set) var counts: [Name: UInt64] = [:]
+    private var calls: Set<Call> = []
+
+    var running: [String] { calls.map { "\($0.kind) '\($0.name)'" }.sorted() }
+
+    package mutating func next(_ name: String, _ counter: Counter) -> StepKey {
+        func next(_ count: inout UInt64) -> UInt64 {
+            defer { count += 1 }
+            return count
+        }
+        return StepKey(name, next(&counts[Name(counter: counter, text: ByteText(name)), default: 0]))
+    }
+
+    /// - Returns: false if such a call is running already.
+    mutating func begin(_ kind: String, _ name: String) -> Bool { calls.insert(Call(kind: kind, name: name)).inserted }
+
+    mutating func finish(_ kind: String, _ name: String) { calls.remove(Call(kind: kind, name: name)) }
+}

@@ -1,0 +1,62 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+/// The mutable state of a `RunExecution`. Each part guards its own rules; they share a lock because events change several
+/// of them at once.
+struct ExecutionState {
+    var scheduler: ReplayScheduler
+    var claims: RecordClaims
+    var eviction: EvictionState
+    var lifecycle = Lifecycle()
+    var names = CallNames()
+    var checkpoints = CheckpointState()
+    var archive = ArchivePages()
+    var receipts = OpenReceipts()
+    var failures = FailureTrail()
+    var writeBehind = WriteBehind()
+    var alarm = Alarm()
+    /// Set if the function is written in another language.
+    var foreign: ForeignLink?
+
+    var queries: [ByteText: QueryAnswer] = [:]
+    /// The answers of `patched`, which has one answer per ID.
+    var patches: [ByteText: Bool] = [:]
+    /// How children ended, because the function may ask again.
+    var childEnds: [StepKey: [UInt8]] = [:]
+    /// The attributes that this execution has set.
+    var attributeNames: Set<ByteText> = []
+    /// Whether `SlowSteps` is watching the execution.
+    var isWatched = false
+
+    var isOver: Bool { lifecycle.isOver }
+
+    /// The loop timer of the earliest deadline.
+    struct Alarm {
+        var token: TimerToken?
+        /// If no deadline was ever set, the end of the execution need not wake the loop.
+        var wasSet = false
+    }
+}
+
+/// The receipts of messages that are not committed yet, and the callers that wait for them.
+struct OpenReceipts {
+    private var count = 0
+    private var waiters: [Promise<Void>] = []
+
+    var isEmpty: Bool { count == 0 }
+
+    mutating func open() { count += 1 }
+
+    /// - Returns: the callers to wake.
+    mutating func close() -> [Promise<Void>] {
+        count -= 1
+        return count == 0 ? exchange(&waiters, with: []) : []
+    }
+
+    /// - Returns: false if there is nothing to wait for.
+    mutating func add(_ waiter: Promise<Void>) -> Bool {
+        if count > 0 { waiters.append(waiter) }
+        return count > 0
+    }
+}

@@ -1,0 +1,56 @@
+import FlotillaValues
+
+/// How far an execution is from stopping, and why it stopped.
+struct Lifecycle {
+    typealias StopHandler = @Sendable () -> Void
+
+    /// The execution records nothing more.
+    private(set) var isOver = false
+    private(set) var isTerminated = false
+    /// The owner releases the run when the execution has stopped.
+    private(set) var isDraining = false
+    /// The function has returned, and its result is being recorded.
+    var isFinishing = false
+    var functionHasEnded = false
+    /// A payload that this process cannot decrypt or decompress.
+    var unreadable: WorkflowError?
+    /// Why the run has to be paused.
+    private(set) var mismatch: String?
+
+    private var lateCalls = 0
+    private var stopHandlers: [UInt64: StopHandler] = [:]
+    private var lastStopHandler: UInt64 = 0
+
+    /// - Returns: the handlers to call, in the order of their registration.
+    mutating func end(isTerminated: Bool) -> [StopHandler] {
+        isOver = true
+        self.isTerminated = self.isTerminated || isTerminated
+        guard !stopHandlers.isEmpty else { return [] }
+        return exchange(&stopHandlers, with: [:]).sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    /// Stops the recording at once. The stop handlers run at `end`.
+    mutating func evict() { isOver = true }
+
+    /// - Returns: false if the execution was draining already.
+    mutating func beginDrain() -> Bool { !exchange(&isDraining, with: true) }
+
+    /// Keeps the first reason, because later ones follow from it.
+    mutating func note(mismatch: String) { self.mismatch = self.mismatch ?? mismatch }
+
+    /// Counts a call that the function made after the execution stopped.
+    mutating func countLateCall() -> Int {
+        lateCalls += 1
+        return lateCalls
+    }
+
+    /// - Returns: nil if the execution has stopped.
+    mutating func add(_ handler: @escaping StopHandler) -> UInt64? {
+        guard !isOver else { return nil }
+        lastStopHandler += 1
+        stopHandlers[lastStopHandler] = handler
+        return lastStopHandler
+    }
+
+    mutating func removeHandler(_ number: UInt64) -> Bool { stopHandlers.removeValue(forKey: number) != nil }
+}
