@@ -21,7 +21,7 @@ from ._records import Stream
 from ._runs import Run, StreamEvent
 from ._typing import JSON, TypeForm, Value
 from ._workflows import Workflow
-from .errors import Stopped, WorkflowCodeError, WrongState
+from .errors import Stopped, WrongState
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -42,8 +42,8 @@ class _LoopThread:
         self._done = asyncio.Event()
 
     def _check_caller(self) -> None:
-        if running():
-            raise WorkflowCodeError("workflow code cannot use a node or a client; use start_child, or a step")
+        if execution := running():
+            raise execution.refusal("workflow code cannot use a node or a client; use start_child, or a step")
         if threading.current_thread() is self._thread:
             raise WrongState("a blocking call in an async step would block the node; await the method of .aio instead")
         if self._process not in (0, os.getpid()):

@@ -24,6 +24,8 @@ class Call(asyncio.Future[None]):
     name = b""
     payload = b""
     is_cancellable = True
+    #: The name that the call was made with.
+    label = ""
     #: Checks messages before the call receives them.
     decode: Decoder | None = None
     #: Starts the code of a scope that this call has opened.
@@ -70,10 +72,11 @@ class Call(asyncio.Future[None]):
             self.execution.call_soon(branch.deliver_owed)
         if self.kind != frames.FAILURE:
             return self.payload
-        raise self._error()
+        raise await self._error()
 
-    def _error(self) -> BaseException:
-        error = _failures.from_payload(self.payload)
+    async def _error(self) -> BaseException:
+        what = f"the error of '{self.label}'" if self.label else "a recorded error"
+        error: BaseException = await self.execution.decode(_failures.recorded, self.payload, what)
         if isinstance(error, asyncio.CancelledError):
             return self.branch.take_cancellation()
         _failures.set_origin(error, self.number)

@@ -6,10 +6,10 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _failures
+from . import _failures, _refusals
 from . import _frames as frames
 from ._calls import Call, Timer
-from ._decoding import Decoder, DecodingError, convert, parse
+from ._decoding import Decoder, convert, parse
 from ._encoding import duration, encode, options
 from ._loop import Branch, Scope, WorkflowLoop, log
 from .errors import FlotillaError, RunCancelled, TimedOut, WorkflowCodeError, WrongState
@@ -42,15 +42,23 @@ class Execution(WorkflowLoop):
         self.conditions: dict[int, Callable[[], bytes | None]] = {}
         #: The test kit's list of calls and their arguments.
         self.trace: list[str] | None = None
+        #: Shows the test kit the name of each step that is called, and the objects that it gets.
+        self.observe_arguments: Callable[[str, list[object]], None] | None = None
         self.last_number = 0
         self.last_expired = 0
         self.timer_name = "timeout"
         self.is_cancelled = False
+        #: The test kit replays a failed run. Version 0.2.0 failed runs for a refusal or a wrapped cancellation.
+        self.has_failed = False
         self._scopes: dict[int, Branch] = {}
         self._start: Callable[[], Coroutine[Any, Any, Any]] | None = None
         self._main: Branch | None = None
         self._leftovers: set[Branch] | None = None
         self._is_silent = False
+        #: Whether a reply has told any task that the run is cancelled.
+        self._has_heard = False
+        #: The message of the first refusal at each place, or None once that is reported.
+        self._refused: dict[str, str | None] = {}
         self._idle = frames.pack(frames.IDLE, execution=number)
 
     # Turns
@@ -66,6 +74,8 @@ class Execution(WorkflowLoop):
         self.is_in_turn = True
         self.run(self._turn)
         self.is_in_turn = False
+        if self._refused:
+            self._log_refusals()
         self.host.output.append(self._idle)
 
     def _turn(self) -> None:
@@ -75,6 +85,8 @@ class Execution(WorkflowLoop):
         events, self.events = self.events, []
         for kind, flags, number, owner, name, payload in events:
             if kind <= frames.RETHROW:
+                if flags & frames.HEARD:
+                    self._has_heard = True
                 if (call := self.calls.pop(number, None)) is not None:
                     call.resolve(kind, flags, name, payload)
             elif kind == frames.ENTER:
@@ -149,6 +161,7 @@ class Execution(WorkflowLoop):
         self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
+        call.label = name
         return call
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: Context | None = None) -> Timer:  # type: ignore[override]
@@ -187,11 +200,32 @@ class Execution(WorkflowLoop):
         raise asyncio.CancelledError
 
     async def decode(self, decode: Decoder, payload: bytes, what: str) -> Any:
-        """Returns a recorded value."""
+        """Returns a recorded value or error. All of them pass through here, so that each mismatch pauses the run."""
         try:
             return convert(decode, parse(payload))
-        except (DecodingError, RecursionError) as error:
+        except (ValueError, RecursionError) as error:
             await self.mismatch(what, error)
+
+    # Refusals
+
+    def note_refusal(self, place: str, message: str) -> None:
+        if not self.is_over:
+            self._refused.setdefault(place, message)
+            if not self.is_in_turn:
+                self._log_refusals()
+
+    def _log_refusals(self) -> None:
+        for place, message in list(self._refused.items()):
+            if message is not None:
+                self._refused[place] = None
+                log.warning("workflow %s (%s) was refused at %s: %s", self.info.workflow, self.info.id, place, message)
+
+    def pause_if_refused(self, problem: BaseException | None) -> None:
+        """Pauses the run if an exception comes from refused I/O, which is a bug that must not undo anything."""
+        if problem is not None and not self.has_failed and (refusal := _refusals.behind(problem)):
+            place, message = refusal
+            self._refused[place] = None
+            self.pause(f"at {place}: {message}")
 
     # Scopes
 
@@ -216,15 +250,19 @@ class Execution(WorkflowLoop):
             return
         problem = _failures.decisive(problem)
         cause, is_unchanged = _failures.origin(problem, self.last_expired)
+        stack = _failures.stack(problem) if self.is_replaying and not self._is_silent else None
         if _failures.is_expiry(problem):
             problem = TimedOut("a timeout has expired")
         flags = frames.UNCHANGED if is_unchanged else 0
-        self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem))
+        self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem, stack))
 
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)
         if self.is_over:
             return
+        if branch is self._main:
+            # Before the other tasks are cancelled, because they would compensate.
+            self.pause_if_refused(outcome_of(branch))
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 
@@ -237,7 +275,7 @@ class Execution(WorkflowLoop):
             self._leftovers = set(leftovers)
             for branch in leftovers:
                 branch.cancel()
-        if not self.branches and self._main is not None:
+        if not self.branches and self._main is not None and not self._is_silent:
             self._report(self._main)
             self._is_silent = True
 
@@ -248,6 +286,9 @@ class Execution(WorkflowLoop):
                 return self.post(frames.EXIT, payload=encode(main.result()))
             except FlotillaError as error:
                 problem = error
+        # A cancelled child raises `RunCancelled` too.
+        if self._has_heard and not self.has_failed:
+            problem = _failures.wrapped_cancellation(problem) or problem
         if not self.is_replaying and not isinstance(_failures.decisive(problem), RunCancelled | asyncio.CancelledError):
             log.error("workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem)
             self.host.remember_failure(self.info.id, problem)

@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import dataclasses
+import os
 import signal
 import traceback
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar, overload
+from typing import Any, TypeVar, cast, overload
 
-from ._decoding import convert, decoder, parse
+from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode
 from .errors import Failure, FlotillaError, RunCancelled
 
@@ -16,7 +17,11 @@ E = TypeVar("E", bound=type[Exception])
 
 BRANCH_CANCELLED = "branchCancelled"
 _MESSAGE_MAX = 16_000
+_STACK_MAX = 2_000
+_STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
+#: The start of the paths of the SDK's own files.
+SDK_FOLDER = os.path.dirname(__file__) + os.sep
 
 _by_code = {kind.code: kind for kind in FlotillaError.__subclasses__()}
 _by_name: dict[str, type[Exception]] = {}
@@ -53,10 +58,12 @@ def _text(problem: BaseException) -> str:
     return text[:_MESSAGE_MAX].encode(errors="backslashreplace").decode()
 
 
-def describe(problem: BaseException) -> bytes:
+def describe(problem: BaseException, stack: str | None = None) -> bytes:
     """Returns the payload for an exception. This never fails."""
     kind = type(problem)
     members: dict[str, object] = {"type": _names.get(kind, kind.__name__), "message": _text(problem)}
+    if stack is not None:
+        members["stack"] = stack
     if isinstance(problem, asyncio.CancelledError):
         members["code"] = BRANCH_CANCELLED
     elif kind in _names:
@@ -72,25 +79,43 @@ def describe(problem: BaseException) -> bytes:
 
 
 def _restore(cause: dict[str, Any] | None) -> BaseException | None:
+    """Returns a registered error. Raises `DecodingError` if its class has changed since it was recorded."""
     if cause is None or (kind := _by_name.get(cause["type"])) is None:
         return None
     try:
-        if dataclasses.is_dataclass(kind):
-            record: Exception = convert(decoder(kind), cause["value"])
-            record.args = record.args or tuple(getattr(record, field.name) for field in dataclasses.fields(kind))
-            return record
+        decode = decoder(kind) if dataclasses.is_dataclass(kind) else None
         # The parameters of __init__ often differ from `args`.
-        restored, members = kind.__new__(kind), dict(cause["value"])
-        restored.args = tuple(members.pop("args", ()))
-        vars(restored).update(members)
-        return restored
+        blank = kind.__new__(kind)
     except (ValueError, TypeError):
-        # The class has changed since the error was recorded.
+        # No value of such a class can be restored, so the first execution has not seen one either.
         return None
+
+    def restore(value: Any) -> BaseException:
+        if decode is not None:
+            record = decode(value)
+            record.args = record.args or tuple(getattr(record, field.name) for field in dataclasses.fields(record))
+            return cast(BaseException, record)
+        members = dict(value)
+        blank.args = tuple(members.pop("args", ()))
+        vars(blank).update(members)
+        return blank
+
+    try:
+        return cast(BaseException, convert(restore, cause["value"]))
+    except DecodingError as problem:
+        raise DecodingError(f"the class {cause['type']} does not fit: {problem}") from None
 
 
 def exception(members: dict[str, Any]) -> BaseException:
-    """Returns the exception for an error of the library."""
+    """Returns the exception for an error of the library, without its `cause` if that does not decode."""
+    try:
+        return recorded(members)
+    except DecodingError:
+        return recorded(members | {"failure": members["failure"] | {"cause": None}})
+
+
+def recorded(members: dict[str, Any]) -> BaseException:
+    """Decodes an error that workflow code receives. Raises `DecodingError` if a registered class does not fit."""
     code, failure = members["code"], members.get("failure")
     if code == BRANCH_CANCELLED:
         return asyncio.CancelledError()
@@ -120,6 +145,35 @@ def _leaves(problem: BaseException) -> Iterator[BaseException]:
 def decisive(problem: BaseException) -> BaseException:
     """Returns what stands for an exception group in the history: its first failure, or else the cancellation."""
     return min(_leaves(problem), key=lambda leaf: isinstance(leaf, RunCancelled))
+
+
+def wrapped_cancellation(problem: BaseException, seen: frozenset[int] = frozenset()) -> RunCancelled | None:
+    """Returns the `RunCancelled` that an exception was raised from. In a group, every member must have one."""
+    link: BaseException | None = problem
+    while link is not None and id(link) not in seen:
+        seen |= {id(link)}
+        if isinstance(link, RunCancelled):
+            return link
+        if isinstance(link, BaseExceptionGroup):
+            found = [wrapped_cancellation(member, seen) for member in link.exceptions]
+            return None if any(each is None for each in found) else found[0]
+        link = link.__cause__
+    return None
+
+
+def chain(problem: BaseException) -> Iterator[BaseException]:
+    """Yields an exception and all that led to it. The failure of a call does not come from what was being handled."""
+    pending: list[BaseException | None] = [problem]
+    seen = set()
+    while pending:
+        if (link := pending.pop()) is None or id(link) in seen:
+            continue
+        seen.add(id(link))
+        yield link
+        if _ORIGIN not in vars(link) and not isinstance(link, asyncio.CancelledError):
+            pending.append(link.__cause__ or link.__context__)
+        if isinstance(link, BaseExceptionGroup):
+            pending += reversed(link.exceptions)
 
 
 def set_origin(problem: BaseException, call: int) -> None:
@@ -158,6 +212,19 @@ def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:
 def trace(problem: BaseException) -> str:
     """Returns an exception's traceback as text, which keeps no frames alive."""
     return "".join(traceback.format_exception(problem)).rstrip()[-_MESSAGE_MAX:]
+
+
+def stack(problem: BaseException) -> str:
+    """Returns a short traceback: the innermost frames that are not the SDK's, and the start of the message."""
+    header = "Traceback (most recent call last):\n"
+    text = f"{type(problem).__name__}: {_text(problem)}"[:_STACK_MESSAGE_MAX]
+    entries = [each for each in traceback.extract_tb(problem.__traceback__) if not each.filename.startswith(SDK_FOLDER)]
+    for index, entry in enumerate(reversed(traceback.format_list(entries))):
+        shown, room = entry.encode(errors="backslashreplace").decode(), _STACK_MAX - len(header) - len(text)
+        if index and len(shown) > room:
+            break
+        text = shown[: room - 1].rstrip("\n") + "\n" + text
+    return header + text
 
 
 def add_note(problem: BaseException, note: str) -> None:

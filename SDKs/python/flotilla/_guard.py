@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import os
 import sys
 import types
 from collections.abc import Iterator
@@ -9,7 +10,6 @@ from contextvars import ContextVar
 
 from ._execution import running
 from ._loop import WorkflowLoop
-from .errors import WorkflowCodeError
 
 _EVENTS = {
     **dict.fromkeys(["socket.connect", "socket.bind", "socket.sendto", "socket.sendmsg"], "use the network"),
@@ -39,6 +39,9 @@ _HARMLESS = frozenset(
     "coverage",
     "_pytest",
 }
+# These load tables at their first use. A refusal would depend on what the process has done before.
+_LAZY_PACKAGES = frozenset(["pytz", "dateutil", "tzlocal", "babel"])
+_LAZY_FUNCTIONS = frozenset([("mimetypes", "init")])
 
 _is_allowed = ContextVar("flotilla.allow_io", default=False)
 
@@ -53,8 +56,18 @@ def allow_io() -> Iterator[None]:
         _is_allowed.reset(token)
 
 
+def _reads_time_zone(path: object, mode: object = None, *_: object) -> bool:
+    # The C implementation of `ZoneInfo` opens its file without a frame of its own.
+    if not isinstance(path, str) or mode not in ("r", "rb"):
+        return False
+    folders = getattr(sys.modules.get("zoneinfo"), "TZPATH", ())
+    return any(os.path.normpath(path).startswith(os.path.normpath(folder) + os.sep) for folder in folders)
+
+
 def _audit(event: str, arguments: tuple[object, ...]) -> None:
-    if event not in _EVENTS or running() is None or _is_allowed.get():
+    if event not in _EVENTS or (execution := running()) is None or _is_allowed.get():
+        return
+    if event == "open" and _reads_time_zone(*arguments):
         return
     frame: types.FrameType | None = sys._getframe(1)
     while frame is not None and frame.f_code is not WorkflowLoop.run.__code__:
@@ -63,8 +76,10 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
         is_finalizer = frame.f_code.co_name == "__del__" or package == "weakref"
         if is_finalizer or package in _HARMLESS or package.startswith(("pydevd", "_pydev")):
             return
+        if package in _LAZY_PACKAGES or (package, frame.f_code.co_name) in _LAZY_FUNCTIONS:
+            return
         frame = frame.f_back
-    raise WorkflowCodeError(
+    raise execution.refusal(
         f"workflow code cannot {_EVENTS[event]} ({event}), because every replay would repeat it; move it into a step"
     )
 

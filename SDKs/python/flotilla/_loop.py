@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from contextvars import Context
 from typing import Any, NoReturn
 
+from . import _refusals
 from ._failures import is_interrupt
 from .errors import WorkflowCodeError
 
@@ -47,6 +48,25 @@ class OrderedFuture(asyncio.Future[Any]):
 
     def __hash__(self) -> int:
         return self.number
+
+
+# `gather` creates its future without asking the loop, so its class is the only place to number it.
+_Gathering: Any = vars(asyncio.tasks)["_GatheringFuture"]
+_init_gathering = _Gathering.__init__
+
+
+class _OrderedGathering(_Gathering):  # type: ignore[misc]
+    number = 0
+
+    def __hash__(self) -> int:
+        return self.number
+
+
+def _order_gathering(future: Any, *arguments: Any, **keywords: Any) -> None:
+    _init_gathering(future, *arguments, **keywords)
+    if isinstance(loop := future.get_loop(), WorkflowLoop):
+        future.__class__ = _OrderedGathering
+        future.number = loop.gathers = loop.gathers + 1
 
 
 class Branch(asyncio.Task[Any]):
@@ -134,8 +154,8 @@ class Branch(asyncio.Task[Any]):
 
 
 def _refuse(what: str) -> Callable[..., NoReturn]:
-    def refuse(*arguments: object, **keywords: object) -> NoReturn:
-        raise WorkflowCodeError(f"workflow code cannot use {what}, because that is not replayed; move it into a step")
+    def refuse(loop: "WorkflowLoop", /, *arguments: object, **keywords: object) -> NoReturn:
+        raise loop.refusal(f"workflow code cannot use {what}, because that is not replayed; move it into a step")
 
     return refuse
 
@@ -159,6 +179,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         self.is_over = False
         self.is_replaying = False
         self.nanoseconds = 0
+        #: Counted apart from other futures, whose numbers decide the order of sets in recorded histories.
+        self.gathers = 0
         self._ready: deque[asyncio.Handle] = deque()
         self._created = 0
         self._generators: list[AsyncGenerator[Any, Any]] = []
@@ -178,6 +200,15 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def get_task_factory(self) -> None:
         return None
+
+    def refusal(self, message: str) -> WorkflowCodeError:
+        """Returns the error for I/O that the running code has attempted."""
+        place = _refusals.place_of_call(WorkflowLoop.run.__code__)
+        self.note_refusal(place, message)
+        return _refusals.create(message, place)
+
+    def note_refusal(self, place: str, message: str) -> None:
+        """Is told of each refusal before it is raised."""
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         problem = context.get("exception")
@@ -294,6 +325,7 @@ _REFUSED = {
 for _what, _methods in _REFUSED.items():
     for _method in _methods.split():
         setattr(WorkflowLoop, _method, _refuse(_what))
+_Gathering.__init__ = _order_gathering
 
 
 async def _close_generators(generators: list[AsyncGenerator[Any, Any]]) -> None:

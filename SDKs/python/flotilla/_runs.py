@@ -144,9 +144,9 @@ class Run(Generic[Out]):
         """Returns the whole history with its values, which `flotilla.testing.replay` takes."""
         return await self._session._document("GET", "/host/history/" + path(self.id).removeprefix("/v1/"))
 
-    async def _control(self, action: str, reason: str | None) -> None:
-        is_idempotent = action != "retry"
-        await self._session.request("POST", self._path(action), present(reason=reason), idempotent=is_idempotent)
+    async def _control(self, action: str, reason: str | None, **members: object) -> None:
+        body = present(reason=reason, **members)
+        await self._session.request("POST", self._path(action), body, idempotent=action != "retry")
 
     async def cancel(self, reason: str | None = None) -> None:
         """Raises `RunCancelled` in the workflow, which may then clean up."""
@@ -160,9 +160,12 @@ class Run(Generic[Out]):
         """Stops executing the run until it is resumed."""
         await self._control("pause", reason)
 
-    async def resume(self) -> None:
-        """Continues a paused run."""
-        await self._control("resume", None)
+    async def resume(self, *, accept: bool = False) -> None:
+        """Continues a paused run.
+
+        With `accept`, it continues a run that was paused for an intended difference between code and history.
+        """
+        await self._control("resume", None, accept=True if accept else None)
 
     async def retry(self) -> None:
         """Continues a failed run, and redoes the steps that caused its failure."""

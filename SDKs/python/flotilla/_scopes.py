@@ -51,6 +51,7 @@ class Compensation:
             branch.scope = scope.outer
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False
+        execution.pause_if_refused(problem)
         execution.leave(scope, problem)
         try:
             await call.reply()

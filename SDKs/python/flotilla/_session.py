@@ -16,7 +16,7 @@ from ._host import Definition, Host
 from ._objects import Object
 from ._services import Service
 from ._workflows import Workflow
-from .errors import AlreadyRunning, InvalidInput, Stopped, Unavailable, UndecodableResult, WorkflowCodeError
+from .errors import AlreadyRunning, InvalidInput, Stopped, Unavailable, UndecodableResult
 
 #: An object of the HTTP API.
 Document = dict[str, Any]
@@ -112,8 +112,8 @@ class Session:
 
     async def open(self) -> Self:
         """Opens it on the running event loop, and returns when it is ready. `async with` does this too."""
-        if running():
-            raise WorkflowCodeError("workflow code cannot open a node or a client; do that in a step")
+        if execution := running():
+            raise execution.refusal("workflow code cannot open a node or a client; do that in a step")
         if self._host is not None and self._host.failure is None:
             raise AlreadyRunning("this node or client is already open")
         host = Host(self._definitions, self._threads)
@@ -156,8 +156,8 @@ class Session:
         host, loop = self._opened(), asyncio.get_running_loop()
         if loop is host.loop:
             return await host.request(frames.REQUEST, target, members, payload, flags=flags)
-        if running():
-            raise WorkflowCodeError(
+        if execution := running():
+            raise execution.refusal(
                 "workflow code cannot use a node or a client; use start_child, Signal.send or call, or a step"
             )
         host.check_open()

@@ -11,7 +11,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar
 
 from . import _frames as frames
 from ._attempts import Invocation
-from ._decoding import Annotation, DecodingError, convert, parse
+from ._decoding import Annotation
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._records import sleep
@@ -156,6 +156,10 @@ class Step(Generic[P, R]):
         if execution.trace is not None and not execution.is_over:
             shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
             execution.trace.append(f"{self.name}({', '.join(shown)})")
+            if execution.observe_arguments is not None:
+                execution.observe_arguments(
+                    self.name, [getattr(self.function, "__self__", None), *args, *kwargs.values()]
+                )
 
     async def _record(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
         if running() is not execution:
@@ -167,10 +171,7 @@ class Step(Generic[P, R]):
             payload = await call.reply()
         finally:
             execution.invocations.pop(call.number, None)
-        try:
-            result: R = convert(decode, parse(payload))
-        except DecodingError as error:
-            await execution.mismatch(f"the result of step '{self.name}'", error)
+        result: R = await execution.decode(decode, payload, f"the result of step '{self.name}'")
         return result
 
 

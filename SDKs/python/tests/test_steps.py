@@ -275,8 +275,9 @@ async def test_blocking_io_in_workflow_code_says_to_use_a_step(tmp_path: Path) -
 
     async with node_with(blocking) as node:
         for name in actions:
-            with pytest.raises(flotilla.RunFailed, match=r"WorkflowCodeError: .* a step"):
-                await (await node.start(blocking, name)).result()
+            reason = await until_paused(await node.start(blocking, name))
+            assert "a step" in reason
+            assert __file__ in reason
     assert list(tmp_path.iterdir()) == []
 
 

@@ -12,6 +12,7 @@ from .._execution import Execution
 from .._host import Definition, Host
 from .._session import Document, Session
 from .._workflows import Workflow
+from . import _state
 
 _SHOWN_MAX = 300
 
@@ -25,21 +26,27 @@ class Recording(NamedTuple):
 
     history: Document
     trace: list[str]
+    snapshots: Sequence[_state.Snapshot] = ()
 
 
 class _Replayer(Session):
     def __init__(self, definitions: Iterable[Definition]) -> None:
         super().__init__("replay", {}, definitions)
         self._trace: list[str] = []
+        self._snapshots: list[_state.Snapshot] = []
+        self._has_failed = False
 
     def _prepare(self, host: Host) -> None:
         host.observe = self._observe
 
     def _observe(self, execution: Execution) -> None:
         self._trace = execution.trace = []
+        self._snapshots = _state.watch(execution)
+        execution.has_failed = self._has_failed
 
     async def check(self, recording: Recording) -> None:
-        self._trace = []
+        self._trace, self._snapshots = [], []
+        self._has_failed = recording.history.get("workflow", {}).get("status") == "failed"
         problem = (await self.request("POST", "/host/replay", recording.history))["mismatch"]
         # An open run has got further in one of the two.
         for first, second in zip(recording.trace, self._trace, strict=False):
@@ -49,7 +56,7 @@ class _Replayer(Session):
                     "a random number, a global variable or the order of a set in workflow code"
                 )
                 break
-        if problem:
+        if problem := problem or _state.lost(recording.snapshots, self._snapshots):
             run = recording.history["workflow"]
             raise ReplayMismatch(f"workflow {run['type']} ({run['id']}) does not replay: {problem}")
 
@@ -84,7 +91,7 @@ async def check_with_hash_seed(definitions: Iterable[Definition], recordings: Se
         if isinstance(each, Workflow) and (location := _location(each))
     }
     recordings = [
-        each
+        Recording(each.history, each.trace)
         for each in recordings
         if (each.history["workflow"]["type"], each.history["workflow"]["version"]) in located
     ]

@@ -15,6 +15,7 @@ from .._session import Document, Session
 from .._steps import Step
 from .._workflows import RunInfo
 from ..errors import NotFound
+from . import _state
 from ._replay import Recording, check, check_with_hash_seed
 
 
@@ -58,7 +59,7 @@ class Simulation(Client):
         )
         self._checks_replay = check_replay
         self._hash_seed = hash_seed
-        self._traces: dict[str, tuple[RunInfo, list[str]]] = {}
+        self._traces: dict[str, tuple[RunInfo, list[str], list[_state.Snapshot]]] = {}
 
     def _prepare(self, host: Host) -> None:
         if self._checks_replay:
@@ -66,7 +67,7 @@ class Simulation(Client):
 
     def _observe(self, execution: Execution) -> None:
         execution.trace = []
-        self._traces[execution.info.id] = (execution.info, execution.trace)
+        self._traces[execution.info.id] = (execution.info, execution.trace, _state.watch(execution))
 
     async def __aexit__(self, *exception: object) -> None:
         try:
@@ -94,9 +95,9 @@ class Simulation(Client):
                 history = await self.get_run(id).history()
             except NotFound:
                 continue
-            run, (info, trace) = history["workflow"], self._traces[id]
+            run, (info, trace, snapshots) = history["workflow"], self._traces[id]
             if (run["run"], run["execution"]) == (info.run_id, info.execution):
-                recordings.append(Recording(history, list(trace)))
+                recordings.append(Recording(history, list(trace), list(snapshots)))
         return recordings
 
     async def _act(self, action: str, **members: object) -> Document:
