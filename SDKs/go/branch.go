@@ -2,6 +2,7 @@ package flotilla
 
 import (
 	"context"
+	"errors"
 	"runtime"
 
 	"flotilla.example/flotilla/internal/goroutine"
@@ -34,6 +35,7 @@ type scope struct {
 // call is a frame that waits for its reply.
 type call struct {
 	number uint32
+	name   string
 	scope  *scope
 	// branch is scheduled by the reply.
 	branch *branch
@@ -135,7 +137,7 @@ func (b *branch) start(f wire.Frame, o *options) (*call, error) {
 	}
 	e := b.execution
 	e.lastCall++
-	c := &call{number: e.lastCall, scope: b.scope, branch: b}
+	c := &call{number: e.lastCall, name: f.Name, scope: b.scope, branch: b}
 	e.calls[c.number] = c
 	f.Call, f.Scope = c.number, b.scope.number
 	if b.hasHeard {
@@ -151,10 +153,15 @@ func (b *branch) wait(c *call) ([]byte, error) {
 		b.park()
 	}
 	b.hasHeard = b.hasHeard || c.reply.Flags&wire.Heard != 0
+	b.execution.hasHeard = b.execution.hasHeard || b.hasHeard
 	if c.reply.Kind == wire.Value {
 		return c.reply.Payload, nil
 	}
-	err := parseError(c.reply.Payload)
+	err, problem := parseRecordedError(c.reply.Payload)
+	// A scope that rethrows returns its own error, not the record.
+	if c.reply.Kind != wire.Rethrow {
+		b.requireDecoded("error", c.name, problem)
+	}
 	b.execution.noteOrigin(err, c.number)
 	return nil, err
 }
@@ -184,18 +191,27 @@ func (w *Context) performWith(kind wire.Kind, name string, value any, o *options
 	return w.perform(wire.Frame{Kind: kind, Name: name, Payload: payload}, o, nil)
 }
 
-// recorded decodes the result of a successful call. If it does not fit, the code differs from the code that recorded
-// it. The run is then paused, and recorded does not return.
+// recorded decodes the result of a successful call. It does not return if the result does not fit.
 func recorded[T any](w *Context, name string, payload []byte, err error) (value T, _ error) {
 	if err != nil {
 		return value, err
 	}
-	if value, err = decode[T](payload); err == nil {
-		return value, nil
+	value, err = decodeRecord[T](payload)
+	w.execution.current.requireDecoded("value", name, err)
+	return value, nil
+}
+
+// requireDecoded takes the outcome of decoding each recorded value and error. A problem means that the code differs
+// from the code that made the record. The run is then paused, and requireDecoded does not return.
+func (b *branch) requireDecoded(kind, name string, problem error) {
+	if problem == nil {
+		return
 	}
-	text := "the recorded value of '" + name + "' cannot be decoded as " + typeName[T]() + ": " + err.Error()
-	b := w.execution.current
-	w.execution.write(wire.Frame{Kind: wire.Mismatch, Payload: []byte(cut(text, messageSizeMax))})
+	if name != "" {
+		kind += " of '" + name + "'"
+	}
+	text := "the recorded " + kind + " " + problem.Error()
+	b.execution.write(wire.Frame{Kind: wire.Mismatch, Payload: []byte(cut(text, messageSizeMax))})
 	for {
 		b.park()
 	}
@@ -210,10 +226,35 @@ func (e *execution) exit(s *scope, output []byte, err error) {
 		err = checkFrame(&f, ErrResultTooLarge)
 	}
 	if err != nil {
-		f.Kind, f.Payload = wire.Throw, report(err, true).bytes()
+		r := report(err, true)
+		if s.number == 0 && e.endsAsCancelled(err) {
+			r = errorReport{Code: ErrCancelled, Message: r.Message}
+		}
+		if e.isReplaying.Load() {
+			r.Stack = stackOf(err)
+		}
+		f.Kind, f.Payload = wire.Throw, r.bytes()
 		f.Scope, f.Flags = e.origin(err)
 	}
 	e.write(f)
+}
+
+// endsAsCancelled reports whether the function's final error wraps the run's cancellation.
+func (e *execution) endsAsCancelled(err error) bool {
+	if !e.hasHeard {
+		return false
+	}
+	// Version 0.2.0 failed a run whose cancellation was inside a registered error. Its history must still replay.
+	if _, hasFailed := e.session.failedRuns.Load(e.identity().RunID); hasFailed {
+		return false
+	}
+	defer func() { _ = recover() }()
+	for ; err != nil; err = errors.Unwrap(err) {
+		if own, ok := err.(*Error); ok {
+			return own.Code == ErrCancelled
+		}
+	}
+	return false
 }
 
 func (e *execution) noteOrigin(err error, call uint32) {

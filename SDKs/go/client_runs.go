@@ -137,6 +137,11 @@ func (c *Client) Resume(ctx context.Context, id string) error {
 	return c.control(ctx, id, "resume", "")
 }
 
+// ResumeAccepting continues a run that was paused for an intended difference between its code and its history.
+func (c *Client) ResumeAccepting(ctx context.Context, id string) error {
+	return c.command(ctx, "POST", runPath(id, "resume"), object{"accept": true}, true)
+}
+
 // Retry continues a failed run, and redoes the steps whose errors failed it.
 func (c *Client) Retry(ctx context.Context, id string) error { return c.control(ctx, id, "retry", "") }
 

@@ -108,18 +108,12 @@ func Task[O any](w *Context, name string, input any, opts ...Option) (output O, 
 	}
 	o.nameAs("step")
 	payload, err := w.performWith(wire.Task, name, input, &o)
-	if err != nil {
-		return output, err
-	}
-	return decodeAs[O](payload, ErrUndecodableResult, "the result of task '"+name+"'")
+	return recorded[O](w, name, payload, err)
 }
 
 // RunGraph runs a graph of tasks, and returns its output. The graph is any value that encodes to the JSON of the
 // HTTP API, such as a json.RawMessage.
 func RunGraph[O any](w *Context, graph, input any) (output O, err error) {
 	payload, err := w.performWith(wire.Graph, "", input, &options{members: object{"graph": graph}})
-	if err != nil {
-		return output, err
-	}
-	return decodeAs[O](payload, ErrUndecodableResult, "the output of the graph")
+	return recorded[O](w, "graph", payload, err)
 }

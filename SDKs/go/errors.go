@@ -54,7 +54,8 @@ func failedWith(code Code, failure *Failure, subject string) *Error {
 		return newError(code, "%s", subject)
 	}
 	message := fmt.Sprintf("%s: %s: %s", subject, failure.Type, failure.Message)
-	return &Error{Code: code, Message: message, Failure: failure, cause: restore(failure)}
+	cause, _ := restore(failure) // A client still gets the type and the message.
+	return &Error{Code: code, Message: message, Failure: failure, cause: cause}
 }
 
 // Permanent marks the error of a step as not retryable. It returns nil for nil.
@@ -72,8 +73,8 @@ func (e *permanentError) Unwrap() error { return e.error }
 type registeredError struct {
 	name    string
 	matches func(error) bool
-	// restore returns nil if the value does not fit.
-	restore    func(value []byte) error
+	// restore returns a problem if the value does not fit, and two nils if there is nothing to restore.
+	restore    func(value []byte) (restored, problem error)
 	isSentinel bool
 }
 
@@ -84,17 +85,25 @@ var registry struct {
 
 // RegisterError lets errors of type E survive recording, so that errors.As finds them in the error of a step or a run.
 // They pass through JSON, in the first execution too. The name identifies the type in histories and in other
-// languages. Call it during initialization.
+// languages. If a recorded error no longer decodes as E, its run is paused. Call it during initialization.
 func RegisterError[E error](name string) {
 	register(registeredError{
 		name:    name,
 		matches: func(err error) bool { _, ok := err.(E); return ok },
-		restore: func(value []byte) error {
-			restored, err := decode[E](value)
-			if err != nil || isNull(value) {
-				return nil
+		restore: func(value []byte) (error, error) {
+			if isNull(value) {
+				return nil, nil
 			}
-			return restored
+			restored, err := decodeRecord[E](value)
+			if err == nil {
+				return restored, nil
+			}
+			// A field of an interface type, such as a wrapped error, never decodes. That is no change of the code.
+			var unfit *json.UnmarshalTypeError
+			if errors.As(err, &unfit) && unfit.Type.Kind() == reflect.Interface {
+				return nil, nil
+			}
+			return nil, err
 		},
 	})
 }
@@ -104,7 +113,7 @@ func RegisterSentinel(name string, sentinel error) {
 	register(registeredError{
 		name: name, isSentinel: true,
 		matches: func(err error) bool { return isSame(err, sentinel) },
-		restore: func([]byte) error { return sentinel },
+		restore: func([]byte) (error, error) { return sentinel, nil },
 	})
 }
 
@@ -120,9 +129,9 @@ func registered() []registeredError {
 	return registry.errors
 }
 
-func restore(failure *Failure) error {
+func restore(failure *Failure) (restored, problem error) {
 	if failure == nil {
-		return nil
+		return nil, nil
 	}
 	for _, entry := range registered() {
 		if cause := failure.Cause; cause != nil && cause.Type == entry.name {
@@ -132,7 +141,7 @@ func restore(failure *Failure) error {
 			return entry.restore(nil)
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // isSame is ==, but false for types that cannot be compared.
@@ -168,21 +177,27 @@ const (
 
 // parseError decodes an error that the library sent.
 func parseError(payload []byte) error {
+	err, _ := parseRecordedError(payload)
+	return err
+}
+
+// parseRecordedError also returns the problem if the value of a registered error does not decode.
+func parseRecordedError(payload []byte) (err, problem error) {
 	var parsed struct {
 		Error
 		IsOwn bool `json:"isOwn"`
 	}
 	if json.Unmarshal(payload, &parsed) != nil {
-		return newError(ErrProtocolError, "the library sent a malformed error: %.200s", payload)
+		return newError(ErrProtocolError, "the library sent a malformed error: %.200s", payload), nil
 	}
 	if parsed.Code == branchCancelled {
-		return context.Canceled
+		return context.Canceled, nil
 	}
 	if parsed.IsOwn && parsed.Failure != nil {
 		parsed.Message = parsed.Failure.Message
 	}
-	parsed.cause = restore(parsed.Failure)
-	return &parsed.Error
+	parsed.cause, problem = restore(parsed.Failure)
+	return &parsed.Error, problem
 }
 
 // errorReport is an error as the library takes it.
@@ -191,6 +206,7 @@ type errorReport struct {
 	Type    string          `json:"type,omitempty"`
 	Message string          `json:"message"`
 	Value   json.RawMessage `json:"value,omitempty"`
+	Stack   string          `json:"stack,omitempty"`
 }
 
 func (r errorReport) bytes() []byte {
@@ -209,7 +225,10 @@ func report(err error, mayBeCancelled bool) (r errorReport) {
 			if entry.matches(err) {
 				r.Type = entry.name
 				if value, err := encode(err, "an error"); err == nil && len(value) <= causeSizeMax {
-					r.Value = value
+					// A value that its own type cannot decode would pause the run.
+					if _, problem := entry.restore(value); problem == nil {
+						r.Value = value
+					}
 				}
 				return true
 			}

@@ -57,6 +57,8 @@ type execution struct {
 	panicked   []*future
 	conditions []*condition
 	handlers   map[string]func([]byte) ([]byte, error)
+	// hasHeard says that a branch has been given the run's cancellation.
+	hasHeard bool
 	// origins holds the call that returned each error.
 	origins map[error]uint32
 }

@@ -122,6 +122,7 @@ func init() {
 		return open(ctx, config.(Config), hello, definitions.([]Definition))
 	}
 	hook.DescribeError = func(err error) []byte { return report(err, false).bytes() }
+	hook.NoteFailedRun = func(replayer any, runID string) { replayer.(*Client).session.failedRuns.Store(runID, nil) }
 }
 
 // Close stops gracefully: running steps get their grace period, and runs are handed over. It may be called again.

@@ -3,14 +3,31 @@ package flotilla
 import (
 	"fmt"
 	"runtime/debug"
+	"strings"
 )
 
 // panicError is a recovered panic of user code.
-type panicError struct{ text string }
+type panicError struct{ text, stack string }
 
 func (e *panicError) Error() string { return e.text }
 
-var errGoexit = &panicError{"runtime.Goexit was called, for example by testing.T.Fatal"}
+var errGoexit = &panicError{text: "runtime.Goexit was called, for example by testing.T.Fatal"}
+
+const stackSizeMax = 2000
+
+// stackOf returns the innermost frames of the panic in err's chain. Other errors have no stack.
+func stackOf(err error) (stack string) {
+	defer func() { _ = recover() }()
+	findError(err, func(err error) bool {
+		panicked, ok := err.(*panicError)
+		if ok {
+			// The frames before the panic are those of protect.
+			stack = cut(panicked.stack[strings.Index(panicked.stack, "\npanic(")+1:], stackSizeMax)
+		}
+		return ok
+	})
+	return stack
+}
 
 // protect runs user code, and turns its panic into an error. The stack goes to the log.
 func protect(log logFunc, code func() error) (err error) {
@@ -18,9 +35,10 @@ func protect(log logFunc, code func() error) (err error) {
 	defer func() {
 		// Before Go 1.21, panic(nil) is recovered as nil.
 		if value := recover(); !hasReturned {
-			err = &panicError{fmt.Sprint("panic: ", value)}
-			if value != nil {
-				log(LevelError, err.Error(), "stack", string(debug.Stack()))
+			panicked := &panicError{text: fmt.Sprint("panic: ", value)}
+			if err = panicked; value != nil {
+				panicked.stack = string(debug.Stack())
+				log(LevelError, err.Error(), "stack", panicked.stack)
 			}
 		}
 	}()

@@ -30,13 +30,18 @@ func Checkpoint(r Recorder, key string, value any) error {
 	return recordValue(r, wire.Checkpoint, key, value)
 }
 
-// Latest returns the last value that the run has recorded under a key, and whether there is one.
+// Latest returns the last value that the run has recorded under a key, and whether there is one. A value that
+// does not decode as T pauses the run. In a step, it is an ErrUndecodableResult instead.
 func Latest[T any](r Recorder, key string) (value T, ok bool, err error) {
 	payload, err := r.record(wire.Frame{Kind: wire.Latest, Name: key})
 	if err != nil || len(payload) == 0 {
 		return value, false, err
 	}
-	value, err = decodeAs[T](payload, ErrUndecodableResult, "checkpoint '"+key+"'")
+	if w, ok := r.(*Context); ok {
+		value, err = recorded[T](w, key, payload, nil)
+	} else {
+		value, err = decodeAs[T](payload, ErrUndecodableResult, "checkpoint '"+key+"'")
+	}
 	return value, err == nil, err
 }
 

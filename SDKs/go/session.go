@@ -32,6 +32,8 @@ type session struct {
 	stop   sync.Once
 	// running counts executions and work.
 	running sync.WaitGroup
+	// failedRuns holds the run IDs of the failed histories that a replayer was given.
+	failedRuns sync.Map
 
 	mutex      sync.Mutex
 	info       *NodeInfo

@@ -88,6 +88,15 @@ func decodeAs[T any](data []byte, code Code, subject string) (T, error) {
 	return value, nil
 }
 
+// decodeRecord is decode with an error that continues the sentence "the recorded value".
+func decodeRecord[T any](data []byte) (T, error) {
+	value, err := decode[T](data)
+	if err != nil {
+		err = fmt.Errorf("cannot be decoded as %s: %w", typeName[T](), err)
+	}
+	return value, err
+}
+
 func typeName[T any]() string { return reflect.TypeOf((*T)(nil)).Elem().String() }
 
 // durationText rounds up to milliseconds, and limits the duration to what the library takes.

@@ -161,10 +161,7 @@ func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Chil
 // Result waits for the child's output. It fails with ErrFailed, ErrCancelled or ErrTerminated if the child did.
 func (c *Child[O]) Result(w *Context) (output O, err error) {
 	payload, err := c.handle.perform(w, wire.Frame{Kind: wire.Await}, &options{}, nil)
-	if err != nil {
-		return output, err
-	}
-	return decodeAs[O](payload, ErrUndecodableResult, "the result of '"+c.ID+"'")
+	return recorded[O](w, c.ID, payload, err)
 }
 
 // RunChild is StartChild followed by Result.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"flotilla.example/flotilla"
+	"flotilla.example/flotilla/internal/hook"
 )
 
 // ErrMismatch is wrapped by the error for code that does not repeat a history.
@@ -30,6 +31,12 @@ func openReplayer(workflows []flotilla.Definition) (*flotilla.Client, error) {
 }
 
 func replay(replayer *flotilla.Client, history []byte) error {
+	var recorded struct {
+		Workflow struct{ Run, Status string }
+	}
+	if json.Unmarshal(history, &recorded) == nil && recorded.Workflow.Status == "failed" {
+		hook.NoteFailedRun(replayer, recorded.Workflow.Run)
+	}
 	var verdict struct{ Mismatch *string }
 	if err := replayer.Request(context.Background(), "POST", "/host/replay", json.RawMessage(history), &verdict); err != nil {
 		return err

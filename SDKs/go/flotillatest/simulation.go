@@ -43,7 +43,10 @@ type Simulation struct {
 }
 
 // New starts a simulation that ends with the test. Every run is then replayed, and the test fails if the code does
-// not repeat its history. That finds clocks, random numbers and map order in workflow functions.
+// not repeat its history. That finds clocks and random numbers that change a function's calls or its output.
+//
+// A loop over a Go map can pass, although a replay gives its steps each other's results: steps of one name are matched
+// by position, and closures have no arguments to compare. Give such steps a flotilla.Key, or sort the keys.
 //
 // On a system other than Linux, New skips the test.
 func New(t testing.TB, options Options, definitions ...flotilla.Definition) *Simulation {

@@ -8,4 +8,6 @@ var (
 	Open func(ctx context.Context, config any, hello map[string]any, definitions any) (any, error)
 	// DescribeError returns an error as the library takes it.
 	DescribeError func(error) []byte
+	// NoteFailedRun tells a replayer, which is a *flotilla.Client, that the history of a run ends with a failure.
+	NoteFailedRun func(replayer any, runID string)
 )
