@@ -3,6 +3,7 @@ package flotilla;
 import java.io.InterruptedIOException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -24,6 +25,8 @@ final class Errors {
 
     static final Json BRANCH_CANCELLED = Json.object("code", "branchCancelled", "message", "the branch was cancelled");
     private static final int TEXT_MAX = 16_000;
+    private static final int STACK_MAX = 2_000;
+    private static final int FRAMES_PER_CAUSE = 12;
 
     private final Values values;
     private final Map<String, ExceptionType<?>> byName = new HashMap<>();
@@ -47,11 +50,39 @@ final class Errors {
         Json description = Json.object("type", name, "message", message(error));
         if (error instanceof FlotillaException own) return description.with("code", own.code().wireName());
         try {
-            return registered == null ? description : description.with("value", registered.encode(error, values));
+            if (registered == null) return description;
+            Json value = registered.encode(error, values);
+            // A value that its own type cannot decode would pause the run.
+            registered.decode(value, values);
+            return description.with("value", value);
         } catch (Throwable e) {
-            Log.failure("cannot encode a " + name + ", so only its message is recorded", e);
+            Log.failure("cannot encode and decode a " + name + ", so only its message is recorded", e);
             return description;
         }
+    }
+
+    /** Describes an exception that leaves a scope of a workflow function. */
+    Json thrown(Throwable error, boolean isCancellation, boolean isReplaying) {
+        Json description = isCancellation
+                ? Json.object("code", ErrorCode.CANCELLED.wireName(), "message", message(error))
+                : describe(error);
+        return isReplaying ? description.with("stack", stack(error)) : description;
+    }
+
+    /** Returns the innermost frames of an exception and its causes. Messages are left out, since they can be long. */
+    private static String stack(Throwable error) {
+        var text = new StringBuilder();
+        try {
+            for (Throwable link : chain(error)) {
+                text.append(text.isEmpty() ? "" : "\nCaused by: ").append(link.getClass().getName());
+                Arrays.stream(link.getStackTrace()).limit(FRAMES_PER_CAUSE)
+                        .forEach(frame -> text.append("\n\tat ").append(frame));
+            }
+        } catch (Throwable e) {
+            // An overridden getStackTrace has failed, so the stack ends here.
+        }
+        return text.length() <= STACK_MAX ? text.toString()
+                : text.substring(0, Math.max(0, text.lastIndexOf("\n", STACK_MAX)));
     }
 
     static String message(Throwable error) {
@@ -63,8 +94,18 @@ final class Errors {
         }
     }
 
-    /** Runs the user's code for registered types. */
+    /** Runs the user's code for registered types. If that fails, the result has only the type and the message. */
     RuntimeException restore(Json error) {
+        try {
+            return restoreExactly(error);
+        } catch (FlotillaException e) {
+            Log.failure("cannot restore a recorded exception", e);
+            return plain(error);
+        }
+    }
+
+    /** Like {@link #restore}, but throws if the value of a registered type does not decode. */
+    RuntimeException restoreExactly(Json error) {
         if ("branchCancelled".equals(error.get("code").asText())) return new BranchCancelled();
         RuntimeException cause = cause(error.get("failure").get("cause"));
         return cause != null && error.get("isOwn").isTrue() ? cause : exception(error, cause);
@@ -79,8 +120,10 @@ final class Errors {
         try {
             return type == null ? null : type.decode(cause.get("value"), values);
         } catch (Throwable e) {
-            Log.failure("cannot restore a recorded " + type.name(), e);
-            return null;
+            // Only its message was recorded.
+            if (cause.get("value").isNull()) return null;
+            throw new FlotillaException(
+                    ErrorCode.UNDECODABLE_RESULT, "the value is not a " + type.name() + ": " + message(e), e);
         }
     }
 

@@ -8,7 +8,8 @@ import java.util.function.Function;
  * Describes how to record an exception class, so that it comes back as itself. Add it to the node and to clients.
  *
  * <p>A step without a retry policy throws the restored exception. Elsewhere it is the cause of a
- * {@link FlotillaException}. Subclasses need their own registration.
+ * {@link FlotillaException}. Subclasses need their own registration. If a recorded exception no longer decodes, its run
+ * is paused.
  *
  * @param <E> the exception class
  */

@@ -13,6 +13,7 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -47,6 +48,8 @@ final class Execution {
     /** The call that each exception came from. */
     final Map<Throwable, Integer> origins = new IdentityHashMap<>(2);
     int endedBranches;
+    /** Whether a branch has received the run's cancellation. */
+    boolean hasHeard;
 
     private final long number;
     private final Queue<Message> mailbox = new ConcurrentLinkedQueue<>();
@@ -63,6 +66,7 @@ final class Execution {
 
     // Only the link's listener uses these.
     private List<Frame> events = new ArrayList<>(2);
+    private Executor stepThreads;
     private int watchedHandOvers;
     private int blockedSeconds;
 
@@ -90,6 +94,11 @@ final class Execution {
             }
             default -> events.add(frame);
         }
+    }
+
+    Executor stepThreads() {
+        if (stepThreads == null) stepThreads = host.threads.forSteps();
+        return stepThreads;
     }
 
     void query(Work work) {
@@ -221,10 +230,7 @@ final class Execution {
         if (!isUnwinding) {
             isUnwinding = true;
             ready.clear();
-            // A branch whose thread is inside a step comes last, because that step may take long to end.
-            for (Fiber fiber : fibers) {
-                if (fiber.isLent()) ready.addLast(fiber); else ready.addFirst(fiber);
-            }
+            fibers.forEach(ready::addFirst);
             for (Message message; (message = mailbox.poll()) != null; ) {
                 if (message.query != null) message.query.refuse();
             }

@@ -3,9 +3,9 @@ package flotilla;
 import java.util.ArrayDeque;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /** A thread of a workflow function. It runs only while it has its execution's baton. */
 final class Fiber implements Runnable {
@@ -26,8 +26,6 @@ final class Fiber implements Runnable {
     private final Consumer<Fiber> code;
     private final ArrayDeque<Frame> inbox = new ArrayDeque<>(2);
     private final Consumer<Frame> receiver = this::deliver;
-    private final AtomicReference<Runnable> attempt = new AtomicReference<>();
-    private volatile boolean isInAttempt;
     private volatile boolean isGranted;
     private int unwinds;
 
@@ -92,34 +90,13 @@ final class Fiber implements Runnable {
         if (thread != Thread.currentThread()) LockSupport.unpark(thread);
     }
 
-    /** Runs an attempt of the step that this branch waits for on its idle thread, which saves a hand-off. */
-    void lend(Runnable task) {
-        attempt.set(task);
-        if (thread != Thread.currentThread()) LockSupport.unpark(thread);
-    }
-
-    boolean isLent() {
-        return attempt.get() != null || isInAttempt;
-    }
-
     /** Passes the baton on, and returns when this branch has it again. */
     void suspend() {
         execution.advance();
         boolean wasInterrupted = false;
-        while (!isGranted || attempt.get() != null) {
+        while (!isGranted) {
             wasInterrupted |= Thread.interrupted();
-            if (attempt.get() == null) {
-                LockSupport.park(this);
-            } else {
-                isInAttempt = true;
-                try {
-                    attempt.getAndSet(null).run();
-                } catch (Throwable e) {
-                    // Not even the failure could be sent. Without the baton, this thread must not continue.
-                    execution.host.link.end(e);
-                }
-                isInAttempt = false;
-            }
+            LockSupport.park(this);
         }
         isGranted = false;
         execution.running = this;
@@ -161,6 +138,7 @@ final class Fiber implements Runnable {
         while (inbox.isEmpty()) suspend();
         Frame event = inbox.poll();
         hasHeard |= event.has(Wire.FLAG_HEARD);
+        execution.hasHeard |= hasHeard;
         return event;
     }
 
@@ -179,17 +157,22 @@ final class Fiber implements Runnable {
     Throwable error(Frame reply, Outcome<?> thrown) {
         Throwable error = reply.kind == Wire.RETHROW && thrown != null && thrown.error() != null
                 ? thrown.error()
-                : execution.host.errors.restore(Json.wrap(reply.payload));
+                : recorded("an exception", () -> execution.host.errors.restoreExactly(Json.wrap(reply.payload)));
         if (!(error instanceof Errors.BranchCancelled)) execution.origins.put(error, reply.call);
         return error;
     }
 
-    /** Decodes a recorded value. If that fails, the run is paused until its code is corrected. */
     <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
+        Values values = execution.host.values;
+        return recorded(kind + " '" + name + "'", () -> values.decode(json, type, ErrorCode.UNDECODABLE_RESULT));
+    }
+
+    /** Decodes every recorded value and exception. If that fails, the run is paused until its code is corrected. */
+    private <T> T recorded(String subject, Supplier<T> decoder) {
         try {
-            return execution.host.values.decode(json, type, ErrorCode.UNDECODABLE_RESULT);
+            return decoder.get();
         } catch (FlotillaException e) {
-            execution.send(new Frame(Wire.MISMATCH).text(kind + " '" + name + "': " + e.getMessage()));
+            execution.send(new Frame(Wire.MISMATCH).text(subject + ": " + e.getMessage()));
             while (true) suspend();
         }
     }
@@ -217,7 +200,8 @@ final class Fiber implements Runnable {
         Values values = execution.host.values;
         Outcome<byte[]> outcome = runScope(0, () -> values.encode(workflow.function.run(
                 values.decode(input, workflow.input, ErrorCode.UNDECODABLE_INPUT), new WorkflowContext(execution))));
-        if (outcome.error() != null && !execution.isReplaying && !(outcome.error() instanceof RunCancelledException)) {
+        if (outcome.error() != null && !execution.isReplaying && !(outcome.error() instanceof RunCancelledException)
+                && !endsAsCancelled(outcome.error())) {
             Log.failure("workflow '" + execution.workflowId + "' failed", outcome.error());
         }
     }
@@ -247,14 +231,22 @@ final class Fiber implements Runnable {
         while (!inner.branches.isEmpty()) inner.branches.iterator().next().awaitEnd(this);
         scope = outer;
         execution.scopes.remove(number);
-        Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error());
+        Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error(), number == 0);
         if (number == 0 && outcome.error() == null) end.payload((byte[]) outcome.value());
         execution.send(end.call(number));
         return outcome;
     }
 
-    private Frame thrown(Throwable error) {
-        var frame = new Frame(Wire.THROW).payload(execution.host.errors.describe(error).bytes());
+    /** Returns whether the function's final exception is the run's cancellation, or was caused by it. */
+    private boolean endsAsCancelled(Throwable error) {
+        // Version 0.2.0 failed a run whose cancellation was wrapped. Its history must still replay.
+        return execution.hasHeard && Errors.chain(error).stream().anyMatch(RunCancelledException.class::isInstance)
+                && !execution.host.failedRuns.contains(execution.facts.get("runId").asText());
+    }
+
+    private Frame thrown(Throwable error, boolean isFinal) {
+        Json json = execution.host.errors.thrown(error, isFinal && endsAsCancelled(error), execution.isReplaying);
+        var frame = new Frame(Wire.THROW).payload(json.bytes());
         for (Throwable cause : Errors.chain(error)) {
             Integer origin = execution.origins.get(cause);
             if (origin != null) return frame.scope(origin).flags(cause == error ? Wire.FLAG_UNCHANGED : 0);

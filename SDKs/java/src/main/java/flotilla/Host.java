@@ -3,6 +3,7 @@ package flotilla;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
@@ -24,6 +25,8 @@ final class Host implements Link.Listener {
     final Map<Long, Execution> executions = new ConcurrentHashMap<>();
     /** Whether workflows only replay histories, and so must not log. */
     final boolean isReplayer;
+    /** The run IDs of the failed histories that a replayer was given. */
+    final Set<String> failedRuns = ConcurrentHashMap.newKeySet();
     /** The options of the latest READY frame. */
     volatile Json facts = Json.NULL;
 

@@ -78,8 +78,4 @@ public final class Retry {
     public Retry retryIf(Predicate<Throwable> predicate) {
         return new Retry(json, Objects.requireNonNull(predicate, "predicate"));
     }
-
-    boolean hasTimeout() {
-        return json.members().keySet().stream().anyMatch(name -> name.endsWith("Timeout"));
-    }
 }

@@ -139,6 +139,11 @@ public final class Run<O> {
         return control("resume", null);
     }
 
+    /** Continues a run that was paused for an intended difference between its code and its history. */
+    public CompletableFuture<RunInfo> resumeAccepting() {
+        return to("POST", "/resume").body(Json.object("accept", true)).send(RunInfo::of);
+    }
+
     /** Continues a failed run from the step that made it fail. */
     public CompletableFuture<RunInfo> retry() {
         return control("retry", null);

@@ -2,12 +2,8 @@ package flotilla;
 
 import java.util.Objects;
 
-/**
- * The code of a step or an undo step, for as long as the library may ask for an attempt.
- *
- * @param waiter the branch whose thread runs the attempts while it waits for them; null if they need their own thread
- */
-record Step(String name, StepFunction<?> function, Retry retry, Fiber waiter) {
+/** The code of a step or an undo step, for as long as the library may ask for an attempt. */
+record Step(String name, StepFunction<?> function, Retry retry) {
     static StepFunction<Void> function(StepAction action) {
         Objects.requireNonNull(action, "code");
         return step -> {
@@ -17,10 +13,9 @@ record Step(String name, StepFunction<?> function, Retry retry, Fiber waiter) {
     }
 
     void attempt(Execution execution, Work work) {
-        Runnable task = () -> work.run(
+        work.start(execution.stepThreads(), () -> work.run(
                 () -> execution.host.values.encode(function.run(new StepContext(execution, work))),
                 retry == null ? error -> true : retry.isRetryable,
-                "step '" + name + "' of workflow '" + execution.workflowId + "'");
-        if (waiter == null) work.start(task); else waiter.lend(task);
+                "step '" + name + "' of workflow '" + execution.workflowId + "'"));
     }
 }

@@ -26,6 +26,7 @@ final class Threads implements Executor {
     /** The platform threads that one execution may hold. */
     static final int PER_EXECUTION_MAX = 10_000;
     private static final ThreadFactory VIRTUAL = findVirtualThreads();
+    private static final ThreadFactory STEPS = platform("flotilla-step");
 
     final boolean areVirtual;
     private final int limit;
@@ -77,6 +78,15 @@ final class Threads implements Executor {
         } else {
             pool.execute(task);
         }
+    }
+
+    /**
+     * Returns threads outside the limit for the steps of one execution, so that they share no thread-local state with
+     * other code. Platform threads are slow to start, so they wait a moment for the next step.
+     */
+    Executor forSteps() {
+        if (areVirtual) return this;
+        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 20, TimeUnit.MILLISECONDS, new SynchronousQueue<>(), STEPS);
     }
 
     /** Starts a branch now or later. It must call {@link #release} when it ends. */

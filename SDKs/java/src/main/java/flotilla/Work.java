@@ -3,6 +3,7 @@ package flotilla;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
@@ -23,10 +24,14 @@ final class Work {
         this.frame = frame;
     }
 
-    /** Runs a task on a new thread, or fails the work if there is none. Returns whether it started. */
     boolean start(Runnable task) {
+        return start(host.threads, task);
+    }
+
+    /** Runs a task on another thread, or fails the work if there is none. Returns whether it started. */
+    boolean start(Executor threads, Runnable task) {
         try {
-            host.threads.execute(task);
+            threads.execute(task);
             return true;
         } catch (OutOfMemoryError e) {
             answer(failure(Json.object("code", "overloaded", "message", "cannot start a thread: " + e.getMessage())));

@@ -90,9 +90,7 @@ public final class WorkflowContext extends RunContext {
         Objects.requireNonNull(code, "code");
         Fiber fiber = execution.fiber();
         int number = fiber.send(options.frame(Wire.STEP, name, values));
-        // After a timeout the branch continues without its attempt, so they cannot share a thread.
-        boolean isSeparate = options.retry != null && options.retry.hasTimeout();
-        execution.steps.put(number, new Step(name, code, options.retry, isSeparate ? null : fiber));
+        execution.steps.put(number, new Step(name, code, options.retry));
         Frame reply = fiber.next();
         execution.steps.remove(number);
         return fiber.decode(fiber.value(reply).payload, type, "step", name);
