@@ -1,6 +1,9 @@
 """flotilla backup. The nodes are the executable under test, and the client may be another one."""
 
 import re
+import signal
+import socket
+import subprocess
 
 from fleet import FleetTest, Node, new_directory
 from processes import Settings, run
@@ -17,6 +20,17 @@ KINDS = {
 
 class Backups(FleetTest):
     needs_empty_fleet = True
+
+    def test_one_signal_ends_a_backup_whose_node_does_not_answer(self):
+        directory = new_directory()
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            server.settimeout(30)
+            address = f"127.0.0.1:{server.getsockname()[1]}"
+            command = [Settings.executable, "backup", "create", directory / "backup", "--http", address]
+            with subprocess.Popen(command) as process, server.accept()[0]:
+                process.send_signal(signal.SIGTERM)
+                self.assertEqual(process.wait(timeout=10), 128 + signal.SIGTERM)
+        self.assertEqual(list(directory.iterdir()), [])
 
     def populate(self):
         for status, words in KINDS.items():

@@ -4,23 +4,26 @@ import Glibc
 package enum TerminationSignals {
     /// Runs `body` in a child task. The first signal cancels it; the second calls `onSecondSignal` and ends the
     /// process at once with 128 + its number. Call it once in a process.
-    /// - Parameter onHangUp: called for each SIGHUP, which ends the process where this is nil.
+    /// - Parameters:
+    ///   - graceSeconds: if set, the process ends this long after the first signal, as it does at a second one. It is for
+    ///     a `body` that may be blocked in a system call.
+    ///   - onHangUp: called for each SIGHUP, which ends the process where this is nil.
     package static func cancelling<Result: Sendable>(
-        onHangUp: (@Sendable () -> Void)? = nil,
+        graceSeconds: UInt32? = nil, onHangUp: (@Sendable () -> Void)? = nil,
         onSecondSignal: @escaping @Sendable () -> Void = {},
         _ body: @escaping @Sendable () async throws -> Result
     ) async throws -> Result {
         let (signals, continuation) = AsyncStream.makeStream(
             of: Int32.self, bufferingPolicy: .bufferingOldest(1))
         SignalPipe.start([SIGTERM, SIGINT] + (onHangUp == nil ? [] : [SIGHUP])) { number, isFirst in
-            if number == SIGHUP {
-                onHangUp?()
-            } else if isFirst {
+            if number == SIGHUP { return onHangUp?() ?? () }
+            if isFirst {
                 continuation.yield(number)
-            } else {
-                onSecondSignal()
-                _exit(128 + number)
+                guard let graceSeconds else { return }
+                sleep(graceSeconds)
             }
+            onSecondSignal()
+            _exit(128 + number)
         }
         return try await withThrowingTaskGroup(of: Result?.self) { group in
             group.addTask { try await body() }

@@ -19,9 +19,12 @@ enum BackupCommands {
         guard path != "-" || !Terminal.isInteractive(.output) else {
             throw options.fail("standard output is a terminal: pipe the backup to a program, or name a file")
         }
-        try await TerminationSignals.cancelling {
-            try await BackupDownload(client: APIClient(options), path: path).run()
-        }
+        // A request or a write to a full pipe may block, and then never sees the cancellation.
+        let partialPath = Lock<String?>(nil)
+        try await TerminationSignals.cancelling(
+            graceSeconds: 1,
+            onSecondSignal: { if let path = partialPath.withLock({ $0 }) { try? PosixFileSystem().remove(path) } },
+            { try await BackupDownload(client: APIClient(options), path: path, partialPath: partialPath).run() })
     }
 
     private static let verify = Subcommand(

@@ -8,6 +8,8 @@ struct BackupDownload {
     let client: APIClient
     /// "-" for standard output.
     let path: String
+    /// Gets the path of the unfinished file, for a signal that ends the process.
+    private let partialPath: Lock<String?>
     /// Nil if text would get into the backup.
     private let progress: Progress?
 
@@ -21,8 +23,8 @@ struct BackupDownload {
         var reason: String
     }
 
-    init(client: APIClient, path: String) {
-        (self.client, self.path) = (client, path)
+    init(client: APIClient, path: String, partialPath: Lock<String?> = Lock(nil)) {
+        (self.client, self.path, self.partialPath) = (client, path, partialPath)
         progress = path == "-" && Terminal.mergesStreams ? nil : Progress(on: .error)
     }
 
@@ -64,6 +66,7 @@ struct BackupDownload {
     /// The file gets its name only when it is complete and durable.
     private func save() async throws -> BackupContents {
         let file = try NewFile(for: path)
+        partialPath.withLock { $0 = file.partialPath }
         let contents = try await download(to: file.stream)
         try readBack(file.partialPath)
         if let text = BackupError.text(ofIncompleteRuns: contents.incompleteRuns) {

@@ -16,6 +16,8 @@ final class BackupSource: Sendable {
     /// A capture that nobody asks for is released after this.
     static let idleLimit: Duration = .seconds(300)
     private static let capturesMax = 8
+    /// At that limit, a new capture replaces one that has been idle for this long, because its client has probably died.
+    private static let replaceableAfter: Duration = .seconds(10)
 
     private struct Entry {
         var pause: GroupPause
@@ -58,10 +60,20 @@ final class BackupSource: Sendable {
     }
 
     private func capture(_ id: UInt64) async throws -> CaptureGroups.Reply {
+        let oldest = entries.withLock { entries in
+            entries.count < Self.capturesMax
+                ? nil : entries.min { ($0.value.usedAt, $0.key) < ($1.value.usedAt, $1.key) }
+        }
+        // An unconfirmed capture has no stream yet, and expires by itself.
+        if let oldest, oldest.value.stream != nil,
+            oldest.value.usedAt.duration(to: core.loop.now) > Self.replaceableAfter
+        {
+            release(oldest.key)
+        }
         guard entries.withLock({ $0.count }) < Self.capturesMax else {
             throw WorkflowError(
                 .overloaded,
-                "\(core.node) takes part in \(Self.capturesMax) backups already; one that nobody reads ends after five minutes"
+                "\(core.node) takes part in \(Self.capturesMax) backups already; wait for one to finish"
             )
         }
         let pause = await GroupPause(of: core, limit: Self.pauseLimit)

@@ -350,6 +350,21 @@ import Testing
         }
     }
 
+    @Test("backups whose clients have died do not keep a new one from being made")
+    func abandoned() async throws {
+        try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
+            let node = try simulation.node(1)
+            let first = try await node.beginBackup().id
+            for _ in 2...8 { _ = try await node.beginBackup() }
+            let id = try await node.beginBackup().id
+            for number in 0...1 { _ = try await node.backupPart(number, of: id) }
+            let replaced = await #expect(throws: WorkflowError.self) {
+                for number in 0...1 { _ = try await node.backupPart(number, of: first) }
+            }
+            #expect(replaced?.code == .notFound)
+        }
+    }
+
     @Test("a backup holds a run that is pruned before its history is read")
     func prunedMeanwhile() async throws {
         try await withSimulations(seeds: 1, workflows: Self.workflows) { simulation in
