@@ -19,7 +19,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     /// Firings that wait; more are left out.
     package static let queueMax = 1_000
     package static let recentMax = 10
-    /// At this count, a new pause extends the last one, so that the state stays small.
+    /// At this count, a new pause extends the last one, which also leaves out the firings between them.
     private static let pausesMax = 1_000
     private static let delayToleratedSeconds = 10
 

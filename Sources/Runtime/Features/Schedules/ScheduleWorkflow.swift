@@ -182,6 +182,9 @@ package struct ScheduleKeeper {
             case .command(.pause(let note)):
                 if keepsOverdue, !state.isPaused { try await keepOverdueFirings() }
                 (state.isPaused, state.note) = (true, note)
+            // Both commands restart the timing, so repeating one would drop the overdue firings.
+            case .command(.resume) where keepsOverdue && !state.isPaused: break
+            case .command(.replace(state.schedule)) where keepsOverdue: break
             case .command(.resume):
                 (state.isPaused, state.note) = (false, "")
                 let (known, now) = (state, try await context.now().nanoseconds)
@@ -189,8 +192,12 @@ package struct ScheduleKeeper {
             case .command(.replace(let schedule)):
                 let now = Schedule.wholeSeconds(try await context.now())
                 try await check(schedule, now)
+                let mayBeOverdue = keepsOverdue && waitsForTimeZone || state.pauses != nil
+                let hasSameTimes =
+                    schedule.cron != nil && schedule.cron == state.schedule.cron
+                    && schedule.timeZone == state.schedule.timeZone && schedule.until == state.schedule.until
                 state.schedule = schedule
-                (state.anchor, state.last, state.pauses) = (now, now, nil)
+                if !mayBeOverdue || !hasSameTimes { (state.anchor, state.last, state.pauses) = (now, now, nil) }
             case .command(.trigger): try await handle(try await context.now().nanoseconds)
             case .command(.backfill(let start, let end)): try await backfill(from: start, to: end)
             }

@@ -98,7 +98,9 @@ struct MissingTimeZoneTests {
         }
     }
 
-    @Test("a pause of a waiting schedule leaves out only the firings of the pause", arguments: [1, 2])
+    @Test(
+        "a pause of a waiting schedule leaves out only the firings of the pause, and a new input none",
+        arguments: [1, 2])
     func pausedWhileWaiting(pauses: Int) async throws {
         let zone = Zone("Paused\(pauses)")
         try await withSimulation(seed: 1, nodes: 1, workflows: [Self.quick]) { simulation in
@@ -116,6 +118,8 @@ struct MissingTimeZoneTests {
                 await simulation.advance(by: .seconds(120))
                 _ = try await node.changeSchedule("s", .resume)
             }
+            schedule.input = 2
+            _ = try await node.changeSchedule("s", .replace(schedule))
             zone.install()
             await simulation.advance(by: .seconds(60))
             let known = try await node.schedule("s")
@@ -140,6 +144,24 @@ struct MissingTimeZoneTests {
             zone.install()
             await simulation.advance(by: .seconds(160))
             #expect(try await jobs.describe("r").problem == nil && receivers.arrivals.count > 1)
+        }
+    }
+
+    @Test("resuming a waiting job that is not paused drops no firing")
+    func repeatedResume() async throws {
+        let zone = Zone("RepeatedResume")
+        try await withReceivers(nodes: 1) { simulation, receivers in
+            let jobs = try simulation.node(1).jobs
+            var job = Job("https://shop.example/a", .cron("* * * * *", timeZone: zone.name))
+            (job.catchUp, job.overlap) = (.seconds(3_600), .allow)
+            try await jobs.create(job, id: "r")
+            await simulation.advance(by: .seconds(1))
+            zone.remove()
+            await simulation.advance(by: .seconds(299))
+            _ = try await jobs.resume("r")
+            zone.install()
+            await simulation.advance(by: .seconds(35))
+            #expect(receivers.arrivals.count >= 5)
         }
     }
 
