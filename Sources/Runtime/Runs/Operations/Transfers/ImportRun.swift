@@ -60,9 +60,10 @@ extension TransferOperation.ImportPart: ReplicatedOperation {
             throw Refused(
                 .transferOutOfOrder, "transfer \(number) of \(source) comes before its transfer \(inbox.next)")
         }
+        // A second reference would make `stage` copy all earlier parts.
+        inbox.staged = []
         guard let arrived = context.arrived else { return try stage(in: &state, inbox) }
         inbox.next = max(inbox.next, number + 1)
-        inbox.staged = []
         inbox.turnedDown = inbox.turnedDown.filter { $0.key >= acknowledgedBelow }
         let problem = state.objection(to: arrived)
         if let problem { inbox.turnedDown[number] = problem }
@@ -87,15 +88,17 @@ extension TransferOperation.ImportPart: ReplicatedOperation {
             state.transfers.inboxes[source] = inbox
             return OperationResult(turnedDown: .sealed)
         }
-        if checksum == inbox.checksum, offset + UInt64(bytes.count) <= inbox.staged.count, offset > 0 {
+        let staged = state.transfers.inboxes[source]?.staged.count ?? 0
+        if checksum == inbox.checksum, offset + UInt64(bytes.count) <= staged, offset > 0 {
             return OperationResult(wasDone: true)
         }
-        guard let bytes = inbox.bytes(with: self), !isLast else {
+        guard offset == 0 || offset == staged && checksum == inbox.checksum, !isLast else {
             throw Refused(
                 .transferOutOfOrder,
                 "a part of transfer \(number) of \(source) does not fit what has come; begin with the first")
         }
-        state.transfers.inboxes[source, default: inbox].staged = bytes
+        if offset == 0 { state.transfers.inboxes[source]?.staged = [] }
+        state.transfers.inboxes[source, default: inbox].staged += bytes
         state.transfers.inboxes[source]?.checksum = checksum
         return OperationResult()
     }
