@@ -173,6 +173,10 @@ package enum Mutant: String {
     case skipsCancelledCompensation
     /// own: a retry redoes the last failure, even if the code handled it
     case retriesHandledFailure
+    /// own: an error before the end of the history compensates and fails the run
+    case failsDuringReplay
+    /// own: code from before a patch runs the branch that the patch replaced
+    case ignoresPatchMarkers
 
     // MARK: Other languages
     /// own: a hosted function is told the next outcome while it still works on the last one

@@ -50,7 +50,7 @@ class Workflows(FleetTest):
         self.cli.run("workflow", "pause", "paused")
         self.cli.run("workflow", "signal", "paused", "word", "--value", '"late"')
         self.assert_has(self.cli.json("workflow", "describe", "paused"), status="paused")
-        self.cli.run("workflow", "resume", "paused")
+        self.cli.run("workflow", "resume", "paused", "--accept")
         self.assertEqual(self.cli.result("paused"), ["late"])
 
     def test_a_cancelled_or_terminated_run_keeps_its_reason_until_it_is_pruned(self):

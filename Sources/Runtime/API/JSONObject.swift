@@ -48,6 +48,15 @@ package struct JSONObject: Sendable {
         }
     }
 
+    /// - Returns: false if the member is missing.
+    package func flag(_ name: String) throws(Problem) -> Bool {
+        switch self[name] {
+        case nil, .null?: return false
+        case .bool(let value)?: return value
+        case _?: throw .badRequest("\(name) is neither true nor false")
+        }
+    }
+
     /// An object of strings; nil where the member is missing.
     package func texts(_ name: String) throws(Problem) -> [String: String]? {
         let value = try self.value(name)

@@ -29,7 +29,7 @@ package protocol NodeOperations: Sendable {
     ) async throws -> WorkflowHistory?
     /// - Returns: the run as it stands then.
     func controlWorkflow(
-        _ id: String, namespace: String, _ action: WorkflowAction, reason: String
+        _ id: String, namespace: String, _ action: WorkflowAction, reason: String, accepts: Bool
     ) async throws -> WorkflowInfo
     /// - Parameter sender: whoever sends several; nil for a single one.
     func signalWorkflow(

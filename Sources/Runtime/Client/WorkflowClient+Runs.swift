@@ -93,6 +93,15 @@ extension WorkflowClient {
         try await perform(Requests.Control(id: id, action: action, reason: reason))
     }
 
+    /// Resumes a run that was paused for a difference between its code and its history, and accepts that difference.
+    ///
+    /// The run's `WorkflowInfo.reason` says what accepting does. A value that does not decode cannot be accepted.
+    /// - Throws: the errors of `control(_:_:reason:)`.
+    @discardableResult
+    public func resumeAccepting(_ id: String, reason: String = "") async throws -> WorkflowInfo {
+        try await perform(Requests.Control(id: id, action: .resume, reason: reason, accepts: true))
+    }
+
     /// Streams the values that a run emits with `WorkflowContext.emit`, until the run finishes.
     ///
     /// Each value arrives once and in order, whichever node executes the run.

@@ -30,15 +30,17 @@ enum ControlCommands {
     }
 
     private static func command(_ action: WorkflowAction) -> Subcommand {
-        Subcommand(
+        let accept = CommandDescription.Option.flag("accept", "the difference between code and history is intended")
+        return Subcommand(
             description: CommandDescription(
                 "flotilla workflow \(action)", summary: summary(action), arguments: ["ID"],
-                options: [
+                options: (action == .resume ? [accept] : []) + [
                     .value("reason", "TEXT", "a reason, which is stored with the workflow"),
                     SharedOptions.namespace, APIClient.option, SharedOptions.json,
                 ])
         ) { options in
             var body: [String: JSONValue] = [:]
+            if action == .resume, options.has("accept") { body["accept"] = true }
             for name in ["reason", "namespace"] { body[name] = options.string(name).map(JSONValue.string) }
             let id = options.arguments[0]
             let answer = try APIClient(options).send(

@@ -54,10 +54,10 @@ extension Node: NodeOperations {
     }
 
     func controlWorkflow(
-        _ id: String, namespace: String, _ action: WorkflowAction, reason: String
+        _ id: String, namespace: String, _ action: WorkflowAction, reason: String, accepts: Bool
     ) async throws -> WorkflowInfo {
         try Self.checkNamespace(namespace)
-        return try await control(id, action, reason: reason)
+        return try await accepts ? resumeAccepting(id, reason: reason) : control(id, action, reason: reason)
     }
 
     func forkWorkflow(

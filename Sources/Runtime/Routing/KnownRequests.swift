@@ -20,6 +20,7 @@ package struct KnownRequests: Sendable {
         known.add(ReadHistory.self)
         known.add(AwaitRun.self)
         known.add(ControlRun.self)
+        known.add(AcceptRun.self)
         known.add(ReviseRunRequest.self)
         known.add(PruneRun.self)
         known.add(PruneFinishedRuns.self)

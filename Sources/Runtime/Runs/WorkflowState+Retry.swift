@@ -10,6 +10,7 @@ extension WorkflowState {
         if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
         transition(key) { run in
             if let plan {
+                if run.hasRecords(after: plan) { run.acceptHistory(context) }
                 run.forget(plan, context)
                 run.interruptedAt = 0
             } else if run.status == .failed {
@@ -45,6 +46,12 @@ extension WorkflowState {
 }
 
 extension Run {
+    /// Whether the history may continue after the first call that a retry redoes, for example with cleanup.
+    fileprivate func hasRecords(after plan: RetryPlan) -> Bool {
+        guard plan.timers.isEmpty, plan.children.isEmpty, plan.interruptedSteps.isEmpty else { return true }
+        return plan.steps.contains { (attempts[$0]?.failedAt ?? steps[$0]?.recordedAt ?? .max) < lastPlace }
+    }
+
     fileprivate mutating func forget(_ plan: RetryPlan, _ context: ApplyContext) {
         for step in plan.steps {
             forgetAttempts(at: step)

@@ -20,6 +20,7 @@ extension FeatureLevel {
     package static let release3: UInt32 = 9
 
     /// Version 0.3.0. It enables:
-    /// - schedules that keep overdue firings across a pause.
+    /// - schedules that keep overdue firings across a pause;
+    /// - pauses for differences between code and history, and their acceptance.
     package static let release4: UInt32 = 10
 }

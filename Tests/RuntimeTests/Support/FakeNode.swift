@@ -126,7 +126,7 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
     }
 
     func controlWorkflow(
-        _ id: String, namespace: String, _ action: WorkflowAction, reason: String
+        _ id: String, namespace: String, _ action: WorkflowAction, reason: String, accepts: Bool
     ) async throws -> WorkflowInfo {
         calls.withLock { $0.controls.append((id, action, reason)) }
         guard id != "ended" else { throw WorkflowError(.wrongState, "it has ended") }

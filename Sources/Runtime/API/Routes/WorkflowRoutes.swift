@@ -169,10 +169,13 @@ enum WorkflowRoutes {
     private static let controls: [Route] = WorkflowAction.allCases.map { action in
         Route(
             "POST /v1/workflows/{id}/\(action)", .operator, "\(action)Run", summary(of: action), shard: .run,
-            body: ["reason?": .text, "namespace?": .text], returns: .run
+            body: action == .resume
+                ? ["reason?": .text, "accept?": .flag, "namespace?": .text] : ["reason?": .text, "namespace?": .text],
+            returns: .run
         ) { call in
             let info = try await call.node.controlWorkflow(
-                call[0], namespace: call.namespace, action, reason: call.body.string("reason") ?? "")
+                call[0], namespace: call.namespace, action, reason: call.body.string("reason") ?? "",
+                accepts: action == .resume && call.body.flag("accept"))
             return .json(WorkflowJSON.value(info).bytes)
         }
     }

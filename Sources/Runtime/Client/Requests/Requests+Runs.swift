@@ -110,12 +110,17 @@ extension Requests {
         var id: String
         var action: WorkflowAction
         var reason: String
+        /// Only with `resume`.
+        var accepts: Bool?
 
         var route: String { "\(action)Run" }
         var subject: String? { id }
 
         func perform(on node: some ServingNode) async throws -> WorkflowInfo {
-            try await node.router.perform(ControlRun(id: id, action: action, reason: reason), on: id)
+            if action == .resume, accepts == true {
+                return try await node.router.perform(AcceptRun(id: id, reason: reason), on: id)
+            }
+            return try await node.router.perform(ControlRun(id: id, action: action, reason: reason), on: id)
         }
     }
 

@@ -177,6 +177,7 @@ extension HostedExecution {
 
     /// An error keeps its identity where it can, because the engine tells from that what an operator's retry redoes.
     private func thrown(_ item: Frame) -> any Error {
+        if let stack = ErrorJSON.stack(in: item.payload) { execution.note(stack: stack) }
         guard let origin = state.withLock({ $0.handles.failures[item.scope] }) else {
             return ErrorJSON.error(item.payload)
         }

@@ -75,6 +75,7 @@ final class HostedExecution: Sendable {
         let facts = JSONValue.object([
             "version": .integer(Int64(type.version)), "workflowId": .string(context.workflowID),
             "runId": .string(context.runID.description), "execution": .integer(Int64(context.executionNumber)),
+            "hasFailed": .bool(execution.recorded.status == .failed),
         ])
         let begin = Frame(kind: .begin, name: type.name, options: facts.canonicalBytes, payload: input)
         do {
@@ -177,7 +178,8 @@ extension HostedExecution: ForeignFunction {
     }
 
     func didRecord() {
-        if replaysAlways, !state.withLock({ $0.hasReturned }) { execution.drain() }
+        // A drain would let a running step finish that the function is about to cancel, for example at a timeout.
+        if replaysAlways, !state.withLock({ $0.hasReturned }), !execution.hasRunningSteps { execution.drain() }
     }
 
     func didCancelRun() {

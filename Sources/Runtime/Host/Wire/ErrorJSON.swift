@@ -62,6 +62,11 @@ enum ErrorJSON {
         return code.rawValue
     }
 
+    /// The stack that the host has sent with an error.
+    static func stack(in payload: [UInt8]) -> String? {
+        (try? JSONText(parsing: payload).members["stack"]?.value)?.text
+    }
+
     /// Decodes the error that the host threw. A malformed description is still an error, so this never fails.
     static func error(_ payload: [UInt8]) -> any Error {
         let members = (try? JSONText(parsing: payload))?.members ?? [:]

@@ -38,12 +38,14 @@ extension WorkflowState {
 /// The names of steps that children are recorded as.
 package enum ChildKey {
     private static let prefix = "$child/"
+    private static let endPrefix = "$childEnd/"
 
     package static func start(_ name: String) -> String { prefix + name }
     package static func isStart(_ step: StepKey) -> Bool { step.name.text.hasPrefix(prefix) }
+    package static func isEnd(_ step: StepKey) -> Bool { step.name.text.utf8.starts(with: endPrefix.utf8) }
     /// The second start of a child whose default ID another run has.
     package static func restart(of child: StepKey) -> StepKey { StepKey(child.name.text + "/$again", child.occurrence) }
     package static func end(of child: StepKey) -> StepKey {
-        StepKey("$childEnd/" + child.name.text.dropFirst(prefix.count), child.occurrence)
+        StepKey(endPrefix + child.name.text.dropFirst(prefix.count), child.occurrence)
     }
 }

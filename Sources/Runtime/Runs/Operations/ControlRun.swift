@@ -8,6 +8,12 @@ extension WorkflowOperation {
         package var workflowID: String
         package var action: WorkflowAction
         package var reason: String
+        /// With `resume`, from `FeatureLevel.release4` on: the differences between code and history are intended.
+        package var accepts: Bool
+
+        package init(workflowID: String, action: WorkflowAction, reason: String, accepts: Bool = false) {
+            (self.workflowID, self.action, self.reason, self.accepts) = (workflowID, action, reason, accepts)
+        }
     }
 
     package static func controlRun(workflowID: String, _ action: WorkflowAction, reason: String) -> WorkflowOperation {
@@ -23,21 +29,24 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         writer.string(1, workflowID)
         writer.varint(2, UInt64(action.rawValue))
         writer.string(3, reason)
+        writer.bool(4, accepts)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var (workflowID, reason) = ("", "")
         var action: WorkflowAction?
+        var accepts = false
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
             case 2: action = UInt8(exactly: try reader.varint()).flatMap(WorkflowAction.init(rawValue:))
             case 3: reason = try reader.string()
+            case 4: accepts = try reader.bool()
             default: throw reader.unknownField(in: "controlRun")
             }
         }
         guard let action else { throw WireError(.invalidValue, "an action on a run that this version does not know") }
-        self.init(workflowID: workflowID, action: action, reason: reason)
+        self.init(workflowID: workflowID, action: action, reason: reason, accepts: accepts)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -47,6 +56,10 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         {
             throw Refused(
                 .staleOwner, "run \(run.runID) is in epoch \(run.epoch), the command came from \(context.ownerEpoch)")
+        }
+        let key = RunKey(context.namespace, workflowID)
+        if accepts, action == .resume, state.runs.read(key, { $0.status }) == .paused {
+            state.update(key) { $0.acceptHistory(context) }
         }
         return try state.control(workflowID, action, reason: reason, context)
     }

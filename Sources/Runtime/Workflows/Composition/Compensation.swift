@@ -105,7 +105,9 @@ extension WorkflowContext {
                 state.failures.noteCompensation(from: firstStep)
             }
         }
-        let failures = execution.semantics == .v2 ? try await shielded { try await run(undos) } : try await run(undos)
+        let failures =
+            execution.semantics == .v2
+            ? try await shielded { try await run(undos, after: error) } : try await run(undos, after: error)
         guard !failures.isEmpty else {
             // Joined again, so that the error is still recognized if the caller wraps it.
             return isRecorded && !Task.isCancelled ? execution.joinFailures([error], as: error) : error
@@ -121,11 +123,11 @@ extension WorkflowContext {
     }
 
     /// - Returns: the errors of the undo steps that failed.
-    private func run(_ undos: [CompensationScope.Undo]) async throws -> [any Error] {
+    private func run(_ undos: [CompensationScope.Undo], after cause: any Error) async throws -> [any Error] {
         var failures: [any Error] = []
         for undo in undos {
             do {
-                try await run(undo)
+                try await run(undo, after: cause)
             } catch {
                 guard !execution.isOver, execution.semantics == .v2 || (error as? WorkflowError)?.code == .stepFailed
                 else { throw error }
@@ -135,10 +137,11 @@ extension WorkflowContext {
         return failures
     }
 
-    private func run(_ undo: CompensationScope.Undo) async throws {
+    private func run(_ undo: CompensationScope.Undo, after cause: any Error) async throws {
         // Branches that are cancelled together undo at the same time, often with one name.
         let call = StepCall(
-            name: undo.name, key: try undo.key?.get(), policy: undo.policy, mayOverlap: execution.semantics == .v2)
+            name: undo.name, key: try undo.key?.get(), policy: undo.policy, mayOverlap: execution.semantics == .v2,
+            undoCause: cause)
         do {
             try await step(call, discarding: undo.body)
         } catch let error as WorkflowError where error.code == .cancelled && execution.semantics == .v1 {

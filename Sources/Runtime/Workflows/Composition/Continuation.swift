@@ -19,7 +19,7 @@ extension WorkflowContext {
     ///     try await context.continueAsNew(balance)
     /// }
     /// ```
-    /// Attributes, unreceived signals and unanswered updates carry over. Callers that wait for the result keep waiting.
+    /// From this call on, no branch receives a message. Attributes, unreceived signals and unanswered updates carry over. Callers that wait for the result keep waiting.
     /// This execution's history is retained like that of a finished run. Its ID is the workflow ID, "~" and the
     /// execution number, such as `account-7~1`.
     ///
@@ -40,12 +40,19 @@ extension RunExecution {
     package func continueAsNew(_ input: [UInt8], version: UInt32?, keeping kept: [StepKey]) async throws -> Never {
         try checkOutsideStep("continueAsNew")
         let record = RecordKey(.step, StepKey.continuation)
+        // The input is fixed, so a message that another branch received from now on would be lost.
+        state.withLock { $0.scheduler.isHoldingMessages = semantics != .v1 }
+        defer {
+            state.withLock { $0.scheduler.isHoldingMessages = false }
+            executor.wake()
+        }
         // It hears of a cancellation even inside a shield, because the next execution would not.
         let reply = try await BranchScope.with(
             { $0.isShielded = false }, { try await schedule(record, semantics == .v2 ? .wait : .step) })
         if case .cancelled = reply { throw Self.cancelled }
         // Only reached if the run goes on as this execution.
         defer { state.withLock { _ = $0.scheduler.remove(record) } }
+        try checkContinuation()
         // What the body has not received the next execution does.
         try await receiptsAreRecorded()
         let limit = environment.limits.inputBytesMax

@@ -20,7 +20,7 @@ extension RunExecution {
     package func isPatched(_ id: String) async throws -> Bool {
         try checkName(id)
         // One answer for the run, however often it asks.
-        let step = StepKey("$patched/\(id)", 0)
+        let step = StepKey(StepKey.patchPrefix + id, 0)
         if let known = state.withLock({ $0.patches[step.name] }) { return known }
         let known: Bool? = try recorded.steps[step].map { try decode($0.value, "patch '\(id)'") }
         // A step always runs the deployed code, and its calls record nothing.

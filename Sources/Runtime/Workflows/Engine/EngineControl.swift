@@ -12,16 +12,23 @@ extension WorkflowEngine {
     ///   `CancellationError`.
     @discardableResult
     public func control(_ id: String, _ action: WorkflowAction, reason: String = "") async throws -> WorkflowInfo {
+        try await control(id, action, reason: reason, accepts: false)
+    }
+
+    package func control(_ id: String, _ action: WorkflowAction, reason: String, accepts: Bool) async throws
+        -> WorkflowInfo
+    {
         guard reason.utf8.count <= WorkflowLimits.reasonBytesMax else {
             throw WorkflowError(
                 .invalidInput,
                 "a reason must not exceed \(WorkflowLimits.reasonBytesMax) bytes, got \(reason.utf8.count)")
         }
         let key = RunKey(defaultNamespace, id)
+        let operation = WorkflowOperation.controlRun(
+            .init(workflowID: id, action: action, reason: reason, accepts: accepts))
         let info = try await namingErrors { [environment] in
             _ = try environment.result(
-                of: try await environment.client.propose(
-                    [WorkflowOperation.controlRun(workflowID: id, action, reason: reason).encoded], ownerEpoch: 0))
+                of: try await environment.client.propose([operation.encoded], ownerEpoch: 0))
             return try await environment.withMachine { machine in
                 machine.state.visibleRun(key).map { WorkflowInfo($0, key: key) }
             }

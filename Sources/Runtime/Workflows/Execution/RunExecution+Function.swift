@@ -19,6 +19,7 @@ extension RunExecution {
             _ = stopForMismatch(error, at: nil)
             return
         } catch let error where environment.context.featureLevel.agreed >= FeatureLevel.release3 {
+            guard Task.isCancelled || !pausesForEarlyFailure(error) else { return }
             result = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
             plan = state.withLock { $0.failures }.plan(after: error)
         } catch {

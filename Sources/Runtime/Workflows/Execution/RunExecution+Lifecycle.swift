@@ -10,6 +10,7 @@ extension RunExecution {
     package var isFinishing: Bool { state.withLock { $0.lifecycle.isFinishing } }
     package var functionHasEnded: Bool { state.withLock { $0.lifecycle.functionHasEnded } }
     package var isTerminated: Bool { state.withLock { $0.lifecycle.isTerminated } }
+    package var hasRunningSteps: Bool { state.withLock { $0.scheduler.hasStepsToFinish } }
 
     /// From here on, the execution records nothing and delivers nothing.
     package func end(isTerminated: Bool) {

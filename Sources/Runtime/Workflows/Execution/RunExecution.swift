@@ -76,7 +76,8 @@ package final class RunExecution: Sendable {
         state = Lock(
             ExecutionState(
                 scheduler: ReplayScheduler(recorded, cancellation: cancellation, isReplay: isReplay),
-                claims: RecordClaims(recorded), eviction: EvictionState(at: environment.loop.now)))
+                claims: RecordClaims(recorded), unclaimed: Self.recordsToCheck(of: recorded, key, in: environment),
+                eviction: EvictionState(at: environment.loop.now)))
         let address = RunAddress(workflowID: key.workflowID.text, runID: recorded.runID)
         mark = isReplay ? nil : environment.context.traps.mark(recorded, address, in: environment.group)
         executor = RunExecutor(on: environment.loop)
@@ -125,7 +126,8 @@ package final class RunExecution: Sendable {
     func begin(_ kind: String, _ name: String, counter: CallNames.Counter) throws {
         let isFirst = state.withLock { state in
             // Other languages name a step after its function, and their calls start in the order of their making.
-            state.names.begin(kind, name) || state.foreign != nil && counter != .receives && counter != .checkpoints
+            // Mailboxes and checkpoints serve their calls in that order in every language.
+            state.names.begin(kind, name) || state.foreign != nil || counter == .receives || counter == .checkpoints
         }
         guard isFirst else {
             throw WorkflowError(

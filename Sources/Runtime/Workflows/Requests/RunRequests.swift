@@ -242,6 +242,26 @@ package struct AwaitRun: RunRequest {
     }
 }
 
+/// Resumes a run and accepts its differences. It is a request of its own, so that an older node cannot ignore that.
+package struct AcceptRun: RunRequest {
+    package typealias Reply = WorkflowInfo
+    package static let name = "accept"
+    package static let isRepeatable = false
+    package var id: String
+    package var reason: String
+
+    package var subject: String? { id }
+    package func perform(on engine: WorkflowEngine) async throws -> WorkflowInfo {
+        guard engine.environment.context.featureLevel.agreed >= FeatureLevel.release4 else {
+            throw WorkflowError(
+                .wrongState, "accepting a difference needs version 0.3.0 on all nodes; upgrade them first")
+        }
+        return try await engine.control(id, .resume, reason: reason, accepts: true)
+    }
+
+    package init(id: String, reason: String) { (self.id, self.reason) = (id, reason) }
+}
+
 package struct ControlRun: RunRequest {
     package typealias Reply = WorkflowInfo
     package static let name = "control"

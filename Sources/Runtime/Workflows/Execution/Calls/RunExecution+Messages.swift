@@ -57,7 +57,11 @@ extension RunExecution {
         submit(
             .message(.take(address, ask: ask, isDue: true)),
             // This clock has been set back, or runs ahead of the one that stamped the command.
-            refused: { [self] _ in wait(record, until: soon) { self.endWait(ask) } })
+            refused: { [self] _ in wait(record, until: soon) { self.endWait(ask) } },
+            done: { [self] result in
+                // A waiting message kept the timeout from being recorded, and another call may take that message.
+                if result.messages?.receipt == nil { wait(record, until: soon) { self.endWait(ask) } }
+            })
     }
 
     /// Waits for something that has an end of its own as well.
@@ -122,6 +126,7 @@ extension RunExecution {
     /// Answers an update that was received; the first answer stands.
     package func reply(to message: StepKey, _ content: MessageContent) async throws {
         try checkOutsideStep("the reply to an update")
+        try checkAnswer(content, to: message)
         var content = content
         if let value = content.value { content = .value(try environment.codec.encode(value)) }
         let record = RecordKey(.reply, message)

@@ -18,6 +18,9 @@ package struct StepCall {
     /// The closure only waits for another thread, so it need not leave the run's executor.
     package var staysOnExecutor = false
 
+    /// For an undo step, the error that it compensates for.
+    var undoCause: (any Error)?
+
     var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
 }
 
@@ -65,9 +68,16 @@ extension RunExecution {
         defer { if !call.mayOverlap { finish("step", name) } }
         let record = RecordKey(.step, step)
         let observation = executor.observation
+        let position = positionIfNew(record)
         var reply = try await schedule(record, .step, traits: traits(of: call, step, scope))
         var thrown: (any Error)?
         if case .begin = reply {
+            if Task.isCancelled, laterRecord != nil {
+                // An error in the middle of the replay cancelled this branch. A record of that would outlast a rollback.
+                state.withLock { _ = $0.scheduler.remove(record) }
+                throw CancellationError()
+            }
+            if let position { try admit(record, madeAt: position, undoing: call.undoCause) }
             (reply, thrown) = try await attempts(at: step, call, scope) { try await body($0, step) }
             if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
         }

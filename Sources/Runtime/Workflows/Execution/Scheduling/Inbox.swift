@@ -10,8 +10,8 @@ struct Inbox {
     private var arrived: [StepKey: RecordedOutcome] = [:]
     /// The number of the next message to deliver, by mailbox.
     private var next: [ByteText: UInt64] = [:]
-    /// The waiting call, by mailbox.
-    private var receivers: [ByteText: StepKey] = [:]
+    /// The waiting calls of each mailbox, by occurrence, which is call order. The first gets the next message.
+    private var receivers: [ByteText: OrderedMap<UInt64, StepKey>] = [:]
 
     init(_ recorded: RunMessages?) { self.recorded = recorded }
 
@@ -22,23 +22,36 @@ struct Inbox {
     /// - Returns: the call that gets it now.
     mutating func add(_ message: StepKey, _ outcome: RecordedOutcome) -> StepKey? {
         arrived[message] = outcome
-        return message.occurrence == next[message.name] ?? 0 ? receivers[message.name] : nil
+        return message.occurrence == next[message.name] ?? 0 ? receivers[message.name]?.first?.value : nil
     }
 
     /// Adds a call that waits for the next message of a mailbox.
     /// - Returns: its outcome, if there is one.
     mutating func wait(_ call: StepKey) -> RecordedOutcome? {
-        receivers[call.name] = call
+        receivers[call.name, default: OrderedMap()].insert(call, for: call.occurrence)
         return outcome(of: call)
     }
 
-    mutating func forget(_ call: StepKey) { receivers[call.name] = nil }
+    /// Removes a waiting call.
+    /// - Returns: the call that is first now.
+    mutating func remove(_ call: StepKey) -> StepKey? {
+        receivers[call.name]?.remove(call.occurrence)
+        guard let first = receivers[call.name]?.first?.value else {
+            receivers[call.name] = nil
+            return nil
+        }
+        return first
+    }
+
+    /// Whether another call gets a mailbox's next message before this one.
+    func isQueued(_ call: StepKey) -> Bool { receivers[call.name]?.first.map { $0.key < call.occurrence } ?? false }
 
     /// Returns the recorded outcome of a call, or the message that it would get.
     func outcome(of call: StepKey) -> RecordedOutcome? {
         if let known = recorded?.receipt(of: call), let time = recorded?.asks[call]?.recordedAt {
             return RecordedOutcome(place: place(of: call, time), outcome: .receipt(known))
         }
+        guard !isQueued(call) else { return nil }
         let key = StepKey(call.name.text, next[call.name] ?? 0)
         if let message = arrived[key] {
             return RecordedOutcome(place: place(of: call, message.place.time), outcome: message.outcome)
@@ -69,7 +82,6 @@ struct Inbox {
 
     /// The outcome of a call was delivered.
     mutating func take(_ receipt: MessageReceipt, for call: StepKey) {
-        receivers[call.name] = nil
         guard case .message(let number, _, _) = receipt, Mailbox(call.name)?.kind != .awakeable else { return }
         next[call.name] = number + 1
         arrived[StepKey(call.name.text, number)] = nil

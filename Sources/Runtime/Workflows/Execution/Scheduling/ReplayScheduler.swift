@@ -40,9 +40,13 @@ struct ReplayScheduler {
     private(set) var deliveredUntil = Int64.min
     /// The same for steps and waits alone. Other records may be written behind, before their time is known.
     private(set) var waitedUntil = Int64.min
+    var position: HistoryPosition
+    /// No message is delivered, because the function has passed its state to the next execution.
+    var isHoldingMessages = false
 
     init(_ recorded: Run, cancellation: CancellationState, isReplay: Bool) {
         inbox = Inbox(recorded.messages)
+        position = HistoryPosition(recorded)
         self.cancellation = cancellation
         self.isReplay = isReplay
         semantics = recorded.semantics
@@ -65,9 +69,12 @@ extension ReplayScheduler {
         if cancellation.position != nil { cancellation.version1.reach(key) }
         var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
         if key.kind == .receipt { known = inbox.wait(key.key) }
-        if isLast, openReads == 0, !cancellation.isPending, !isFrozen {
+        if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
-                if case .receipt(let receipt) = known.outcome { inbox.take(receipt, for: key.key) }
+                if case .receipt(let receipt) = known.outcome {
+                    inbox.take(receipt, for: key.key)
+                    leaveMailbox(key.key)
+                }
                 noteDelivery(at: known.place, kind)
                 return .outcome(known.outcome)
             }
@@ -92,6 +99,13 @@ extension ReplayScheduler {
         guard place.time != .max else { return }
         deliveredUntil = max(deliveredUntil, place.time)
         if kind != .record { waitedUntil = max(waitedUntil, place.time) }
+        position.advance(to: place, kind)
+    }
+
+    /// Offers a mailbox's next message to the call that waits after this one.
+    private mutating func leaveMailbox(_ call: StepKey) {
+        guard let next = inbox.remove(call), let outcome = inbox.outcome(of: next) else { return }
+        resolve(RecordKey(.receipt, next), outcome)
     }
 
     private mutating func insert(
@@ -138,7 +152,7 @@ extension ReplayScheduler {
         if let outcome = call.outcome { ready.remove(outcome.place) }
         new.remove(call.number)
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
-        if key.kind == .receipt { inbox.forget(key.key) }
+        if key.kind == .receipt { leaveMailbox(key.key) }
         if case .waiting(let time?) = call.phase { deadlines.remove(Deadline(time: time, number: call.number)) }
         return call
     }
@@ -290,7 +304,7 @@ extension ReplayScheduler {
         guard !isFrozen else { return nextWhileFrozen() }
         guard openReads == 0 else { return .none }
         defer { cancellation.version1.lastIdleCall = lastNumber }
-        let first = ready.first
+        let first = isHoldingMessages ? ready.elements.first { $0.value.kind != .receipt } : ready.first
         if let position = cancellation.position, first.map({ position < $0.key }) ?? true,
             let action = deliverCancellation(at: position)
         {

@@ -37,6 +37,13 @@ extension RunExecution {
         _ record: RecordKey, _ kind: PendingCall.Kind, _ watcher: PendingCall.Watcher?, _ traits: PendingCall.Traits,
         _ work: (@Sendable () -> Void)?
     ) async throws -> PendingCall.Reply {
+        var work = work
+        if let start = work, kind == .wait, !ChildKey.isEnd(record.key), let position = positionIfNew(record) {
+            work = { [self] in
+                do { try admit(record, madeAt: position) } catch { return fail(record, error) }
+                start()
+            }
+        }
         let known = try await claimOutcome(of: record)
         let isLast = executor.isLastJob
         let now = environment.loop.now
@@ -96,10 +103,21 @@ extension RunExecution {
 
     // MARK: Claims
 
+    /// Returns the replay's position if a call is not in the history and records are left to claim.
+    func positionIfNew(_ call: RecordKey) -> Int64? {
+        state.withLock { state in
+            guard !state.unclaimed.isEmpty, !state.claims.startedCalls.contains(call),
+                call.kind != .sleep || recorded.timers[call.key] == nil
+            else { return nil }
+            return state.scheduler.position.ofRecords
+        }
+    }
+
     /// Returns the outcome of a call if the history has it, and marks the record as claimed.
     private func claimOutcome(of record: RecordKey) async throws -> RecordedOutcome? {
         let childEnd = state.withLock { state in
             state.claims.reach(record)
+            state.unclaimed.claim(record)
             return record.kind == .step ? state.childEnds[record.key] : nil
         }
         if record.kind == .receipt {
@@ -118,7 +136,10 @@ extension RunExecution {
 
     /// The function has repeated the call that made a record.
     package func claim(_ record: RecordKey) {
-        state.withLock { $0.claims.claim() }
+        state.withLock { state in
+            state.claims.claim()
+            state.unclaimed.claim(record)
+        }
         notes?.claim(record)
     }
 

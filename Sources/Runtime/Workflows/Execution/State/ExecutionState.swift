@@ -7,6 +7,7 @@ import FlotillaValues
 struct ExecutionState {
     var scheduler: ReplayScheduler
     var claims: RecordClaims
+    var unclaimed: UnclaimedRecords
     var eviction: EvictionState
     var lifecycle = Lifecycle()
     var names = CallNames()

@@ -17,6 +17,9 @@ struct Lifecycle {
     /// Why the run has to be paused.
     private(set) var mismatch: String?
 
+    /// The stack of the latest error that a function in another language has thrown during replay.
+    var errorStack: String?
+
     private var lateCalls = 0
     private var stopHandlers: [UInt64: StopHandler] = [:]
     private var lastStopHandler: UInt64 = 0

@@ -1,0 +1,83 @@
+import FlotillaRuns
+import FlotillaValues
+
+/// The records of the history that the function has not claimed yet. They show how far an earlier execution got.
+///
+/// Unchanged code claims every record before it starts a new call, because the scheduler delivers all recorded outcomes
+/// first. So a record that is left, and is later than the replay's position, proves that the code has changed.
+struct UnclaimedRecords {
+    /// Each record with its time. Archived steps are left out, because each name also has later steps in memory.
+    private var times: [RecordKey: Int64] = [:]
+    /// The markers of patches that the run has taken, with their times.
+    private var patches: [RecordKey: Int64] = [:]
+
+    var isEmpty: Bool { times.isEmpty && patches.isEmpty }
+
+    init() {}
+
+    /// - Parameters:
+    ///   - baseline: records up to this time are left out, because an operator has accepted or redirected the run.
+    ///   - isTaken: whether the value of a patch marker says that the run took the patch.
+    init(_ run: Run, after baseline: Int64, isTaken: ([UInt8]) -> Bool) {
+        func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64) {
+            if time > baseline { times[RecordKey(kind, key)] = time }
+        }
+        run.steps.visit { key, step in
+            guard key != .endRequest, !InnerKey.isInner(key) else { return }
+            add(.step, key, step.recordedAt)
+            if step.recordedAt > baseline, key.isPatchMarker, isTaken(step.value) {
+                patches[RecordKey(.step, key)] = step.recordedAt
+            }
+        }
+        for (step, progress) in run.progress where progress.begunAt != 0 { add(.step, step, progress.begunAt) }
+        run.attempts.visit { add(.step, $0, $1.failedAt) }
+        run.timers.visit { add(.sleep, $0, $1.startedAt) }
+        run.checkpoints.visit { name, latest in
+            guard CheckpointWriter(name, in: run).writtenBySteps.last?.upperBound != latest.count else { return }
+            add(.checkpoint, StepKey(name.text, latest.count - 1), latest.recordedAt)
+        }
+        run.messages?.asks.visit { key, wait in
+            guard let condition = ConditionKey(ask: key) else { return add(.receipt, key, wait.recordedAt) }
+            if run.steps[condition.step] == nil, !run.isArchived(condition.step) {
+                add(.step, condition.step, wait.recordedAt)
+            }
+        }
+        run.messages?.messages.visit { key, message in
+            if let reply = message.reply { add(.reply, key, reply.recordedAt) }
+        }
+        run.messages?.awakeables.visit { add(.awakeable, $0, $1.createdAt) }
+        for (_, message) in run.relations?.outbox.elements ?? [] {
+            if let step = message.step { add(.step, step, message.createdAt) }
+        }
+    }
+
+    func contains(_ record: RecordKey) -> Bool { times[record] != nil }
+
+    mutating func claim(_ record: RecordKey) {
+        guard !isEmpty else { return }
+        (times[record], patches[record]) = (nil, nil)
+    }
+
+    /// Returns the earliest record after `position`. Forgets the others, whose calls the code has dropped.
+    mutating func first(after position: Int64) -> RecordKey? {
+        guard !times.isEmpty else { return nil }
+        if times.values.contains(where: { $0 <= position }) { times = times.filter { $0.value > position } }
+        return times.min { ($0.value, $0.key) < ($1.value, $1.key) }?.key
+    }
+
+    /// Returns the patch marker that a call has passed over, if the call was made at `position`.
+    ///
+    /// A marker is not passed yet while a record before it is still to be claimed.
+    func passedPatch(at position: Int64) -> StepKey? {
+        guard let (marker, time) = patches.filter({ $0.value > position }).min(by: { $0.value < $1.value }),
+            !times.values.contains(where: { position < $0 && $0 < time })
+        else { return nil }
+        return marker.key
+    }
+}
+
+extension StepKey {
+    static let patchPrefix = "$patched/"
+
+    fileprivate var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
+}
