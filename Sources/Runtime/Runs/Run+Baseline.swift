@@ -1,12 +1,12 @@
 import FlotillaActors
-import FlotillaValues
+package import FlotillaValues
 
 // A replay pauses if its code leaves the path of the history. After an accepted difference, a retry or a fork, that is
 // intended, so the history up to then is exempt.
 
 extension Run {
     /// An inner record, which earlier versions of workers and of the replay check ignore.
-    private static let baselineKey = StepKey(InnerKey.text("accepted"), 0)
+    package static let baselineKey = StepKey(InnerKey.text("accepted"), 0)
 
     /// Records up to this time do not count as differences.
     package var replayBaseline: Int64 { steps[Self.baselineKey]?.recordedAt ?? .min }

@@ -49,6 +49,8 @@ extension Run {
     /// Whether the history may continue after the first call that a retry redoes, for example with cleanup.
     fileprivate func hasRecords(after plan: RetryPlan) -> Bool {
         guard plan.timers.isEmpty, plan.children.isEmpty, plan.interruptedSteps.isEmpty else { return true }
+        // A receipt has the time of its message, so it does not show when it was made.
+        if messages != nil, !plan.steps.isEmpty { return true }
         return plan.steps.contains { (attempts[$0]?.failedAt ?? steps[$0]?.recordedAt ?? .max) < lastPlace }
     }
 

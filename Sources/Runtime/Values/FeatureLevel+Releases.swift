@@ -21,6 +21,7 @@ extension FeatureLevel {
 
     /// Version 0.3.0. It enables:
     /// - schedules that keep overdue firings across a pause;
-    /// - pauses for differences between code and history, and their acceptance.
+    /// - pauses for differences between code and history, and their acceptance;
+    /// - concurrent calls on one stream, checkpoint or mailbox.
     package static let release4: UInt32 = 10
 }

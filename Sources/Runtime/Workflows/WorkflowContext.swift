@@ -138,7 +138,7 @@ public struct WorkflowContext: Sendable {
     ///
     /// Clients can read the value, and the key's earlier values, from any node. The call may return before the value is
     /// committed. The value is committed before any later step, message, query answer or result.
-    /// - Throws: the errors of `step`; also `duplicateStep` if two values of one key are recorded concurrently.
+    /// - Throws: the errors of `step`.
     public func checkpoint<Value: Codable & Sendable>(_ key: String, _ value: Value) async throws {
         try await execution.setCheckpoint(key, value)
     }

@@ -121,7 +121,7 @@ extension NodeServices {
             guard number == progress.last.number + 1 else {
                 throw WorkflowError(.conflict, "parts are read in order: the next one is \(progress.last.number + 1)")
             }
-            if progress.keptAt.duration(to: core.loop.now) > BackupSource.idleLimit / 10 {
+            if progress.keptAt.duration(to: core.loop.now) > BackupSource.replaceableAfter / 3 {
                 progress.keptAt = core.loop.now
                 await keepCapture(id, on: progress.reads.keys.sorted(), isWanted: true)
             }

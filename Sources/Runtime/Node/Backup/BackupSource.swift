@@ -17,7 +17,7 @@ final class BackupSource: Sendable {
     static let idleLimit: Duration = .seconds(300)
     private static let capturesMax = 8
     /// At that limit, a new capture replaces one that has been idle for this long, because its client has probably died.
-    private static let replaceableAfter: Duration = .seconds(10)
+    static let replaceableAfter: Duration = .seconds(10)
 
     private struct Entry {
         var pause: GroupPause

@@ -86,12 +86,8 @@ extension ForkRun: ReplicatedOperation {
         state.startCount += 1
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
         run.fork = origin
-        // A child that starts again does so in the middle of the history.
-        if source.steps.members.contains(where: {
-            ChildKey.isStart($0.key) && $0.value.recordedAt < moment && run.steps[$0.key] == nil
-        }) {
-            run.acceptHistory(context)
-        }
+        // The fork redoes calls in the middle of what it inherits, such as checkpoints and a step before a receipt.
+        run.acceptHistory(context)
         run.note(.fork, context)
         state.addArchive(archive, before: moment, to: &run, key, context)
         if case .reserved = start.placement { run.isListed = true }

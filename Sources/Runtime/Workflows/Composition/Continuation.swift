@@ -52,7 +52,6 @@ extension RunExecution {
         if case .cancelled = reply { throw Self.cancelled }
         // Only reached if the run goes on as this execution.
         defer { state.withLock { _ = $0.scheduler.remove(record) } }
-        try checkContinuation()
         // What the body has not received the next execution does.
         try await receiptsAreRecorded()
         let limit = environment.limits.inputBytesMax
@@ -61,6 +60,8 @@ extension RunExecution {
                 .resultTooLarge, "the input of the next execution takes \(input.count) bytes, the limit is \(limit)")
         }
         let type = WorkflowType(recorded.type.name, version: version ?? recorded.type.version)
+        // An unknown version is refused without a record, so the history may rightly continue after such a call.
+        if type == recorded.type { try checkContinuation() }
         let formerID = RunID(
             milliseconds: environment.loop.wallNow.nanoseconds / 1_000_000,
             random: (environment.random(), environment.random()))

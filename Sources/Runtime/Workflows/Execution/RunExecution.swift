@@ -125,9 +125,11 @@ package final class RunExecution: Sendable {
     /// - Throws: if a call of this name is running, because the order of the two would depend on timing.
     func begin(_ kind: String, _ name: String, counter: CallNames.Counter) throws {
         let isFirst = state.withLock { state in
+            if state.names.begin(kind, name) { return true }
             // Other languages name a step after its function, and their calls start in the order of their making.
-            // Mailboxes and checkpoints serve their calls in that order in every language.
-            state.names.begin(kind, name) || state.foreign != nil || counter == .receives || counter == .checkpoints
+            guard counter == .receives || counter == .checkpoints else { return state.foreign != nil }
+            // These serve their calls in that order in every language. An older node would fail the replay.
+            return semantics != .v1 && environment.context.featureLevel.agreed >= FeatureLevel.release4
         }
         guard isFirst else {
             throw WorkflowError(

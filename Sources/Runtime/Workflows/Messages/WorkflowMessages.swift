@@ -51,8 +51,8 @@ extension WorkflowContext {
     ///
     /// A new signal that does not decode as `Value` is rejected, which shows in the log and in the run's history. If
     /// the deployed code cannot decode a signal that the run has already received, the run is paused.
-    /// - Throws: `WorkflowError` with `duplicateStep` if two branches wait for the same name, and once with
-    ///   `cancelled`; `CancellationError`.
+    /// Branches that wait for the same name get its signals in call order.
+    /// - Throws: `WorkflowError` with `cancelled`, once; `CancellationError`.
     public func receive<Value>(_ signal: WorkflowSignal<Value>) async throws -> Value {
         while true {
             if case .some(let value) = try await next(signal, within: nil) { return value }

@@ -8,8 +8,7 @@ extension WorkflowContext {
     /// Appends a value to one of the run's streams, which clients read with `Node.stream`. The value is recorded once.
     ///
     /// The call may return before the value is committed, as `checkpoint(_:_:)` does.
-    /// - Parameter stream: the stream's name. Do not emit to one stream concurrently: give each concurrent branch its
-    ///   own stream.
+    /// - Parameter stream: the stream's name. Branches may emit to one stream at the same time.
     /// - Throws: the errors of `checkpoint(_:_:)`.
     public func emit<Value: Codable & Sendable>(_ value: Value, to stream: String = WorkflowStreams.standard)
         async throws

@@ -166,6 +166,34 @@ import Testing
         }
     }
 
+    @Test("a fork whose step fails is not paused for a signal that arrived during that step")
+    func fork() async throws {
+        let code = Semantics.workflow { context in
+            try await world.step("a", context, seconds: 5, failures: context.workflowID == "run" ? 0 : 1)
+            _ = try await context.receive(Semantics.proceed)
+        }
+        try await play([code]) { simulation in
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(5))
+            _ = try await simulation.ask { try await $0.fork("run", from: "a", id: "fork") }
+            await simulation.advance(by: .seconds(10))
+            #expect(try await simulation.ask { try await $0.describe("fork").info.status } == .failed)
+        }
+    }
+
+    @Test("a run that has caught an error of continueAsNew is not paused by its replay")
+    func refusedContinuation() async throws {
+        let code = Semantics.workflow { context in
+            _ = try? await context.continueAsNew(NoInput(), version: 7)
+            try await world.step("fallback", context)
+            _ = try await context.receive(Semantics.proceed)
+        }
+        try await play([code]) { simulation in
+            try await deploy([code], simulation)
+            #expect(try await simulation.status() == .running)
+        }
+    }
+
     @Test("code that continues as new before the end of the history pauses the run")
     func earlyContinuation() async throws {
         @Sendable func code(steps: Int) -> [any RegisterableWorkflow] {
