@@ -1,10 +1,16 @@
 """flotilla storage, on the data of stopped nodes."""
 
-from fleet import CommandTest, Fleet, ids
+from fleet import CommandTest, Fleet, ids, new_directory
 from processes import run
 
 
 class Storage(CommandTest):
+    def test_an_unfinished_restore_is_refused(self):
+        directory = new_directory()
+        (directory / "restore-unfinished").touch()
+        for verb in ["verify", "repair", "rescue"]:
+            self.assertIn("was interrupted", run("storage", verb, directory, status=1).errors)
+
     def test_a_stopped_node_is_verified_repaired_migrated_and_rescued(self):
         fleet = Fleet(self.addCleanup)
         fleet.any.start("open", ["step:a", "signal", "signal"])

@@ -87,6 +87,12 @@ public struct PosixFileSystem: FileSystem {
         return PosixFileLock(descriptor)
     }
 
+    /// Follows symbolic links.
+    package static func isRegularFile(_ path: String) -> Bool {
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+    }
+
     private static func isDirectory(_ path: String) -> Bool {
         var status = stat()
         return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR

@@ -139,6 +139,7 @@ struct BackupDownload {
             } catch let error as CommandError {
                 // The node answers 404 when a part is permanently lost.
                 guard read < Self.readsMax, error.status != 404 else { throw Interruption(reason: "\(error)") }
+                progress?.line("Retrying (\(read) of \(Self.readsMax - 1)): " + "\(error)".escapedForTerminals)
                 try await Task.sleep(for: .seconds(1))
             }
         }

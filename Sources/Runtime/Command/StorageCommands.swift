@@ -18,6 +18,7 @@ enum StorageCommands {
     ) { options in
         var history = CheckpointVerification()
         let files = PosixFileSystem()
+        try RestoredDirectory.checkIsFinished(options.arguments[0], files: files)
         let report = try StorageVerification.run(on: options.arguments[0], files: files) {
             (report, stored) throws(LogError) in
             history = CheckpointVerification(of: report, stored, files: files)
@@ -42,6 +43,7 @@ enum StorageCommands {
                     "if a group has no other voter, discard these entries and all later ones permanently")
             ])
     ) { options in
+        try RestoredDirectory.checkIsFinished(options.arguments[0], files: PosixFileSystem())
         let recovered = try StorageRepair.run(
             on: options.arguments[0], files: PosixFileSystem(), acceptsLoss: options.has("accept-loss"))
         Terminal.write(text(of: recovered))
@@ -55,6 +57,7 @@ enum StorageCommands {
             options: [.flag("accept-loss", "execute the rescue; without this, only show the plan")])
     ) { options in
         let (directory, isForced) = (options.arguments[0], options.has("accept-loss"))
+        try RestoredDirectory.checkIsFinished(directory, files: PosixFileSystem())
         let groups = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: isForced)
         guard !groups.isEmpty else { return Terminal.writeLine("This node is already the only member of its groups.") }
         for group in groups {
@@ -89,6 +92,7 @@ enum StorageCommands {
         guard let target = options.string("to") else { throw options.fail("--to is missing") }
         guard let name = options.string("format") else { throw options.fail("--format is missing: \(formats)") }
         let format = try StorageFormat(option: name, options)
+        try RestoredDirectory.checkIsFinished(source, files: PosixFileSystem())
         let result = try StorageMigration(
             from: trimmed(source), to: trimmed(target), format: format, files: PosixFileSystem()
         ).run()

@@ -76,6 +76,18 @@ struct LocalClockTests {
     @Test("UTC needs no database, under any of its names", arguments: ["UTC", "GMT", "Etc/UTC", "Etc/GMT", "Zulu"])
     func utc(name: String) { #expect(LocalClock.load(name, from: [])?.offset(at: 1_800_000_000) == 0) }
 
+    @Test("a link to a zone is followed, and a named pipe is no zone")
+    func specialFiles() throws {
+        let folder = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
+        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: false)
+        defer { try? FileManager.default.removeItem(at: folder) }
+        try #require(mkfifo(folder.path + "/Pipe", 0o600) == 0)
+        try FileManager.default.createSymbolicLink(
+            atPath: folder.path + "/Link", withDestinationPath: "/usr/share/zoneinfo/Asia/Tokyo")
+        #expect(LocalClock.load("Pipe", from: [folder.path]) == nil)
+        #expect(LocalClock.load("Link", from: [folder.path])?.offset(at: 1_800_000_000) == 32_400)
+    }
+
     @Test("TZDIR is searched first, and the system's database has what is missing there")
     func tzdir() {
         let folders = LocalClock.folders(tzdir: "/usr/share/zoneinfo/Asia")

@@ -54,7 +54,9 @@ package struct LocalClock: Sendable {
             part.first?.isLetter == true
                 && part.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "_+-".contains($0)) }
         }
-        guard isName, let bytes = try? InputFile.read("\(folder)/\(name)") else { return nil }
+        let path = "\(folder)/\(name)"
+        // Opening a named pipe would block.
+        guard isName, PosixFileSystem.isRegularFile(path), let bytes = try? InputFile.read(path) else { return nil }
         return LocalClock(bytes)
     }
 
