@@ -76,7 +76,10 @@ import Testing
                 try await simulation.control("order-1", .resume)
                 #expect(try await run.result() == "17", "seed \(seed)")
                 let history = try await simulation.node(2).history(of: "order-1").events
-                #expect(history.map(\.name).sorted() == ["$inner/added step/check", "check", "cool down", "price", "reserve"])
+                #expect(
+                    history.map(\.name).sorted() == [
+                        "$inner/added step/check", "check", "cool down", "price", "reserve",
+                    ])
             }
         }
     }
