@@ -409,3 +409,27 @@ async def test_a_run_that_failed_under_the_rules_of_an_earlier_release_still_rep
                 await run.result()
             history = await run.history()
     await replay([failing], history)
+
+
+async def test_an_error_during_a_replay_pauses_the_run_with_its_stack_until_that_is_accepted() -> None:
+    is_broken, proceed = False, flotilla.Signal("proceed")
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        if is_broken:
+            raise NameError("ammount")
+        await proceed.receive()
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        await until_waiting(run)
+        await run.pause()
+        is_broken = True
+        await run.resume()
+        await until_paused(run)
+        reason = (await run.describe())["reason"]
+        assert "NameError" in reason
+        assert "in ordering" in reason
+        await run.resume(accept=True)
+        with pytest.raises(flotilla.RunFailed, match="ammount"):
+            await run.result()
