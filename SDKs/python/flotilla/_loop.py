@@ -208,7 +208,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         return _refusals.create(message, place)
 
     def note_refusal(self, place: str, message: str) -> None:
-        """Is told of each refusal before it is raised."""
+        """Receives each refusal before it is raised."""
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         problem = context.get("exception")

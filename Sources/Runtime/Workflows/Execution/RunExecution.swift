@@ -8,7 +8,7 @@ package import FlotillaValues
 /// All mutable state is in `ExecutionState`, behind one lock. The calls of `WorkflowContext` are in `Calls/`, and each
 /// of them waits in the `ReplayScheduler`.
 package final class RunExecution: Sendable {
-    /// Where the function runs, and whether it may have effects.
+    /// The mode says where the function runs, and whether it may have effects.
     package enum Mode: Sendable {
         /// On the node that owns the run.
         case local

@@ -16,7 +16,7 @@ package struct CancellationObservers {
         case late
     }
 
-    /// By task ID.
+    /// The observations, by task ID.
     private var tasks: [String: Observation] = [:]
 
     /// Code that runs outside of the run's executor has no job, and counts as one task.

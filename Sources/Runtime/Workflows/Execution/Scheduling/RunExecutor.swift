@@ -81,7 +81,7 @@ package final class RunExecutor: TaskExecutor {
     /// Starts to track which tasks have observed the run's cancellation.
     package func trackObservations() { state.withLock { $0.observers = $0.observers ?? CancellationObservers() } }
 
-    /// What the calling task has observed. Setting it does nothing before `trackObservations`.
+    /// The calling task's observation. Setting it does nothing before `trackObservations`.
     package var observation: CancellationObservers.Observation? {
         get { state.withLock { $0.observers?[$0.callingJob] } }
         set {

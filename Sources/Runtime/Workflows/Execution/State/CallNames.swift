@@ -5,7 +5,7 @@ package struct CallNames {
     /// Each kind of call has its own occurrences.
     package enum Counter {
         case steps, timers, checkpoints, cancellationChecks, awakeables, conditions, maps
-        /// By mailbox.
+        /// Each mailbox has its own count.
         case receives
     }
 
