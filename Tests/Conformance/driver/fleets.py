@@ -12,6 +12,7 @@ from .api import Failure, contains, send, wait_for
 from .programs import ROOT, Ledger, Line, Process, Program, free_port
 
 STEPS = ["reserve", "charge", "pack", "ship", "notify"]
+EXTRA_WAVES_MAX = 4
 
 
 class Fleet:
@@ -85,14 +86,14 @@ def _is_redundant(status: Any) -> bool:
     return not status["fleet"]["problems"] and all(len(group["voters"]) >= 3 for group in status["groups"])
 
 
-def _run_wave(fleet: Fleet, orders: list[Any], victim: int) -> None:
+def _run_wave(fleet: Fleet, orders: list[Any], victim: int, at_once: int = 6) -> None:
     """Kills a node while it is in the middle of several orders, and restarts it after the others have finished them."""
     pid = fleet.running[victim].pid
 
     def is_busy() -> bool:
         lines = fleet.ledger.lines()
         begun = {line.order for line in lines if line.process == pid}
-        return len(begun - {line.order for line in lines if line.step in ("ship", "notify")}) >= 6
+        return len(begun - {line.order for line in lines if line.step in ("ship", "notify")}) >= at_once
 
     with ThreadPoolExecutor(32) as pool:
         starts = pool.map(lambda order: fleet.run("order_processing", order["order"], order), orders)
@@ -129,33 +130,55 @@ def _check_order(fleet: Fleet, order: Any, lines: list[Line]) -> None:
         raise Failure(f"{name} ended as {history['workflow']}; expected {expected}")
 
 
+def _by_order(fleet: Fleet) -> dict[str, list[Line]]:
+    by_order = defaultdict(list)
+    for line in fleet.ledger.lines():
+        by_order[line.order].append(line)
+    return by_order
+
+
+def _moves(fleet: Fleet) -> list[tuple[int, int]]:
+    """Returns the source and the target of each run that left a killed node."""
+    return [
+        (fleet.nodes[before.process], fleet.nodes[after.process])
+        for lines in _by_order(fleet).values()
+        for before, after in pairwise(lines)
+        if before.process != after.process and before.process in fleet.killed
+    ]
+
+
 def process_orders(fleet: Fleet, victims: list[int]) -> str:
     """Runs the orders in one wave for each node to kill, checks every order, and returns a summary."""
-    orders = [json.loads(line) for line in (ROOT / "Benchmarks/orders.jsonl").read_text().splitlines()]
+    samples = [json.loads(line) for line in (ROOT / "Benchmarks/orders.jsonl").read_text().splitlines()]
+    orders = list(samples)
     for node in range(len(fleet.programs)):
         fleet.start(node)
     fleet.wait_until_whole()
     for wave, victim in enumerate(victims):
-        _run_wave(fleet, orders[wave :: len(victims)], victim)
+        _run_wave(fleet, samples[wave :: len(victims)], victim)
 
-    by_order = defaultdict(list)
-    for line in fleet.ledger.lines():
-        by_order[line.order].append(line)
+    def without_takeover() -> set[int]:
+        everyone = set(victims) if len(victims) == len(fleet.programs) else set()
+        return everyone - {target for _, target in _moves(fleet)}
+
+    # The least loaded node takes a run over, so a few runs may all go to the same nodes. Larger waves reach the others.
+    for wave in range(EXTRA_WAVES_MAX):
+        if not (idle := without_takeover()):
+            break
+        extra = [{**order, "order": f"{order['order']}-{wave}"} for order in samples]
+        _run_wave(fleet, extra, next((node for node in victims if node not in idle), victims[0]), at_once=16)
+        orders += extra
+
+    by_order, moves = _by_order(fleet), _moves(fleet)
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda order: _check_order(fleet, order, by_order[order["order"]]), orders))
-    moves = [
-        (fleet.nodes[before.process], fleet.nodes[after.process])
-        for lines in by_order.values()
-        for before, after in pairwise(lines)
-        if before.process != after.process and before.process in fleet.killed
-    ]
     if idle := set(victims) - {source for source, _ in moves}:
         raise Failure(f"no run moved away from the killed nodes {sorted(node + 1 for node in idle)}")
-    if len(victims) == len(fleet.programs) and (idle := set(victims) - {target for _, target in moves}):
+    if idle := without_takeover():
         raise Failure(f"no run moved to the nodes {sorted(node + 1 for node in idle)}")
     repeated = sum(map(len, by_order.values())) - len(orders) * len(STEPS)
     return (
-        f"{len(orders)} orders, {len(victims)} kills, {len(moves)} runs moved, {repeated} steps repeated, "
+        f"{len(orders)} orders, {len(fleet.killed)} kills, {len(moves)} runs moved, {repeated} steps repeated, "
         "none lost or recorded twice"
     )
 
