@@ -44,6 +44,9 @@ type Conn struct {
 
 // Open opens a handle. It calls handle for one frame at a time; handle may call Queue, but must not block.
 func Open(subprocess bool, handle func(wire.Frame)) (*Conn, error) {
+	if err := fillStandardDescriptors(); err != nil {
+		return nil, err
+	}
 	library, err := bundle.Locate()
 	if err != nil {
 		return nil, err

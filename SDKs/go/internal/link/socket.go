@@ -47,7 +47,11 @@ func openSocket(conn *Conn, library bundle.Library) (transport, error) {
 	s := &socket{conn: conn, file: os.NewFile(uintptr(pair[0]), "flotilla host"), exited: make(chan struct{})}
 	path := filepath.Join(filepath.Dir(library.Path), "flotilla")
 	s.command = exec.Command(path, "host")
-	s.command.ExtraFiles, s.command.Stderr = []*os.File{theirs}, os.Stderr
+	s.command.ExtraFiles = []*os.File{theirs}
+	// If the program has closed os.Stderr, the child gets /dev/null instead of a closed descriptor.
+	if _, err := os.Stderr.Stat(); err == nil {
+		s.command.Stderr = os.Stderr
+	}
 	if library.Folder != nil {
 		// The ordinary command finds its libraries through $ORIGIN, which is the folder's replaceable path. This copy
 		// from scripts/go-module finds them through descriptor 4.

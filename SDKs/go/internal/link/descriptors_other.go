@@ -1,0 +1,5 @@
+//go:build !linux
+
+package link
+
+func fillStandardDescriptors() error { return nil }
