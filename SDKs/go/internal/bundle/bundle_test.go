@@ -219,3 +219,25 @@ func TestAModuleForAnotherArchitectureIsNamed(t *testing.T) {
 	_, err := Locate()
 	mentions(t, err, "library for linux/other", "built for linux/"+runtime.GOARCH)
 }
+
+func TestAPartialFileIsRemovedUnlessAnExtractionIsUnderWay(t *testing.T) {
+	cache := volume(t, 0o700)
+	path := filepath.Dir(locateIn(t, cache).Path)
+	partial, other := filepath.Join(path, ".partial-123"), filepath.Join(path, ".other")
+	must(t, os.WriteFile(partial, []byte("x"), 0o600))
+	must(t, os.WriteFile(other, []byte("x"), 0o600))
+
+	extracting, err := os.Open(path)
+	must(t, err)
+	must(t, syscall.Flock(int(extracting.Fd()), syscall.LOCK_SH))
+	locateIn(t, cache)
+	_, err = os.Stat(partial)
+	must(t, err)
+
+	must(t, extracting.Close())
+	locateIn(t, cache)
+	_, err = os.Stat(partial)
+	mentions(t, err, "no such file")
+	_, err = os.Stat(other)
+	must(t, err)
+}

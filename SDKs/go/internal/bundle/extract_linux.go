@@ -13,8 +13,12 @@ import (
 	"syscall"
 )
 
-// noExec is ST_NOEXEC of statfs(2).
-const noExec = 8
+const (
+	// noExec is ST_NOEXEC of statfs(2).
+	noExec = 8
+
+	partialPrefix = ".partial-"
+)
 
 // extract puts the files into a private folder in cache. It replaces files that differ, so a crash during an earlier
 // extraction does no harm. Several processes may call it at once.
@@ -126,10 +130,19 @@ func fill(folder *os.File, path string, files fs.FS) error {
 	}
 	for _, name := range present {
 		// The loader also looks here for the system's libraries. It never looks for hidden files, such as partial
-		// ones. Nothing is deleted, because another user may have given this name to a folder with data.
+		// ones. A foreign file stays, because another user may have given this name to a folder with data.
 		if _, err := fs.Stat(files, name); err != nil && !strings.HasPrefix(name, ".") {
 			return fmt.Errorf("%s holds the foreign file %q", path, name)
 		}
+	}
+	// Each extraction holds a shared lock, so whoever gets the exclusive one knows that all partial files are stale.
+	// On a file system without locks, they stay.
+	lock := func(how int) error { return syscall.Flock(int(folder.Fd()), how) }
+	if lock(syscall.LOCK_EX|syscall.LOCK_NB) == nil {
+		removePartialFiles(path, present)
+	}
+	if lock(syscall.LOCK_SH) == nil {
+		defer lock(syscall.LOCK_UN)
 	}
 	entries, err := fs.ReadDir(files, ".")
 	if err != nil {
@@ -144,6 +157,14 @@ func fill(folder *os.File, path string, files fs.FS) error {
 		}
 	}
 	return nil
+}
+
+func removePartialFiles(path string, names []string) {
+	for _, name := range names {
+		if strings.HasPrefix(name, partialPrefix) {
+			_ = syscall.Unlink(filepath.Join(path, name)) // A file that stays only takes space.
+		}
+	}
 }
 
 func isIntact(files fs.FS, name, target string) bool {
@@ -179,7 +200,7 @@ func write(files fs.FS, name, target string) error {
 	// A child that is forked meanwhile would hold the file open for writing, and it could not be executed.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	file, err := os.CreateTemp(filepath.Dir(target), ".partial-")
+	file, err := os.CreateTemp(filepath.Dir(target), partialPrefix)
 	if err != nil {
 		return err
 	}
