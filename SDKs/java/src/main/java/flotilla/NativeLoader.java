@@ -34,7 +34,7 @@ final class NativeLoader {
             try {
                 loadFrom(cache());
             } catch (IOException | InvalidPathException | UnsatisfiedLinkError e) {
-                if (System.getProperty("flotilla.cache") != null) throw e;
+                if (!System.getProperty("flotilla.cache", "").isEmpty()) throw e;
                 // A full or noexec home shows only when a file is written or loaded.
                 Log.LOGGER.log(Level.DEBUG, "the user's cache folder is unusable", e);
                 loadFrom(temporaryCache());
@@ -57,8 +57,8 @@ final class NativeLoader {
     }
 
     static Path cache() throws IOException {
-        String chosen = System.getProperty("flotilla.cache");
-        if (chosen != null) return chosenCache(Path.of(chosen).toAbsolutePath());
+        String chosen = System.getProperty("flotilla.cache", "");
+        if (!chosen.isEmpty()) return chosenCache(Path.of(chosen).toAbsolutePath());
         String base = System.getenv("XDG_CACHE_HOME");
         Path home = base == null || base.isEmpty() ? Path.of(System.getProperty("user.home"), ".cache") : Path.of(base);
         return home.isAbsolute() ? sdkFolder(home.resolve("flotilla-java")) : temporaryCache();

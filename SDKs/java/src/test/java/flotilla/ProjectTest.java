@@ -93,6 +93,18 @@ class ProjectTest {
     }
 
     @Test
+    void anEmptyCachePropertyCountsAsUnset() throws IOException {
+        String before = System.setProperty("flotilla.cache", "");
+        try {
+            Path cache = NativeLoader.cache();
+            System.clearProperty("flotilla.cache");
+            assertEquals(NativeLoader.cache(), cache);
+        } finally {
+            if (before != null) System.setProperty("flotilla.cache", before);
+        }
+    }
+
+    @Test
     void aCacheThatKubernetesHasOpenedToAGroupIsClosedAgain(@TempDir Path folder) throws IOException {
         String before = System.setProperty("flotilla.cache", folder.toString());
         try {
