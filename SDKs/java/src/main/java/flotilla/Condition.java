@@ -1,31 +1,51 @@
 package flotilla;
 
 import java.time.Duration;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 
 /** A wait for a function of the workflow's variables. */
 final class Condition {
-    private Condition() {}
+    private final Execution execution;
+    private final int number;
+    private final Supplier<?> function;
+    /** The library has recorded a value, and asks whether the condition still holds. */
+    private boolean isRechecking;
+    private Throwable failure;
+
+    private Condition(Execution execution, int number, Supplier<?> function) {
+        this.execution = execution;
+        this.number = number;
+        this.function = function;
+    }
 
     /** Returns the recorded value, or nothing after the timeout. */
-    static byte[] await(Fiber fiber, String name, Duration timeout, Supplier<?> condition) {
-        Execution execution = fiber.execution;
-        int number = fiber.send(new Frame(Wire.CONDITION, name).options("timeout", timeout));
-        var failure = new AtomicReference<Throwable>();
-        execution.conditions.put(number, () -> {
-            try {
-                Object value = condition.get();
-                if (value == null) return null;
-                return new Frame(Wire.FOUND).call(number).payload(execution.host.values.json(value).bytes());
-            } catch (Throwable e) {
-                // Another branch may be evaluating it. The exception belongs to the one that waits.
-                failure.set(e);
-                return new Frame(Wire.CANCEL).call(number);
-            }
-        });
-        Frame reply = fiber.next();
-        if (reply.kind != Wire.VALUE && failure.get() != null) throw Errors.rethrow(failure.get());
-        return fiber.value(reply).payload;
+    static byte[] await(Fiber fiber, String name, Duration timeout, Supplier<?> function) {
+        int number = fiber.send(new Frame(Wire.CONDITION, name).options("timeout", timeout, "recheck", true));
+        var condition = new Condition(fiber.execution, number, function);
+        Frame event;
+        do {
+            fiber.execution.conditions.put(number, condition::evaluate);
+            event = fiber.next();
+            condition.isRechecking = event.kind == Wire.CHECK;
+        } while (condition.isRechecking);
+        if (event.kind != Wire.VALUE && condition.failure != null) throw Errors.rethrow(condition.failure);
+        return fiber.value(event).payload;
+    }
+
+    /** Runs at the end of a turn. Returns the frame that ends the wait, or null. */
+    private Frame evaluate() {
+        Frame end;
+        try {
+            Object value = function.get();
+            if (value != null && isRechecking) return new Frame(Wire.CHECKED).call(number);
+            end = value == null ? null : new Frame(Wire.FOUND).payload(execution.host.values.json(value).bytes());
+        } catch (Throwable e) {
+            // Another branch may be evaluating it. The exception belongs to the one that waits.
+            failure = e;
+            end = new Frame(Wire.CANCEL);
+        }
+        if (isRechecking) execution.send(new Frame(Wire.CHECKED).call(number).text("it no longer holds"));
+        isRechecking = false;
+        return end == null ? null : end.call(number);
     }
 }
