@@ -40,7 +40,7 @@ public final class Branch<T> {
     private void receive(Frame event) {
         if (event.kind == Wire.ENTER) {
             scope = execution.scopes.get(number);
-            new Fiber(execution, hasHeard, fiber -> {
+            new Fiber(execution, parent, hasHeard, fiber -> {
                 outcome = fiber.runScope(number, code);
                 hasHeard = fiber.hasHeard;
             }).wake();
@@ -103,16 +103,22 @@ public final class Branch<T> {
         while (true) {
             B first = null;
             boolean isOneEnding = false;
+            boolean isOneContinuing = false;
             for (B candidate : branches) {
                 Branch<?> branch = candidate;
                 if (branch.isDone() && (first == null || branch.endOrder < ((Branch<?>) first).endOrder)) {
                     first = candidate;
                 }
                 isOneEnding |= branch.scope != null && branch.scope.isAbandoned;
+                isOneContinuing |= branch.scope != null && branch.scope.isContinuing && !branch.isDone();
             }
+            // The cleanup of a branch that continues as new comes before that of the branch that waits for it.
+            if (first != null || !isOneContinuing) fiber.checkContinuation();
             if (first != null) return first;
             // A branch that is cancelled along with the caller ends soon, and may still return a result.
-            if (fiber.scope.isAbandoned && !isOneEnding) throw new Errors.BranchCancelled();
+            if (fiber.scope.isAbandoned && !fiber.scope.isContinuing && !isOneEnding) {
+                throw new Errors.BranchCancelled();
+            }
             for (Branch<?> branch : branches) branch.waiters.add(fiber);
             fiber.isJoining = true;
             fiber.suspend();

@@ -18,6 +18,7 @@ public final class Compensation {
         try {
             return fiber.callScope(new Frame(Wire.COMPENSATING), () -> {
                 compensation.scope = fiber.scope.number;
+                fiber.scope.isCompensating = true;
                 return part.run(compensation);
             });
         } finally {

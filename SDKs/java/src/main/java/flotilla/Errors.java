@@ -43,7 +43,7 @@ final class Errors {
     }
 
     Json describe(Throwable error) {
-        if (error instanceof BranchCancelled) return BRANCH_CANCELLED;
+        if (error instanceof BranchCancelled || error instanceof Continuation) return BRANCH_CANCELLED;
         ExceptionType<?> registered = byClass.get(error.getClass());
         String simple = error.getClass().getSimpleName();
         String name = registered != null ? registered.name() : simple.isEmpty() ? error.getClass().getName() : simple;
@@ -62,15 +62,15 @@ final class Errors {
     }
 
     /** Describes an exception that leaves a scope of a workflow function. */
-    Json thrown(Throwable error, boolean isCancellation, boolean isReplaying) {
+    Json thrown(Throwable error, boolean isCancellation, boolean mayPause) {
         Json description = isCancellation
                 ? Json.object("code", ErrorCode.CANCELLED.wireName(), "message", message(error))
                 : describe(error);
-        return isReplaying ? description.with("stack", stack(error)) : description;
+        return mayPause ? description.with("stack", stack(error)) : description;
     }
 
     /** Returns the innermost frames of an exception and its causes. Messages are left out, since they can be long. */
-    private static String stack(Throwable error) {
+    static String stack(Throwable error) {
         var text = new StringBuilder();
         try {
             for (Throwable link : chain(error)) {

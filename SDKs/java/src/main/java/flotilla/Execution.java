@@ -3,6 +3,7 @@ package flotilla;
 import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.IdentityHashMap;
 import java.util.LinkedHashMap;
@@ -47,7 +48,10 @@ final class Execution {
     final Map<Integer, Supplier<Frame>> conditions = new LinkedHashMap<>();
     /** The call that each exception came from. */
     final Map<Throwable, Integer> origins = new IdentityHashMap<>(2);
+    /** The exceptions that were decoded from records, and so were not thrown by workflow code. */
+    final Set<Throwable> restored = Collections.newSetFromMap(new IdentityHashMap<>(2));
     int endedBranches;
+    boolean isContinuing;
     /** Whether a branch has received the run's cancellation. */
     boolean hasHeard;
 
@@ -206,7 +210,7 @@ final class Execution {
             case Wire.BEGIN -> {
                 scopes.put(0, new Scope(0));
                 Workflow<?, ?> workflow = host.registry.workflow(event.name, facts.get("version").asLong());
-                new Fiber(this, false, fiber -> fiber.runWorkflow(workflow, event.payload)).wake();
+                new Fiber(this, null, false, fiber -> fiber.runWorkflow(workflow, event.payload)).wake();
             }
             case Wire.ENTER -> {
                 scopes.put(event.call, new Scope(event.call));

@@ -22,6 +22,8 @@ final class Fiber implements Runnable {
     boolean hasHeard;
     boolean isReady;
     boolean isJoining;
+    /** Whether a branch within it has continued as new, and this one has yet to unwind. */
+    boolean owesContinuation;
 
     private final Consumer<Fiber> code;
     private final ArrayDeque<Frame> inbox = new ArrayDeque<>(2);
@@ -29,8 +31,9 @@ final class Fiber implements Runnable {
     private volatile boolean isGranted;
     private int unwinds;
 
-    Fiber(Execution execution, boolean hasHeard, Consumer<Fiber> code) {
+    Fiber(Execution execution, Scope outer, boolean hasHeard, Consumer<Fiber> code) {
         this.execution = execution;
+        scope = outer;
         this.hasHeard = hasHeard;
         this.code = code;
     }
@@ -117,6 +120,13 @@ final class Fiber implements Runnable {
         }
     }
 
+    /** A scope that was entered beside the continuing branch ends first, because it may be shielded. */
+    void checkContinuation() {
+        if (!owesContinuation || !scope.isContinuing) return;
+        owesContinuation = false;
+        throw new Continuation();
+    }
+
     // Calls.
 
     void deliver(Frame event) {
@@ -126,11 +136,14 @@ final class Fiber implements Runnable {
 
     /** Sends a call in this branch's scope, without waiting. */
     int send(Frame call, Consumer<Frame> events) {
-        return execution.call(call.scope(scope.number).flags(hasHeard ? Wire.FLAG_HEARD : 0), events);
+        // The branches around a continuing one cancel it as they unwind. Scope 0 keeps its cleanup out of their reach.
+        call.scope(scope.isContinuing ? 0 : scope.number);
+        return execution.call(call.flags(hasHeard ? Wire.FLAG_HEARD : 0), events);
     }
 
     int send(Frame call) {
-        return send(call, receiver);
+        scope.awaitedCall = send(call, receiver);
+        return scope.awaitedCall;
     }
 
     /** Waits for the next event of this branch's call. */
@@ -139,6 +152,10 @@ final class Fiber implements Runnable {
         Frame event = inbox.poll();
         hasHeard |= event.has(Wire.FLAG_HEARD);
         execution.hasHeard |= hasHeard;
+        if (event.kind != Wire.ENTER && event.kind != Wire.CHECK) {
+            scope.awaitedCall = 0;
+            checkContinuation();
+        }
         return event;
     }
 
@@ -157,8 +174,15 @@ final class Fiber implements Runnable {
     Throwable error(Frame reply, Outcome<?> thrown) {
         Throwable error = reply.kind == Wire.RETHROW && thrown != null && thrown.error() != null
                 ? thrown.error()
-                : recorded("an exception", () -> execution.host.errors.restoreExactly(Json.wrap(reply.payload)));
+                : restore(reply);
         if (!(error instanceof Errors.BranchCancelled)) execution.origins.put(error, reply.call);
+        return error;
+    }
+
+    private Throwable restore(Frame reply) {
+        Throwable error =
+                recorded("an exception", () -> execution.host.errors.restoreExactly(Json.wrap(reply.payload)));
+        if (!(error instanceof Errors.BranchCancelled)) execution.restored.addAll(Errors.chain(error));
         return error;
     }
 
@@ -199,11 +223,15 @@ final class Fiber implements Runnable {
     <I, O> void runWorkflow(Workflow<I, O> workflow, byte[] input) {
         Values values = execution.host.values;
         Outcome<byte[]> outcome = runScope(0, () -> values.encode(workflow.function.run(
-                values.decode(input, workflow.input, ErrorCode.UNDECODABLE_INPUT), new WorkflowContext(execution))));
-        if (outcome.error() != null && !execution.isReplaying && !(outcome.error() instanceof RunCancelledException)
-                && !endsAsCancelled(outcome.error())) {
-            Log.failure("workflow '" + execution.workflowId + "' failed", outcome.error());
+                Input.decode(this, input, workflow.input), new WorkflowContext(execution))));
+        Throwable error = outcome.error();
+        if (error == null || execution.isReplaying || error instanceof RunCancelledException
+                || error instanceof Continuation || endsAsCancelled(error)) {
+            return;
         }
+        // A bug only pauses a strict run, and nothing fails a run that continues as new.
+        String what = isBug(error) || execution.isContinuing ? "has thrown an exception" : "failed";
+        Log.failure("workflow '" + execution.workflowId + "' " + what, error);
     }
 
     /** Opens a scope, runs its code on this branch, and waits for the library's verdict. */
@@ -214,6 +242,7 @@ final class Fiber implements Runnable {
         if (event.kind == Wire.ENTER) {
             outcome = runScope(event.call, part);
             event = next();
+            if (outcome.error() instanceof Continuation continuation) throw continuation;
         }
         if (event.kind != Wire.VALUE) throw Errors.rethrow(error(event, outcome));
         return outcome.get();
@@ -224,9 +253,15 @@ final class Fiber implements Runnable {
         Scope outer = scope;
         Scope inner = execution.scopes.get(number);
         inner.fiber = this;
+        inner.outer = outer;
         scope = inner;
         Outcome<T> outcome = Outcome.of(part);
         if (execution.isOver) throw new ExecutionOver();
+        if ((number == 0 || inner.isCompensating) && !inner.branches.isEmpty() && isBug(outcome.error())) {
+            // A strict run must pause before its other branches are cancelled, and start their undo steps.
+            execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true)
+                    .text("the function has thrown " + Errors.stack(outcome.error())));
+        }
         for (Branch<?> branch : inner.branches) branch.requestCancellation();
         while (!inner.branches.isEmpty()) inner.branches.iterator().next().awaitEnd(this);
         scope = outer;
@@ -244,9 +279,16 @@ final class Fiber implements Runnable {
                 && !execution.host.failedRuns.contains(execution.facts.get("runId").asText());
     }
 
+    private boolean isBug(Throwable error) {
+        return (error instanceof NullPointerException || error instanceof LinkageError)
+                && !execution.restored.contains(error) && !execution.isContinuing;
+    }
+
     private Frame thrown(Throwable error, boolean isFinal) {
-        Json json = execution.host.errors.thrown(error, isFinal && endsAsCancelled(error), execution.isReplaying);
-        var frame = new Frame(Wire.THROW).payload(json.bytes());
+        boolean isBug = isBug(error);
+        Json json =
+                execution.host.errors.thrown(error, isFinal && endsAsCancelled(error), execution.isReplaying || isBug);
+        var frame = new Frame(Wire.THROW).payload((isBug ? json.with("isBug", true) : json).bytes());
         for (Throwable cause : Errors.chain(error)) {
             Integer origin = execution.origins.get(cause);
             if (origin != null) return frame.scope(origin).flags(cause == error ? Wire.FLAG_UNCHANGED : 0);

@@ -56,6 +56,11 @@ public final class Node extends Client {
             return option("stallTimeout", timeout);
         }
 
+        /** Runs every workflow of this node in {@linkplain Workflow#strict strict mode}. */
+        public Builder strictReplay() {
+            return set("strict-replay", true);
+        }
+
         /** Starts the node, and returns when it serves requests. */
         public Node open() {
             return new Node(Host.open("node", this));

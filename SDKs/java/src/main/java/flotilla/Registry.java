@@ -34,8 +34,14 @@ final class Registry {
     }
 
     Json describe(Json hello, Values values) {
-        return hello.with("workflows", describe(workflows.keySet())).with("services", describe(services.keySet()))
+        return hello.with("workflows", workflows.values().stream().map(Registry::describe).toList())
+                .with("services", describe(services.keySet()))
                 .with("objects", objects.values().stream().map(object -> object.describe(values)).toList());
+    }
+
+    private static Json describe(Workflow<?, ?> workflow) {
+        return Json.object(
+                "name", workflow.name(), "version", workflow.version(), "strict", workflow.isStrict ? true : null);
     }
 
     private static List<Json> describe(Set<Key> keys) {

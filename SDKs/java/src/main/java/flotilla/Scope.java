@@ -9,7 +9,14 @@ final class Scope {
     /** The branches that were forked in it and have not ended. */
     final Set<Branch<?>> branches = new LinkedHashSet<>();
     Fiber fiber;
+    /** The scope around it, which may belong to another branch. */
+    Scope outer;
+    /** The call that its code waits for, or 0. */
+    int awaitedCall;
     boolean isAbandoned;
+    boolean isCompensating;
+    /** Whether it encloses a call of continueAsNew, so that its further calls are cleanup. */
+    boolean isContinuing;
 
     Scope(int number) {
         this.number = number;

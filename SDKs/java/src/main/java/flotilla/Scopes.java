@@ -63,13 +63,13 @@ final class Scopes {
             Fiber fiber, Frame call, List<I> items, Part<? super I, ? extends T> code) {
         Execution execution = fiber.execution;
         List<Outcome<T>> outcomes = new ArrayList<>(Collections.nCopies(items.size(), null));
-        fiber.send(call, event -> {
+        fiber.scope.awaitedCall = fiber.send(call, event -> {
             if (event.kind != Wire.ENTER) {
                 fiber.deliver(event);
                 return;
             }
             int index = event.call - event.scope - 1;
-            new Fiber(execution, fiber.hasHeard,
+            new Fiber(execution, fiber.scope, fiber.hasHeard,
                     branch -> outcomes.set(index, branch.runScope(event.call, () -> code.run(items.get(index)))))
                             .wake();
         });

@@ -21,7 +21,10 @@ public final class StepOptions {
         return DEFAULTS;
     }
 
-    /** Identifies the step by a key instead of its position. Use it in loops whose order may differ in a replay. */
+    /**
+     * Identifies the step by a key instead of its position. Use it in loops whose order may differ in a replay, and for
+     * a step that a deploy inserts before another of the same name.
+     */
     public StepOptions key(Object value) {
         return new StepOptions(Objects.requireNonNull(value, "key"), retry, isAtMostOnce);
     }

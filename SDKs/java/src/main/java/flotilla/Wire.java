@@ -43,6 +43,7 @@ final class Wire {
     static final int GRAPH = 43;
     static final int CONDITION = 44;
     static final int CONTINUE_AS_NEW = 45;
+    static final int FIX_INPUT = 46;
     static final int BRANCH = 50;
     static final int TIMEOUT = 51;
     static final int SHIELD = 52;

@@ -25,15 +25,18 @@ public final class Workflow<I, O> implements Definition {
     final TypeRef<I> input;
     final TypeRef<O> output;
     final Code<I, O> function;
+    final boolean isStrict;
     private final String name;
     private final int version;
 
-    private Workflow(String name, int version, TypeRef<I> input, TypeRef<O> output, Code<I, O> function) {
+    private Workflow(
+            String name, int version, TypeRef<I> input, TypeRef<O> output, Code<I, O> function, boolean isStrict) {
         this.name = Objects.requireNonNull(name, "name");
         this.version = Check.atLeast(1, version, "a version");
         this.input = Objects.requireNonNull(input, "input");
         this.output = Objects.requireNonNull(output, "output");
         this.function = function;
+        this.isStrict = isStrict;
     }
 
     /** Defines a workflow. Versions start at 1, and a run keeps the version that it started with. */
@@ -45,7 +48,7 @@ public final class Workflow<I, O> implements Definition {
     /** Defines a workflow with generic types. */
     public static <I, O> Workflow<I, O> of(
             String name, int version, TypeRef<I> input, TypeRef<O> output, Code<I, O> function) {
-        return new Workflow<>(name, version, input, output, Objects.requireNonNull(function, "function"));
+        return new Workflow<>(name, version, input, output, Objects.requireNonNull(function, "function"), false);
     }
 
     /** Declares a workflow that other processes run, in any language. You can start it, also as a child. */
@@ -55,7 +58,21 @@ public final class Workflow<I, O> implements Definition {
 
     /** Declares a workflow with generic types that other processes run. */
     public static <I, O> Workflow<I, O> remote(String name, int version, TypeRef<I> input, TypeRef<O> output) {
-        return new Workflow<>(name, version, input, output, null);
+        return new Workflow<>(name, version, input, output, null, false);
+    }
+
+    /**
+     * Returns a copy in strict mode, which pauses a run for two more reasons:
+     *
+     * <ul>
+     *   <li>The code starts a new step, child or timer before the end of the run's history, and
+     *       {@link WorkflowContext#patched} does not guard that call.
+     *   <li>A {@code NullPointerException} or a {@code LinkageError} of the function's own code leaves the function or
+     *       a compensating part.
+     * </ul>
+     */
+    public Workflow<I, O> strict() {
+        return new Workflow<>(name, version, input, output, function, true);
     }
 
     @Override

@@ -21,7 +21,8 @@ import java.util.function.Supplier;
  * The durable operations of a running workflow.
  *
  * <p>The function is replayed from its start after a failover or an eviction. Each replay gets the same outcomes in the
- * same order. Calls are identified by their name and its occurrence, so give concurrent branches different names.
+ * same order. Calls are identified by their name and its occurrence, so give concurrent branches different names. A
+ * step that a deploy inserts before another of the same name needs a {@linkplain StepOptions#key key}.
  *
  * <p>Only the function and its branches may use the context. One of them runs at a time, so they can share plain
  * variables. When the function must stop on this node, its calls throw an {@code Error}. Do not catch that.
@@ -192,19 +193,27 @@ public final class WorkflowContext extends RunContext {
         return recorded(Wire.PATCHED, change).isTrue();
     }
 
-    /** Starts the function again with a new input and an empty history. It never returns. */
+    /**
+     * Starts the function again with a new input and an empty history. Any branch may call it, and it never returns.
+     *
+     * <p>An {@code Error} unwinds the calling branch and those that forked it. The steps in their {@code finally}
+     * blocks run, and the undo steps around the call are dropped. Other branches are cancelled as at a return, with
+     * their undo steps and their shielded cleanup. Messages that were not received go to the next execution.
+     */
     public <T> T continueAsNew(Object input) {
-        return restart(new Frame(Wire.CONTINUE_AS_NEW), input);
+        return restart(input, null);
     }
 
     /** Continues as another version of the workflow. It never returns. */
     public <T> T continueAsNew(Object input, int version) {
-        return restart(new Frame(Wire.CONTINUE_AS_NEW).options("version", version), input);
+        return restart(input, version);
     }
 
-    private <T> T restart(Frame frame, Object input) {
-        call(frame.payload(values.encode(input)));
-        throw new FlotillaException(ErrorCode.PROTOCOL_ERROR, "continueAsNew has returned");
+    private <T> T restart(Object input, Integer version) {
+        Fiber fiber = execution.fiber();
+        Frame call = new Frame(Wire.CONTINUE_AS_NEW).options("version", version, "unwinds", true);
+        fiber.call(call.payload(values.encode(input)));
+        throw Continuation.begin(fiber);
     }
 
     /** Waits for the next signal of a kind. */
@@ -239,7 +248,10 @@ public final class WorkflowContext extends RunContext {
                 input -> values.encode(handler.apply(values.decode(input, query.input, ErrorCode.UNDECODABLE_INPUT))));
     }
 
-    /** Waits until a predicate over the function's variables is true. It is evaluated whenever all branches wait. */
+    /**
+     * Waits until a predicate over the function's variables is true. It is evaluated whenever all branches wait, and
+     * again just before this call returns. If another branch has made it false by then, the wait goes on.
+     */
     public void await(String name, BooleanSupplier condition) {
         await(name, Boolean.class, () -> condition.getAsBoolean() ? true : null);
     }
@@ -346,7 +358,12 @@ public final class WorkflowContext extends RunContext {
         withTimeout(timeout, Scopes.callable(part));
     }
 
-    /** Runs cleanup that no cancellation or timeout interrupts. They reach the first call after it. */
+    /**
+     * Runs cleanup that no cancellation or timeout interrupts. They reach the first call after it.
+     *
+     * <p>Use it for every step in a {@code finally} block. Without it, a cancellation that arrives during the last step
+     * of the {@code try} block is thrown by the cleanup step, which then never runs.
+     */
     public <T> T shielded(Callable<T> part) {
         return execution.fiber().callScope(new Frame(Wire.SHIELD), part);
     }

@@ -105,6 +105,11 @@ final class Fixtures {
         }
     }
 
+    static RunInfo settled(Run<?> run) {
+        eventually(() -> get(run.describe()).status() != RunStatus.RUNNING);
+        return get(run.describe());
+    }
+
     static void assertContains(String part, String text) {
         assertTrue(text.contains(part), text);
     }

@@ -8,6 +8,7 @@ import static flotilla.Fixtures.get;
 import static flotilla.Fixtures.node;
 import static flotilla.Fixtures.outputOf;
 import static flotilla.Fixtures.result;
+import static flotilla.Fixtures.settled;
 import static flotilla.Fixtures.start;
 import static flotilla.Fixtures.workflow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -28,11 +29,6 @@ class ReplayTest {
     private static final StepAction REFUSE = step -> {
         throw new OverLimit();
     };
-
-    private static RunInfo settled(Run<?> run) {
-        eventually(() -> get(run.describe()).status() != RunStatus.RUNNING);
-        return get(run.describe());
-    }
 
     private static Workflow<Void, String> sleepThen(BiFunction<WorkflowContext, Exception, Exception> cleanUp) {
         return workflow("sleeper", w -> {
@@ -121,6 +117,30 @@ class ReplayTest {
             w.step("release", REFUSE);
             return e;
         }));
+    }
+
+    @Test
+    void aShieldedCleanupStepRunsEvenIfTheCancelArrivedDuringTheLastStep() {
+        var isWorking = new AtomicBoolean();
+        var isReleased = new AtomicBoolean();
+        Workflow<Void, String> locking = workflow("locking", w -> {
+            try {
+                w.step("work", step -> {
+                    isWorking.set(true);
+                    eventually(step::isRunCancelled);
+                });
+            } finally {
+                w.shielded(() -> w.step("unlock", step -> isReleased.set(true)));
+            }
+            return w.step("after", String.class, step -> "ran");
+        });
+        try (Node node = node(locking).open()) {
+            Run<String> run = start(node, locking);
+            eventually(isWorking::get);
+            get(run.cancel("test"));
+            assertEquals(RunStatus.CANCELLED, settled(run).status());
+            assertTrue(isReleased.get());
+        }
     }
 
     @Test

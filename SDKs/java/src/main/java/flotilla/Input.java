@@ -1,0 +1,76 @@
+package flotilla;
+
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * Decodes a run's input, and records the members that decoding fills in, so that every replay gets the same ones.
+ *
+ * <p>A constant default counts too. Nothing tells it from {@code LocalDate.now()}, and a deploy may change it.
+ */
+final class Input {
+    private Input() {}
+
+    static <I> I decode(Fiber fiber, byte[] json, TypeRef<I> type) {
+        Values values = fiber.execution.host.values;
+        I input = values.decode(json, type, ErrorCode.UNDECODABLE_INPUT);
+        Json completed = completed(Json.wrap(json), input, type, values);
+        if (completed == null) return input;
+        fiber.send(new Frame(Wire.FIX_INPUT).payload(completed.bytes()));
+        Frame reply = fiber.next();
+        // An input at the size limit has no room for its defaults, and must still run.
+        boolean isTooLarge = reply.kind != Wire.VALUE
+                && Errors.plain(Json.wrap(reply.payload)).code() == ErrorCode.RESULT_TOO_LARGE;
+        return isTooLarge ? input : fiber.decode(fiber.value(reply).payload, type, "the input of", "workflow");
+    }
+
+    /** Returns the JSON with the members that were filled in, or null if there are none that a record could fix. */
+    private static Json completed(Json given, Object input, TypeRef<?> type, Values values) {
+        if (input instanceof Json || !isContainer(given)) return null;
+        try {
+            Json encoded = values.json(input);
+            Json completed = merge(given, encoded);
+            if (completed == given) return null;
+            // A class may reorder its elements, or have getters without setters.
+            return values.json(values.result(completed, type)).equals(encoded) ? completed : null;
+        } catch (FlotillaException e) {
+            // An input class need not be encodable.
+            return null;
+        }
+    }
+
+    /** Adds to the given JSON, which keeps members that the class does not write. Returns it if nothing is added. */
+    private static Json merge(Json given, Json encoded) {
+        if (given.isNull()) return isEmpty(encoded) ? given : encoded;
+        if (!isContainer(given) || given.bytes()[0] != encoded.bytes()[0] || given.equals(encoded)) return given;
+        boolean hasGrown = false;
+        if (given.bytes()[0] == '{') {
+            Map<String, Json> members = new LinkedHashMap<>(given.members());
+            for (Map.Entry<String, Json> member : encoded.members().entrySet()) {
+                Json before = given.get(member.getKey());
+                Json after = merge(before, member.getValue());
+                if (after != before) members.put(member.getKey(), after);
+                hasGrown |= after != before;
+            }
+            return hasGrown ? Json.of(members) : given;
+        }
+        List<Json> elements = new ArrayList<>(given.elements());
+        List<Json> others = encoded.elements();
+        if (elements.size() != others.size()) return given;
+        for (int i = 0; i < elements.size(); i++) {
+            Json after = merge(elements.get(i), others.get(i));
+            hasGrown |= elements.set(i, after) != after;
+        }
+        return hasGrown ? Json.of(elements) : given;
+    }
+
+    private static boolean isContainer(Json json) {
+        return json.bytes()[0] == '{' || json.bytes()[0] == '[';
+    }
+
+    private static boolean isEmpty(Json json) {
+        return json.isNull() || isContainer(json) && json.members().isEmpty() && json.elements().isEmpty();
+    }
+}
