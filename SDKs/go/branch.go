@@ -18,7 +18,11 @@ type branch struct {
 	// hasHeard says that the branch has been given the run's cancellation.
 	hasHeard    bool
 	isScheduled bool
-	code        func(*branch)
+	// hasContinued says that it has called ContinueAsNew, and isLeaving that it unwinds because any branch has.
+	hasContinued, isLeaving bool
+	// failures counts its failed calls since then.
+	failures int
+	code     func(*branch)
 	// wake is nil until the goroutine has started.
 	wake chan struct{}
 }
@@ -40,7 +44,8 @@ type call struct {
 	// branch is scheduled by the reply.
 	branch *branch
 	enter  func(*scope)
-	check  func([]byte) error
+	// check answers a CHECK frame.
+	check  func(payload []byte)
 	reply  wire.Frame
 	isDone bool
 }
@@ -128,6 +133,9 @@ func (w *Context) caller() (*branch, error) {
 
 // start makes a call without waiting for its reply.
 func (b *branch) start(f wire.Frame, o *options) (*call, error) {
+	if f.Kind != wire.Shield {
+		b.leaveIfInterrupted()
+	}
 	var err error
 	if f.Options, err = o.encode(); err != nil {
 		return nil, err
@@ -139,6 +147,9 @@ func (b *branch) start(f wire.Frame, o *options) (*call, error) {
 	e.lastCall++
 	c := &call{number: e.lastCall, name: f.Name, scope: b.scope, branch: b}
 	e.calls[c.number] = c
+	if b.scope.number == 0 && f.Kind != wire.Shield && f.Kind != wire.Branch {
+		e.continuation.rootCall = c
+	}
 	f.Call, f.Scope = c.number, b.scope.number
 	if b.hasHeard {
 		f.Flags |= wire.Heard
@@ -157,6 +168,7 @@ func (b *branch) wait(c *call) ([]byte, error) {
 	if c.reply.Kind == wire.Value {
 		return c.reply.Payload, nil
 	}
+	b.noteFailure()
 	err, problem := parseRecordedError(c.reply.Payload)
 	// A scope that rethrows returns its own error, not the record.
 	if c.reply.Kind != wire.Rethrow {
@@ -230,7 +242,7 @@ func (e *execution) exit(s *scope, output []byte, err error) {
 		if s.number == 0 && e.endsAsCancelled(err) {
 			r = errorReport{Code: ErrCancelled, Message: r.Message}
 		}
-		if e.isReplaying.Load() {
+		if r.IsBug = isBug(err); r.IsBug || e.isReplaying.Load() {
 			r.Stack = stackOf(err)
 		}
 		f.Kind, f.Payload = wire.Throw, r.bytes()

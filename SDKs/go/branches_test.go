@@ -290,3 +290,57 @@ func TestAnErrorOfTheFunctionLeavesItsScopesUnchanged(t *testing.T) {
 		return none, nil
 	})))
 }
+
+func TestAConditionReturnsOnlyWhileItsPredicateHolds(t *testing.T) {
+	for _, replaysAlways := range []bool{false, true} {
+		returns(t, 1)(runOnce(t, Config{ReplayAlways: replaysAlways}, func(w *Context) (most int, _ error) {
+			holders := 1
+			var futures []*Future[None]
+			for i := 0; i < 4; i++ {
+				futures = append(futures, branchOf(w, func() error {
+					if err := Condition(w, "free", func() bool { return holders == 0 }, Within(time.Hour)); err != nil {
+						return err
+					}
+					if holders++; holders > most {
+						most = holders
+					}
+					defer func() { holders-- }()
+					return Sleep(w, 5*time.Millisecond)
+				}))
+			}
+			_ = Sleep(w, 5*time.Millisecond, Named("first"))
+			holders--
+			for _, future := range futures {
+				if _, err := future.Get(w); err != nil {
+					return 0, err
+				}
+			}
+			return most, nil
+		}))
+	}
+}
+
+func TestAPredicateThatPanicsWhenItIsCheckedAgainFailsItsWait(t *testing.T) {
+	_, err := runOnce(t, Config{}, func(w *Context) (None, error) {
+		answers := []bool{true}
+		return none, Condition(w, "once", func() bool { answer := answers[0]; answers = nil; return answer })
+	})
+	fails(t, err, ErrFailed, "out of range")
+}
+
+func TestAShieldedDeferredStepRunsIfTheRunIsCancelledDuringItsLastStep(t *testing.T) {
+	var effects journal
+	began := make(chan None)
+	node, _ := start(t, Config{}, func(w *Context) (None, error) {
+		defer Shield(w, func(w *Context) error { return effects.do(w, "release") })
+		return none, Do(w, "last", func(ctx context.Context) error {
+			close(began)
+			<-CurrentAttempt(ctx).RunCancelled()
+			return nil
+		})
+	})
+	<-began
+	must(t, node.Cancel(limited(t), "run", ""))
+	settled(t, node)
+	equal(t, effects.String(), "release")
+}

@@ -9,16 +9,20 @@ type condition struct {
 	evaluate func() ([]byte, error)
 	// err is set if evaluate has failed.
 	err error
+	// isFound says that FOUND was sent, and that the condition has left the execution's list.
+	isFound bool
 }
 
 // Condition waits until holds returns true. The predicate reads variables that other branches change, and is
-// evaluated whenever all branches wait. It cannot make workflow calls. Options: Within.
+// evaluated whenever all branches wait. It cannot make workflow calls. If another branch makes it false again before
+// the caller continues, the wait goes on. Options: Within.
 func Condition(w *Context, name string, holds func() bool, opts ...Option) error {
 	_, err := ConditionValue(w, name, func() (bool, bool) { return true, holds() }, opts...)
 	return err
 }
 
-// ConditionValue is Condition for a predicate that also yields a value, which is recorded.
+// ConditionValue is Condition for a predicate that also yields a value, which is recorded. The predicate still holds
+// when it returns, but other branches may have run since the value was found.
 func ConditionValue[T any](w *Context, name string, find func() (T, bool), opts ...Option) (value T, err error) {
 	o, err := collect("Condition", "Within", opts)
 	if err != nil {
@@ -30,14 +34,33 @@ func ConditionValue[T any](w *Context, name string, find func() (T, bool), opts 
 		}
 		return nil, nil
 	}}
+	o.set("recheck", true)
 	payload, err := w.perform(wire.Frame{Kind: wire.Condition, Name: name}, &o, func(c *call) {
-		open.call = c
+		open.call, c.check = c, func([]byte) { w.execution.recheck(open) }
 		w.execution.conditions = append(w.execution.conditions, open)
 	})
 	if open.err != nil {
 		return value, open.err
 	}
 	return awaited[T](w, name, payload, err)
+}
+
+// recheck tells the library whether a condition still holds. If its predicate fails, the wait ends with that error.
+func (e *execution) recheck(open *condition) {
+	var value []byte
+	protectThen(e.log, func() (err error) { value, err = open.evaluate(); return err }, func(err error) {
+		verdict := wire.Frame{Kind: wire.Checked, Call: open.call.number}
+		if err != nil {
+			open.err = err
+		} else if value == nil {
+			verdict.Payload = []byte("false")
+			if open.isFound {
+				open.isFound = false
+				e.conditions = append(e.conditions, open)
+			}
+		}
+		e.write(verdict)
+	})
 }
 
 func (e *execution) evaluateConditions() {
@@ -61,6 +84,7 @@ func (e *execution) evaluateConditions() {
 			case err != nil:
 				e.write(wire.Frame{Kind: wire.Cancel, Call: found.Call})
 			case found.Payload != nil:
+				open.isFound = true
 				e.write(found)
 			default:
 				remaining = append(remaining, open)

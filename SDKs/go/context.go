@@ -10,7 +10,8 @@ import (
 // Map start. It is deliberately not a context.Context, so it cannot be passed to a network call.
 //
 // When the run is evicted, moves to another node or is terminated, a waiting call does not return. It ends its
-// goroutine with runtime.Goexit. Deferred functions then run, but their workflow calls have no effect.
+// goroutine with runtime.Goexit. Deferred functions then run, but their workflow calls have no effect. At a return or
+// a ContinueAsNew, deferred calls work. Put them into a Shield, so that a cancellation cannot skip them.
 type Context struct{ execution *execution }
 
 // WorkflowID returns the ID that the run was started with.
@@ -83,16 +84,6 @@ func IsCancelled(w *Context, opts ...Option) (bool, error) {
 // all others.
 func Patched(w *Context, change string) (bool, error) {
 	return ask[bool](w, wire.Patched, "Patched", []Option{Named(change)})
-}
-
-// ContinueAsNew replaces the run with one that has the same ID, the given input and an empty history. It returns only
-// if it fails. Options: Version.
-func ContinueAsNew(w *Context, input any, opts ...Option) error {
-	o, err := collect("ContinueAsNew", "Version", opts)
-	if err == nil {
-		_, err = w.performWith(wire.ContinueAsNew, "", input, &o)
-	}
-	return err
 }
 
 // Task has a worker run the named task, and returns its result.

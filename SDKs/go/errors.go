@@ -207,6 +207,7 @@ type errorReport struct {
 	Message string          `json:"message"`
 	Value   json.RawMessage `json:"value,omitempty"`
 	Stack   string          `json:"stack,omitempty"`
+	IsBug   bool            `json:"isBug,omitempty"`
 }
 
 func (r errorReport) bytes() []byte {

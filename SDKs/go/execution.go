@@ -40,23 +40,24 @@ type execution struct {
 	runCancelled chan struct{}
 
 	// The baton guards the rest.
-	current  *branch
-	runnable []*branch
+	root, current *branch
+	runnable      []*branch
 	// branches holds those whose goroutines are alive.
-	branches   map[*branch]struct{}
-	lastBranch int
-	unwinding  []*branch
-	isInTurn   bool
-	hasRun     bool
-	out        []byte
-	lastCall   uint32
-	calls      map[uint32]*call
-	scopes     map[uint32]*scope
-	futures    map[*future]struct{}
-	lastFuture int
-	panicked   []*future
-	conditions []*condition
-	handlers   map[string]func([]byte) ([]byte, error)
+	branches     map[*branch]struct{}
+	lastBranch   int
+	unwinding    []*branch
+	isInTurn     bool
+	hasRun       bool
+	out          []byte
+	lastCall     uint32
+	calls        map[uint32]*call
+	scopes       map[uint32]*scope
+	futures      map[*future]struct{}
+	lastFuture   int
+	panicked     []*future
+	conditions   []*condition
+	handlers     map[string]func([]byte) ([]byte, error)
+	continuation continuation
 	// hasHeard says that a branch has been given the run's cancellation.
 	hasHeard bool
 	// origins holds the call that returned each error.
@@ -204,7 +205,7 @@ func (e *execution) apply(f wire.Frame) {
 		}
 	case wire.Check:
 		if c := e.calls[f.Call]; c != nil {
-			e.chore(func() { e.checkMessage(c, f.Payload) })
+			e.chore(func() { c.check(f.Payload) })
 		}
 	}
 }

@@ -66,10 +66,17 @@ func Go[T any](w *Context, code func(w *Context) (T, error)) *Future[T] {
 func (b *branch) runScope(code func() error, then func(error)) {
 	e, s := b.execution, b.scope
 	protectThen(e.log, code, func(err error) {
-		if !e.isOver.Load() {
-			e.exit(s, nil, err)
-			then(err)
+		if e.isOver.Load() {
+			return
 		}
+		if b.isLeaving {
+			err = context.Canceled
+		}
+		if b.hasContinued {
+			e.endCaller()
+		}
+		e.exit(s, nil, err)
+		then(err)
 	})
 }
 
@@ -153,6 +160,7 @@ func First(w *Context, futures ...AnyFuture) (int, error) {
 		}
 	}
 	for {
+		b.leaveIfInterrupted()
 		first, isEnding := -1, false
 		for i, f := range states {
 			if f.order == 0 {
@@ -189,26 +197,31 @@ func (b *branch) waitForAny(futures ...*future) {
 	}
 }
 
+// cancelOutermost cancels the branches of scope 0, and returns them. The library passes the cancellation on to nested
+// branches, except through shields.
+func (e *execution) cancelOutermost() (outermost []*future) {
+	for f := range e.futures {
+		s := f.call.scope
+		for s.isClosed {
+			s = s.parent
+		}
+		if s.number == 0 {
+			outermost = append(outermost, f)
+		}
+	}
+	sort.Slice(outermost, func(i, j int) bool { return outermost[i].call.number < outermost[j].call.number })
+	for _, f := range outermost {
+		f.cancel()
+	}
+	return outermost
+}
+
 // finishBranches cancels the branches that outlive the workflow function, and waits for them. It returns a panic that
 // nobody has seen.
 func (b *branch) finishBranches() error {
 	e := b.execution
 	for len(e.futures) > 0 {
-		// The library passes the cancellation on to nested branches, except through shields.
-		var outermost []*future
-		for f := range e.futures {
-			s := f.call.scope
-			for s.isClosed {
-				s = s.parent
-			}
-			if s.number == 0 {
-				outermost = append(outermost, f)
-			}
-		}
-		sort.Slice(outermost, func(i, j int) bool { return outermost[i].call.number < outermost[j].call.number })
-		for _, f := range outermost {
-			f.cancel()
-		}
+		outermost := e.cancelOutermost()
 		for _, f := range outermost {
 			for f.order == 0 {
 				b.waitForAny(f)

@@ -97,6 +97,10 @@ func fanOut[O any](
 			})
 		}
 	})
+	if err == nil {
+		// The item that has continued as new must not look like a failure.
+		w.execution.current.leaveIfInterrupted()
+	}
 	verdict, err := recorded[struct {
 		End     string
 		Results []*bool

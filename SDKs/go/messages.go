@@ -11,12 +11,13 @@ import (
 func expect[T any](o *options) func(*call) {
 	o.set("type", typeName[T]())
 	return func(c *call) {
-		c.check = func(payload []byte) error { _, err := decode[T](payload); return err }
+		e := c.branch.execution
+		c.check = func(payload []byte) { e.checkMessage(c, func() error { _, err := decode[T](payload); return err }) }
 	}
 }
 
-func (e *execution) checkMessage(c *call, payload []byte) {
-	protectThen(e.log, func() error { return c.check(payload) }, func(err error) {
+func (e *execution) checkMessage(c *call, decode func() error) {
+	protectThen(e.log, decode, func(err error) {
 		verdict := wire.Frame{Kind: wire.Checked, Call: c.number}
 		if err != nil {
 			verdict.Payload = []byte("invalid value: " + report(err, false).Message)

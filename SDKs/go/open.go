@@ -44,6 +44,8 @@ type Config struct {
 	Exclusive bool
 	// Subprocess runs the engine in a child process. Programs that are static or built without cgo always do.
 	Subprocess bool
+	// StrictReplay makes every workflow of this node or worker strict. See Workflow.Strict.
+	StrictReplay bool
 	// ReplayAlways replays each run after each of its records. It is slow, and finds nondeterminism in tests.
 	ReplayAlways bool
 }
@@ -82,7 +84,9 @@ type NodeInfo struct {
 // Open starts a node that runs the given workflows, objects and services, and resumes their open runs. It returns
 // when the node is ready. ctx limits only that wait. Call Close before the program exits.
 func Open(ctx context.Context, config Config, definitions ...Definition) (*Node, error) {
-	client, err := open(ctx, config, object{"role": "node", "settings": config.settings()}, definitions)
+	settings := config.settings()
+	setNonzero(settings, "strict-replay", config.StrictReplay)
+	client, err := open(ctx, config, object{"role": "node", "settings": settings}, definitions)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +123,9 @@ func open(ctx context.Context, config Config, hello object, definitions []Defini
 
 func init() {
 	hook.Open = func(ctx context.Context, config any, hello map[string]any, definitions any) (any, error) {
+		if hello["role"] == "client" {
+			hello["settings"] = config.(Config).settings()
+		}
 		return open(ctx, config.(Config), hello, definitions.([]Definition))
 	}
 	hook.DescribeError = func(err error) []byte { return report(err, false).bytes() }

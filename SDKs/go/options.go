@@ -89,7 +89,8 @@ func Named(name string) Option {
 	return optionFunc(func(o *options) string { o.name, o.hasName = name, true; return "Named" })
 }
 
-// Key identifies a step by a value instead of its position in a loop. The history shows it as name[key].
+// Key identifies a step by a value instead of its position in a loop. The history shows it as name[key]. A step
+// that new code inserts before another of the same name needs one, or it takes that step's record.
 func Key(key any) Option { return member("Key", "key", key) }
 
 // AtMostOnce records a step's start, so that it never runs twice. An interrupted attempt gives ErrOutcomeUnknown.

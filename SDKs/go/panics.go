@@ -2,12 +2,17 @@ package flotilla
 
 import (
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"strings"
 )
 
 // panicError is a recovered panic of user code.
-type panicError struct{ text, stack string }
+type panicError struct {
+	text, stack string
+	// isRuntime says that the runtime has panicked, for example at a nil dereference.
+	isRuntime bool
+}
 
 func (e *panicError) Error() string { return e.text }
 
@@ -29,6 +34,15 @@ func stackOf(err error) (stack string) {
 	return stack
 }
 
+// isBug reports whether err's chain has a runtime panic. That of a step comes back as an *Error, and does not count.
+func isBug(err error) bool {
+	defer func() { _ = recover() }()
+	return findError(err, func(err error) bool {
+		panicked, ok := err.(*panicError)
+		return ok && panicked.isRuntime
+	})
+}
+
 // protect runs user code, and turns its panic into an error. The stack goes to the log.
 func protect(log logFunc, code func() error) (err error) {
 	hasReturned := false
@@ -36,6 +50,7 @@ func protect(log logFunc, code func() error) (err error) {
 		// Before Go 1.21, panic(nil) is recovered as nil.
 		if value := recover(); !hasReturned {
 			panicked := &panicError{text: fmt.Sprint("panic: ", value)}
+			_, panicked.isRuntime = value.(runtime.Error)
 			if err = panicked; value != nil {
 				panicked.stack = string(debug.Stack())
 				log(LevelError, err.Error(), "stack", panicked.stack)

@@ -25,6 +25,11 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 	var thrown error
 	if inner != nil {
 		b.scope = inner
+		defer func() {
+			if b.isLeaving && !inner.isClosed && !b.execution.isOver.Load() {
+				b.leaveScope(c, inner)
+			}
+		}()
 		thrown = protect(b.execution.log, func() (err error) { value, err = code(inner); return err })
 		b.scope = c.scope
 		b.execution.exit(inner, nil, thrown)
@@ -51,6 +56,11 @@ func Timeout[T any](w *Context, limit time.Duration, code func(w *Context) (T, e
 }
 
 // Shield runs cleanup that no cancellation interrupts. The cancellation reaches the first call after it.
+//
+// Shield every deferred step. If the run is cancelled during its last step and that step still returns, the deferred
+// step is the next call. Without a shield, it gets ErrCancelled and does not run.
+//
+//	defer flotilla.Shield(w, func(w *flotilla.Context) error { return flotilla.Do(w, "release", release) })
 func Shield(w *Context, code func(w *Context) error) error {
 	_, err := scoped(w, wire.Frame{Kind: wire.Shield}, &options{}, func(*scope) (None, error) { return None{}, code(w) })
 	return err

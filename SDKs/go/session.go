@@ -48,6 +48,12 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 	if err != nil {
 		return nil, err
 	}
+	// Only a node has a setting for this.
+	if config.StrictReplay && hello["role"] != "node" {
+		for _, workflow := range catalog.lists["workflows"] {
+			workflow["strict"] = true
+		}
+	}
 	catalog.describe(hello)
 	hello["protocol"], hello["logLevel"] = wire.Protocol, config.LogLevel.String()
 	setNonzero(hello, "evictAfter", config.EvictAfter)

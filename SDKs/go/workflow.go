@@ -60,7 +60,8 @@ func (c *catalog) describe(hello object) {
 // Workflow is a durable function with input I and output O.
 type Workflow[I, O any] struct {
 	typeKey
-	code func(*Context, I) (O, error)
+	code     func(*Context, I) (O, error)
+	isStrict bool
 }
 
 // NewWorkflow defines a workflow. Versions start at 1, and a run keeps the version that it began with.
@@ -69,14 +70,27 @@ type Workflow[I, O any] struct {
 // clocks, goroutines and channels into steps. If code is nil, the workflow can be started but not registered, which
 // suits one that another program runs.
 func NewWorkflow[I, O any](name string, version int, code func(w *Context, input I) (O, error)) *Workflow[I, O] {
-	return &Workflow[I, O]{typeKey{name, version}, code}
+	return &Workflow[I, O]{typeKey: typeKey{name, version}, code: code}
+}
+
+// Strict returns the workflow in strict mode. Register the result, since the receiver does not change.
+//
+// A strict run is paused if new code starts a step, a child or a timer before the end of its history, unless Patched
+// guards that call. It is also paused if a runtime panic of workflow code, such as a nil dereference, would fail it or
+// start its undo steps. Fix the code and call Client.Resume, or call Client.ResumeAccepting.
+func (wf *Workflow[I, O]) Strict() *Workflow[I, O] {
+	strict := *wf
+	strict.isStrict = true
+	return &strict
 }
 
 func (wf *Workflow[I, O]) addTo(c *catalog) error {
 	if wf.code == nil {
 		return newError(ErrInvalidConfiguration, "workflow '%s' has no function", wf.name)
 	}
-	c.lists["workflows"] = append(c.lists["workflows"], wf.json())
+	description := wf.json()
+	setNonzero(description, "strict", wf.isStrict)
+	c.lists["workflows"] = append(c.lists["workflows"], description)
 	c.workflows[wf.typeKey] = func(w *Context, payload []byte) ([]byte, error) {
 		input, err := decodeAs[I](payload, ErrUndecodableInput, "the input")
 		if err != nil {
@@ -94,6 +108,7 @@ func (wf *Workflow[I, O]) addTo(c *catalog) error {
 // runRoot is the code of an execution's first branch.
 func runRoot(b *branch) {
 	e, root := b.execution, b.scope
+	e.root = b
 	var output []byte
 	protectThen(e.log, func() (err error) {
 		code := e.session.catalog.workflows[typeKey{e.begin.Name, e.identity().Version}]
@@ -103,8 +118,18 @@ func runRoot(b *branch) {
 		if e.isOver.Load() {
 			return
 		}
+		b.endRoot()
+		// The library would learn of the bug only after the other branches had run their undo steps.
+		if isBug(err) && len(e.futures) > 0 && !e.continuation.isAnnounced {
+			r := report(err, false)
+			text := "the function has thrown " + r.Type + ": " + r.Message + "\n" + stackOf(err)
+			e.write(wire.Frame{Kind: wire.Mismatch, Options: []byte(`{"ifStrict":true}`), Payload: []byte(text)})
+		}
 		if unseen := b.finishBranches(); err == nil {
 			err = unseen
+		}
+		if e.continuation.isAnnounced {
+			output, err = []byte("null"), nil
 		}
 		e.conditions = nil
 		e.exit(root, output, err)

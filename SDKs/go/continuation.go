@@ -1,0 +1,117 @@
+package flotilla
+
+import (
+	"context"
+	"runtime"
+
+	"flotilla.example/flotilla/internal/wire"
+)
+
+// ContinueAsNew replaces the run with one that has the same ID, the given input and an empty history. Unreceived
+// messages carry over. It returns only if it fails, and any branch may call it.
+//
+// The calling branch ends with runtime.Goexit, so its deferred steps run. The undo steps of the sagas around the call
+// are dropped. The other branches then end as they do when the function returns: they are cancelled, and their undo
+// steps run. If the caller is not the workflow function itself, that function's open call is cancelled too. It exits
+// there, or at its next call other than Shield if that one still succeeds.
+//
+// Options: Version.
+func ContinueAsNew(w *Context, input any, opts ...Option) error {
+	o, err := collect("ContinueAsNew", "Version", opts)
+	if err != nil {
+		return err
+	}
+	o.set("unwinds", true)
+	if _, err = w.performWith(wire.ContinueAsNew, "", input, &o); err != nil {
+		return err
+	}
+	e := w.execution
+	b, c := e.current, &e.continuation
+	if b != e.root && !b.hasContinued {
+		c.callers++
+		c.interruptsRoot = c.interruptsRoot || !c.isAnnounced && !c.hasRootEnded
+	}
+	c.isAnnounced, b.hasContinued = true, true
+	b.leave()
+	return nil
+}
+
+// continuation is the state of an execution that unwinds after ContinueAsNew.
+type continuation struct {
+	isAnnounced bool
+	// callers counts the branches, except the root, that have called ContinueAsNew and still run deferred functions.
+	callers int
+	// interruptsRoot says that another branch has made the call, and that the root has yet to leave.
+	interruptsRoot, hasRootEnded bool
+	// rootCall is the root's latest call outside any scope, unless that is a shield.
+	rootCall *call
+}
+
+// failuresMax is how many failed calls end a branch after ContinueAsNew. A loop that ignores its errors would otherwise
+// hold up the next execution forever.
+const failuresMax = 100
+
+// leave ends the branch's goroutine. Unlike at the end of an execution, its deferred functions can make calls.
+func (b *branch) leave() {
+	b.isLeaving = true
+	if b == b.execution.root {
+		b.endRoot()
+	}
+	runtime.Goexit()
+}
+
+// endRoot waits for the deferred functions of the branches that have continued, so that nothing cancels their steps.
+func (b *branch) endRoot() {
+	c := &b.execution.continuation
+	for c.callers > 0 {
+		b.park()
+	}
+	c.interruptsRoot, c.hasRootEnded = false, true
+}
+
+// leaveIfInterrupted does for the root what a cancelled scope does for other branches. The library cannot cancel scope
+// 0, where a function that ignored an error would go on to its next step.
+func (b *branch) leaveIfInterrupted() {
+	if b.execution.continuation.interruptsRoot && b.scope.number == 0 {
+		b.leave()
+	}
+}
+
+// noteFailure is called before a branch gets the error of a call.
+func (b *branch) noteFailure() {
+	if !b.execution.continuation.isAnnounced {
+		return
+	}
+	b.leaveIfInterrupted()
+	if b.failures++; b.failures == failuresMax {
+		b.failures = 0
+		b.leave()
+	}
+}
+
+// leaveScope closes a scope that a leaving branch was in.
+func (b *branch) leaveScope(c *call, inner *scope) {
+	var err error
+	if !b.hasContinued {
+		err = context.Canceled
+	}
+	b.scope = c.scope
+	b.execution.exit(inner, nil, err)
+	_, _ = b.wait(c) // Nobody is left to take an error.
+}
+
+// endCaller cancels the rest of the function once the last branch that has continued is done. That precedes the end of
+// the branch's scope, so whoever waits for it starts nothing new.
+func (e *execution) endCaller() {
+	c := &e.continuation
+	if c.callers--; c.callers > 0 {
+		return
+	}
+	if c.interruptsRoot {
+		e.cancelOutermost()
+		if c.rootCall != nil && !c.rootCall.isDone {
+			e.write(wire.Frame{Kind: wire.Cancel, Call: c.rootCall.number})
+		}
+	}
+	e.root.schedule()
+}
