@@ -43,6 +43,7 @@ const (
 	Graph         Kind = 43
 	Condition     Kind = 44
 	ContinueAsNew Kind = 45
+	FixInput      Kind = 46
 	Branch        Kind = 50
 	Timeout       Kind = 51
 	Shield        Kind = 52
