@@ -69,8 +69,14 @@ final class Errors {
         return mayPause ? description.with("stack", stack(error)) : description;
     }
 
+    /** The first line is the library's own for this exception in THROW, so that one acceptance covers both. */
+    String suspicion(Throwable bug) {
+        String type = describe(bug).get("type").asText();
+        return "the function has thrown " + type + ": " + message(bug) + "\n" + stack(bug);
+    }
+
     /** Returns the innermost frames of an exception and its causes. Messages are left out, since they can be long. */
-    static String stack(Throwable error) {
+    private static String stack(Throwable error) {
         var text = new StringBuilder();
         try {
             for (Throwable link : chain(error)) {

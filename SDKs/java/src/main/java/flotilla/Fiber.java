@@ -258,9 +258,9 @@ final class Fiber implements Runnable {
         Outcome<T> outcome = Outcome.of(part);
         if (execution.isOver) throw new ExecutionOver();
         if ((number == 0 || inner.isCompensating) && !inner.branches.isEmpty() && isBug(outcome.error())) {
-            // A strict run must pause before its other branches are cancelled, and start their undo steps.
+            // A strict run must pause before its other branches are cancelled and start their undo steps.
             execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true)
-                    .text("the function has thrown " + Errors.stack(outcome.error())));
+                    .text(execution.host.errors.suspicion(outcome.error())));
         }
         for (Branch<?> branch : inner.branches) branch.requestCancellation();
         while (!inner.branches.isEmpty()) inner.branches.iterator().next().awaitEnd(this);

@@ -109,13 +109,22 @@ class StrictTest {
     }
 
     @Test
-    void acceptingABugLetsItFailTheRun() {
-        Workflow<Void, String> buggy = throwing(new NullPointerException()).strict();
+    void acceptingABugOnceLetsItUndoAndFailTheRun() {
+        Workflow<Void, String> buggy = workflow("buggy", w -> w.compensating(saga -> {
+            saga.undo("refund", effect("refund"));
+            w.fork(() -> w.compensating(inner -> {
+                inner.undo("release", effect("release"));
+                return w.receive(WORD);
+            }));
+            w.sleep(MOMENT);
+            throw new NullPointerException();
+        })).strict();
         try (Node node = node(buggy).open()) {
             Run<String> run = start(node, buggy);
             assertEquals(RunStatus.PAUSED, settled(run).status());
             get(run.resumeAccepting());
             assertEquals(RunStatus.FAILED, settled(run).status());
+            assertEquals(List.of("release", "refund"), effects);
         }
     }
 
