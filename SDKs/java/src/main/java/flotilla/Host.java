@@ -43,7 +43,7 @@ final class Host implements Link.Listener {
         values = new Values(builder.codec == null ? new JacksonCodec() : builder.codec);
         errors = new Errors(values, builder.definitions);
         registry = new Registry(builder.definitions);
-        isReplayer = role.equals("replay");
+        isReplayer = role.equals("replay") || builder instanceof DeployCheck.Builder;
         // Virtual time stands still while a turn is open, so a simulated run must never wait for a thread.
         int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.maxThreads;
         threads = new Threads(builder.usesVirtualThreads, limit);
