@@ -1,6 +1,7 @@
 import flotilla.Node;
 import flotilla.Retry;
 import flotilla.Run;
+import flotilla.RunStatus;
 import flotilla.Signal;
 import flotilla.StepContext;
 import flotilla.Workflow;
@@ -17,7 +18,7 @@ public final class Orders {
     static final Signal<Boolean> APPROVAL = Signal.of("approval", Boolean.class);
 
     static final Workflow<Order, String> CHECKOUT =
-            Workflow.of("checkout", 1, Order.class, String.class, Orders::checkout);
+            Workflow.of("checkout", 1, Order.class, String.class, Orders::checkout).strict();
 
     private Orders() {}
 
@@ -48,7 +49,9 @@ public final class Orders {
     public static void main(String[] arguments) {
         try (var node = Node.builder().data(Path.of(arguments[0])).add(CHECKOUT).open()) {
             Run<String> run = node.start(CHECKOUT, "order-17", new Order("kettle", 3_000)).join();
-            if (arguments[1].equals("approve")) {
+            if (run.describe().join().status() == RunStatus.COMPLETED) {
+                System.out.println("order-17 was already approved");
+            } else if (arguments[1].equals("approve")) {
                 run.signal(APPROVAL, true).join();
             } else {
                 run.stream("progress", String.class).forEach(event -> System.out.println("order-17 " + event.value()));

@@ -42,6 +42,15 @@ final class Tour {
         }
     }
 
+    static String migrate(Void none, WorkflowContext w) {
+        w.step("lock", step -> System.out.println("locked"));
+        try {
+            return w.step("migrate", String.class, step -> "migrated");
+        } finally {
+            w.shielded(() -> w.step("unlock", step -> System.out.println("unlocked")));
+        }
+    }
+
     static String quote(Void none, WorkflowContext w) {
         Branch<Integer> north = w.fork(() -> w.step("north", Integer.class, step -> 12));
         Branch<Integer> south = w.fork(() -> w.step("south", Integer.class, step -> 9));
