@@ -27,7 +27,7 @@ func Replay(history []byte, workflows ...flotilla.Definition) error {
 }
 
 func openReplayer(workflows []flotilla.Definition) (*flotilla.Client, error) {
-	return open(flotilla.Config{Log: func(flotilla.LogRecord) {}}, object{"role": "replay"}, workflows)
+	return open(context.Background(), flotilla.Config{Log: func(flotilla.LogRecord) {}}, object{"role": "replay"}, workflows)
 }
 
 func replay(replayer *flotilla.Client, history []byte) error {

@@ -1,4 +1,5 @@
-// Package flotillatest runs workflows on a simulated fleet, and replays recorded histories.
+// Package flotillatest runs workflows on a simulated fleet, replays recorded histories, and checks new
+// code against the open runs of a live fleet.
 //
 // A simulation needs no disk and no port. Waiting for a result skips virtual time to the next deadline, so a sleep of
 // a month takes milliseconds. Steps run for real.
@@ -63,7 +64,7 @@ func New(t testing.TB, options Options, definitions ...flotilla.Definition) *Sim
 	if config.Log == nil {
 		config.Log, config.LogLevel = log.write, flotilla.LevelWarning
 	}
-	client, err := open(config, hello, definitions)
+	client, err := open(context.Background(), config, hello, definitions)
 	if errors.Is(err, flotilla.ErrUnsupportedSystem) {
 		t.Skipf("cannot start the simulation: %v", err)
 	}
@@ -88,8 +89,8 @@ func New(t testing.TB, options Options, definitions ...flotilla.Definition) *Sim
 	return s
 }
 
-func open(config flotilla.Config, hello object, definitions []flotilla.Definition) (*flotilla.Client, error) {
-	client, err := hook.Open(context.Background(), config, hello, definitions)
+func open(ctx context.Context, config flotilla.Config, hello object, definitions []flotilla.Definition) (*flotilla.Client, error) {
+	client, err := hook.Open(ctx, config, hello, definitions)
 	if err != nil {
 		return nil, err
 	}
