@@ -7,6 +7,8 @@
 // [Do]. Use [Go] and [First] instead of the go and select statements, [Sleep] and [Now] instead of package time, and
 // [MapEntries] or sorted keys instead of ranging over a map. All values pass through encoding/json.
 //
+// Before you change a workflow that has open runs, see [Patched], [Workflow.Strict] and flotillatest.CheckDeploy.
+//
 // The engine is a native library. Embed it in your program with
 //
 //	import _ "flotilla.example/flotilla/native"
