@@ -28,6 +28,8 @@ class Call(asyncio.Future[None]):
     label = ""
     #: Checks messages before the call receives them.
     decode: Decoder | None = None
+    #: Evaluates the predicate of a condition.
+    look: Callable[[], bytes | None] | None = None
     #: Starts the code of a scope that this call has opened.
     enter: Callable[[int], None] | None = None
     #: The traceback of the step's last attempt, if that ran in this execution.

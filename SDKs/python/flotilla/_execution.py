@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from . import _failures, _refusals
 from . import _frames as frames
 from ._calls import Call, Timer
+from ._continuation import Continuation
 from ._decoding import Decoder, convert, parse
 from ._encoding import duration, encode, options
 from ._loop import Branch, Scope, WorkflowLoop, log
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 
 # `asyncio.sleep` is recognized by the callback that it passes to `call_later`.
 _WAKE_SLEEPER = vars(asyncio.futures)["_set_result_unless_cancelled"]
+_IF_STRICT = options(ifStrict=True)
+# The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
+_UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
 
 
 class Execution(WorkflowLoop):
@@ -50,6 +54,8 @@ class Execution(WorkflowLoop):
         self.is_cancelled = False
         #: The test kit replays a failed run. Version 0.2.0 failed runs for a refusal or a wrapped cancellation.
         self.has_failed = False
+        #: Set once the engine has accepted `continue_as_new`.
+        self.continuation: Continuation | None = None
         self._scopes: dict[int, Branch] = {}
         self._start: Callable[[], Coroutine[Any, Any, Any]] | None = None
         self._main: Branch | None = None
@@ -109,8 +115,12 @@ class Execution(WorkflowLoop):
         return not self.is_over and any(isinstance(call, Call) and call.branch.owed for call in self.calls.values())
 
     def _check(self, number: int, payload: bytes) -> None:
-        problem = ""
-        if isinstance(call := self.calls.get(number), Call) and call.decode is not None:
+        problem, call = "", self.calls.get(number)
+        if isinstance(call, Call) and call.look is not None:
+            # A predicate that has not held in this execution reads more than the history. Then the record decides.
+            if number not in self.conditions and call.look() is None:
+                problem, self.conditions[number] = "it is false again", call.look
+        elif isinstance(call, Call) and call.decode is not None:
             try:
                 convert(call.decode, parse(payload))
             except (ValueError, RecursionError) as error:
@@ -126,7 +136,7 @@ class Execution(WorkflowLoop):
         # These form cycles, and the collector should not be needed to free a run's values.
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
             table.clear()
-        self._main = self._start = None
+        self._main = self._start = self.continuation = None
 
     # Calls
 
@@ -144,7 +154,8 @@ class Execution(WorkflowLoop):
         if self.is_in_turn and not self._is_silent:
             self.host.output.append(frames.pack(kind, number, scope, self.number, flags, name, options, payload))
             if self.trace is not None and kind != frames.CHECKED and kind != frames.THROW:
-                self.trace.append(f"{frames.name_of(kind)} {name} {(options + payload).decode()}".strip())
+                shown = options if kind in _UNCOMPARED else options + payload
+                self.trace.append(f"{frames.name_of(kind)} {name} {shown.decode()}".strip())
 
     def branch(self) -> Branch:
         """Returns the task that is making a call."""
@@ -193,6 +204,11 @@ class Execution(WorkflowLoop):
         self.post(frames.MISMATCH, payload=reason.encode(errors="replace"))
         self._is_silent = True
 
+    def pause_if_strict(self, suspicion: str) -> None:
+        """Reports a likely bug. The engine decides whether the run is strict."""
+        if not self.has_failed:
+            self.post(frames.MISMATCH, options=_IF_STRICT, payload=suspicion.encode(errors="replace"))
+
     async def mismatch(self, what: str, error: Exception) -> NoReturn:
         """Pauses the run because a recorded value does not decode, and waits for the execution to end."""
         self.pause(f"{what} does not decode: {error}")
@@ -209,8 +225,10 @@ class Execution(WorkflowLoop):
     # Refusals
 
     def note_refusal(self, place: str, message: str) -> None:
-        if not self.is_over:
-            self._refused.setdefault(place, message)
+        if not self.is_over and place not in self._refused:
+            self._refused[place] = message
+            # At once, because code that catches the refusal may start a step in this turn.
+            self.pause_if_strict(f"I/O was refused at {place}: {message}")
             if not self.is_in_turn:
                 self._log_refusals()
 
@@ -248,13 +266,15 @@ class Execution(WorkflowLoop):
         if problem is None:
             self.post(frames.EXIT, scope.number)
             return
+        bug = None if self.has_failed else _failures.bug(problem)
         problem = _failures.decisive(problem)
         cause, is_unchanged = _failures.origin(problem, self.last_expired)
-        stack = _failures.stack(problem) if self.is_replaying and not self._is_silent else None
+        needs_stack = (self.is_replaying or bug is not None) and not self._is_silent
+        stack = _failures.stack(bug or problem) if needs_stack else None
         if _failures.is_expiry(problem):
             problem = TimedOut("a timeout has expired")
         flags = frames.UNCHANGED if is_unchanged else 0
-        self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem, stack))
+        self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem, stack, bug is not None))
 
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)
@@ -262,7 +282,12 @@ class Execution(WorkflowLoop):
             return
         if branch is self._main:
             # Before the other tasks are cancelled, because they would compensate.
-            self.pause_if_refused(outcome_of(branch))
+            self.pause_if_refused(problem := outcome_of(branch))
+            if self.branches and self.continuation is None and (bug := _failures.bug(problem)):
+                self.pause_if_strict(f"the function has thrown {_failures.summary(bug)}")
+                _failures.mark_reported(problem)
+        elif self.continuation is not None and branch in self.continuation.callers and self._main is not None:
+            self._cancel(self._main)
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 
@@ -274,13 +299,23 @@ class Execution(WorkflowLoop):
             leftovers = [branch for branch in self.branches.values() if not branch.is_scope]
             self._leftovers = set(leftovers)
             for branch in leftovers:
-                branch.cancel()
+                self._cancel(branch)
         if not self.branches and self._main is not None and not self._is_silent:
             self._report(self._main)
             self._is_silent = True
 
+    def _cancel(self, branch: Branch) -> None:
+        if self.continuation is None or not self.continuation.is_unwinding(branch):
+            branch.cancel()
+
     def _report(self, main: Branch) -> None:
         problem = outcome_of(main)
+        if self.continuation is not None:
+            if isinstance(problem, Exception) and not self.is_replaying:
+                log.error(
+                    "the cleanup of workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem
+                )
+            return self.post(frames.EXIT, payload=encode(None))
         if problem is None:
             try:
                 return self.post(frames.EXIT, payload=encode(main.result()))

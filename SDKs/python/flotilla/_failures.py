@@ -20,6 +20,8 @@ _MESSAGE_MAX = 16_000
 _STACK_MAX = 2_000
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
+_REPORTED = "_flotilla_reported"
+_BUGS = (NameError, AttributeError, ImportError, TypeError)
 #: The start of the paths of the SDK's own files.
 SDK_FOLDER = os.path.dirname(__file__) + os.sep
 
@@ -58,12 +60,14 @@ def _text(problem: BaseException) -> str:
     return text[:_MESSAGE_MAX].encode(errors="backslashreplace").decode()
 
 
-def describe(problem: BaseException, stack: str | None = None) -> bytes:
+def describe(problem: BaseException, stack: str | None = None, is_bug: bool = False) -> bytes:
     """Returns the payload for an exception. This never fails."""
     kind = type(problem)
     members: dict[str, object] = {"type": _names.get(kind, kind.__name__), "message": _text(problem)}
     if stack is not None:
         members["stack"] = stack
+    if is_bug:
+        members["isBug"] = True
     if isinstance(problem, asyncio.CancelledError):
         members["code"] = BRANCH_CANCELLED
     elif kind in _names:
@@ -147,6 +151,20 @@ def decisive(problem: BaseException) -> BaseException:
     return min(_leaves(problem), key=lambda leaf: isinstance(leaf, RunCancelled))
 
 
+def bug(problem: BaseException | None) -> BaseException | None:
+    """Returns the unreported error of workflow code in an exception or a group that is nearly always a bug."""
+    for leaf in _leaves(problem) if problem is not None else ():
+        if isinstance(leaf, _BUGS) and type(leaf) not in _names and not vars(leaf).keys() & {_ORIGIN, _REPORTED}:
+            return leaf
+    return None
+
+
+def mark_reported(problem: BaseException | None) -> None:
+    """Keeps a bug that an operator has accepted from pausing the run again on its way out."""
+    while (leaf := bug(problem)) is not None:
+        vars(leaf)[_REPORTED] = True
+
+
 def wrapped_cancellation(problem: BaseException, seen: frozenset[int] = frozenset()) -> RunCancelled | None:
     """Returns the `RunCancelled` that an exception was raised from. In a group, every member must have one."""
     link: BaseException | None = problem
@@ -225,6 +243,13 @@ def stack(problem: BaseException) -> str:
             break
         text = shown[: room - 1].rstrip("\n") + "\n" + text
     return header + text
+
+
+def summary(problem: BaseException) -> str:
+    """Returns an exception and the innermost place of its traceback, in one line."""
+    entries = [each for each in traceback.extract_tb(problem.__traceback__) if not each.filename.startswith(SDK_FOLDER)]
+    place = f" at {entries[-1].filename}:{entries[-1].lineno} in {entries[-1].name}" if entries else ""
+    return f"{type(problem).__name__}{place}: {_text(problem)}"
 
 
 def add_note(problem: BaseException, note: str) -> None:

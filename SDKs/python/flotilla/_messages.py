@@ -12,7 +12,7 @@ from ._encoding import Duration, duration, encode, options
 from ._execution import Execution, required
 from ._typing import JSON, Reply, TypeForm, Value
 from ._workflows import input_parameter
-from .errors import TimedOut, UndecodableInput
+from .errors import TimedOut, UndecodableInput, WrongState
 
 
 class _Message:
@@ -31,7 +31,13 @@ class _Message:
         return call
 
     async def _value(self, call: Call, what: str) -> Any:
-        payload = await call.reply()
+        try:
+            payload = await call.reply()
+        except WrongState:
+            if (continuation := call.execution.continuation) and not continuation.is_unwinding(call.branch):
+                # This task is about to be cancelled. Its failure would make a task group interrupt the cleanup.
+                await call.execution.create_future()
+            raise
         if not payload:
             raise TimedOut(f"{what} '{self.name}' did not arrive in time")
         return await call.execution.decode(self._decode, payload, f"{what} '{self.name}'")
@@ -176,7 +182,7 @@ async def condition(
     if inspect.iscoroutinefunction(predicate):
         raise TypeError("the predicate of a condition cannot be async")
     context = contextvars.copy_context()
-    call = execution.call(frames.CONDITION, name, options(timeout=duration(timeout)))
+    call = execution.call(frames.CONDITION, name, options(timeout=duration(timeout), recheck=True))
     failures: list[BaseException] = []
 
     def look() -> bytes | None:
@@ -190,7 +196,7 @@ async def condition(
             call.withdraw()
             return None
 
-    execution.conditions[call.number] = look
+    execution.conditions[call.number] = call.look = look
     try:
         payload = await call.reply()
     except BaseException:
@@ -199,6 +205,8 @@ async def condition(
         raise
     finally:
         execution.conditions.pop(call.number, None)
+        # It refers to the call.
+        call.look = None
     if not payload:
         raise TimedOut(f"condition '{name}' did not hold in time")
     return await execution.decode(decode, payload, f"condition '{name}'")

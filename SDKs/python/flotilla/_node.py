@@ -19,7 +19,7 @@ class Node(Client):
     Several processes may open one directory, unless it is `exclusive`. One is the node, and another takes over when
     it ends. `threads` limits the plain `def` steps that run at once. A run that waits longer than `evict_after`
     leaves memory. Other nodes take the runs if this loop is blocked for `stall_timeout`. `replay_always` replays
-    each run after every record, for tests.
+    each run after every record, for tests. `strict_replay` makes every workflow `strict`.
     """
 
     def __init__(
@@ -37,6 +37,7 @@ class Node(Client):
         evict_after: Duration | None = None,
         stall_timeout: Duration | None = None,
         replay_always: bool = False,
+        strict_replay: bool = False,
         **settings: object,
     ) -> None:
         # The application may change its working directory while the node runs.
@@ -45,6 +46,7 @@ class Node(Client):
             self,
             "node",
             {"data": directory, "memory": memory, "id": id, "listen": listen, "join": addresses(join), "http": http}
+            | {"strict_replay": strict_replay or None}
             | settings,
             definitions,
             threads,

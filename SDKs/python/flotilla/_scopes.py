@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Generic, Literal, ParamSpec, Self, TypeVar
 
+from . import _failures
 from . import _frames as frames
 from ._calls import Call
 from ._decoding import parse
@@ -53,6 +54,7 @@ class Compensation:
         call.is_cancellable = False
         execution.pause_if_refused(problem)
         execution.leave(scope, problem)
+        _failures.mark_reported(problem)
         try:
             await call.reply()
         finally:
@@ -68,7 +70,8 @@ class Compensation:
         execution = self._execution
         number = execution.last_number = execution.last_number + 1
         settings = options(key=step._key, retry=step._retry._json() if step._retry else None)
-        execution.post(frames.UNDO, number, self._scope.number, name=step.name, options=settings)
+        description = step._describer.describe(args, kwargs)
+        execution.post(frames.UNDO, number, self._scope.number, name=step.name, options=settings, payload=description)
         step._bind(execution, number, args, kwargs)
         self._undos.append(number)
 
@@ -100,6 +103,9 @@ async def shield(cleanup: Awaitable[R]) -> R:
     finally:
         if not started and inspect.iscoroutine(cleanup):
             cleanup.close()
+    if started[0].cancelled():
+        # This also delivers a cancellation that the shield has delayed.
+        raise caller.take_cancellation()
     result: R = started[0].result()
     return result
 

@@ -104,7 +104,7 @@ class Session:
             else:
                 # An annotation that cannot decode fails now, and not in the first run.
                 _ = each._input.annotation.decode
-                lists["workflows"].append(entry)
+                lists["workflows"].append(entry | present(strict=each.strict or None))
         return encode({"logLevel": level} | self._hello | lists)
 
     def _prepare(self, host: Host) -> None:

@@ -9,17 +9,22 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
+from . import _cleanup
 from . import _frames as frames
 from ._attempts import Invocation
 from ._decoding import Annotation
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
-from ._records import sleep
-from .errors import FlotillaError, InvalidInput
+from ._fingerprints import Describer
+from ._records import patched, sleep
+from .errors import FlotillaError, InvalidInput, RunCancelled
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")
+
+# Histories from before this patch lack the cleanup steps that a cancellation has hit.
+_CLEANUP_PATCH = "flotilla.cleanup-after-cancellation"
 
 
 @dataclass(frozen=True)
@@ -87,6 +92,7 @@ class Step(Generic[P, R]):
         self.name: str = getattr(inner, "__name__", type(inner).__name__) if name is None else name
         self._is_async = inspect.iscoroutinefunction(function)
         self._result = Annotation(inner, "return")
+        self._describer = Describer(function)
         self._configure(None, retry, at_most_once)
 
     def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
@@ -129,6 +135,7 @@ class Step(Generic[P, R]):
             return self
         bound = self._copy()
         bound.function = types.MethodType(self.function, instance)
+        bound._describer = self._describer.bound_to(instance)
         return bound
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
@@ -165,14 +172,31 @@ class Step(Generic[P, R]):
         if running() is not execution:
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
         decode = self._result.decode
-        call = execution.call(frames.STEP, self.name, self._options)
+        call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
+        branch, had_heard = call.branch, call.branch.has_heard
         self._bind(execution, call.number, args, kwargs)
         try:
             payload = await call.reply()
+        except RunCancelled as error:
+            was_skipped = call.flags & frames.HEARD and not had_heard and not error.has_already_run
+            if not was_skipped or branch.owed or not await self._is_cleanup():
+                raise
+        else:
+            result: R = await execution.decode(decode, payload, f"the result of step '{self.name}'")
+            return result
         finally:
             execution.invocations.pop(call.number, None)
-        result: R = await execution.decode(decode, payload, f"the result of step '{self.name}'")
-        return result
+        try:
+            return await self._record(execution, args, kwargs)
+        finally:
+            # The task's own code has not seen the cancellation, so its next call gets it.
+            branch.has_heard = False
+
+    async def _is_cleanup(self) -> bool:
+        """Whether the current call has to run although it was the first to get the run's cancellation."""
+        if self._retry is not None and self._retry.cancel_with_run:
+            return False
+        return _cleanup.is_running() and await patched(_CLEANUP_PATCH)
 
 
 def _show(argument: object) -> str:

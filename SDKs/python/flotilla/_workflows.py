@@ -1,14 +1,14 @@
 """Workflow definitions, and the identity and options of runs."""
 
-import asyncio
 import functools
 import inspect
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, overload
 
-from . import _attempts
+from . import _attempts, _defaults
 from . import _frames as frames
+from ._continuation import Continuation
 from ._decoding import Annotation, convert, parse
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import required, running
@@ -52,7 +52,9 @@ class Input:
 class Workflow(Generic[In, Out]):
     """A workflow function with its name and version. Calling it runs the function as part of the caller."""
 
-    def __init__(self, function: Callable[..., Coroutine[Any, Any, Out]], name: str | None, version: int) -> None:
+    def __init__(
+        self, function: Callable[..., Coroutine[Any, Any, Out]], name: str | None, version: int, strict: bool = False
+    ) -> None:
         if not inspect.iscoroutinefunction(inspect.unwrap(function)) and not inspect.iscoroutinefunction(function):
             raise TypeError(f"a workflow must be an async def function, not {function!r}")
         functools.update_wrapper(self, function, updated=())
@@ -62,6 +64,8 @@ class Workflow(Generic[In, Out]):
         self.name: str = function.__name__ if name is None else name
         #: A run stays with the version that it started with.
         self.version = version
+        #: Whether a likely bug or an unguarded new call pauses a run.
+        self.strict = strict
         self._input = Input(function)
         self._output = Annotation(function, "return")
 
@@ -76,7 +80,15 @@ class Workflow(Generic[In, Out]):
         return f"<workflow {self.name} version {self.version}>"
 
     async def _run(self, payload: bytes) -> Out:
-        return await self.function(*self._input.arguments(parse(payload), self.name))
+        given = parse(payload)
+        arguments, decode = self._input.arguments(given, self.name), self._input.annotation.decode
+        if arguments and (completed := _defaults.completed(decode, arguments[0], given)):
+            execution = required("a workflow")
+            fixed = await execution.call(frames.FIX_INPUT, payload=completed).reply()
+            arguments = (await execution.decode(decode, fixed, "the input with its defaults"),)
+        # The frame lives as long as the execution.
+        del given
+        return await self.function(*arguments)
 
 
 class _Decorator(Protocol):
@@ -88,19 +100,33 @@ class _Decorator(Protocol):
 
 @overload
 def workflow(
-    function: Callable[[In], Coroutine[Any, Any, Out]], /, *, name: str | None = None, version: int = 1
+    function: Callable[[In], Coroutine[Any, Any, Out]],
+    /,
+    *,
+    name: str | None = None,
+    version: int = 1,
+    strict: bool = False,
 ) -> Workflow[In, Out]: ...
 @overload
 def workflow(
-    function: Callable[[], Coroutine[Any, Any, Out]], /, *, name: str | None = None, version: int = 1
+    function: Callable[[], Coroutine[Any, Any, Out]],
+    /,
+    *,
+    name: str | None = None,
+    version: int = 1,
+    strict: bool = False,
 ) -> Workflow[None, Out]: ...
 @overload
-def workflow(*, name: str | None = None, version: int = 1) -> _Decorator: ...
-def workflow(function: Any = None, /, *, name: str | None = None, version: int = 1) -> Any:
-    """Declares a workflow: an async function with at most one input, which is replayed after a failure."""
+def workflow(*, name: str | None = None, version: int = 1, strict: bool = False) -> _Decorator: ...
+def workflow(function: Any = None, /, *, name: str | None = None, version: int = 1, strict: bool = False) -> Any:
+    """Declares a workflow: an async function with at most one input, which is replayed after a failure.
+
+    With `strict`, a run pauses for a call that is new before the end of its history, for a refusal of I/O that the code
+    catches, and for errors that are nearly always bugs, such as `NameError`.
+    """
     if function is None:
-        return lambda function: Workflow(function, name, version)
-    return Workflow(function, name, version)
+        return lambda function: Workflow(function, name, version, strict)
+    return Workflow(function, name, version, strict)
 
 
 @dataclass(frozen=True)
@@ -167,7 +193,15 @@ def current_run() -> RunInfo:
 
 
 async def continue_as_new(input: object = None, *, version: int | None = None) -> NoReturn:
-    """Starts the workflow function again with a new input and an empty history. It does not return."""
+    """Starts the workflow function again with a new input and an empty history.
+
+    It raises `CancelledError`, so that the caller cleans up. The other tasks then end as they do at a return.
+    """
     execution = required("continue_as_new")
-    await execution.call(frames.CONTINUE_AS_NEW, "", options(version=version), encode(input)).reply()
-    raise asyncio.CancelledError
+    call = execution.call(frames.CONTINUE_AS_NEW, "", options(version=version, unwinds=True), encode(input))
+    # The engine may already be recording it.
+    call.is_cancellable = False
+    await call.reply()
+    execution.continuation = execution.continuation or Continuation(execution.branches.values())
+    execution.continuation.callers.add(call.branch)
+    raise call.branch.take_cancellation()

@@ -64,6 +64,14 @@ async def until_paused(run: flotilla.Run[Any]) -> str:
     return await until(check)
 
 
+async def redeploy(run: flotilla.Run[Any], change: Callable[[], object] = lambda: None) -> None:
+    """Makes a waiting run replay after a change of its code."""
+    await until_waiting(run)
+    await run.pause()
+    change()
+    await run.resume()
+
+
 def eventually(check: Callable[[], T | None]) -> T:
     """Waits until a function returns something true."""
     deadline = time.monotonic() + 30

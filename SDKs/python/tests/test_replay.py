@@ -433,3 +433,32 @@ async def test_an_error_during_a_replay_pauses_the_run_with_its_stack_until_that
         await run.resume(accept=True)
         with pytest.raises(flotilla.RunFailed, match="ammount"):
             await run.result()
+
+
+@pytest.mark.parametrize("replay_always", [False, True])
+async def test_a_condition_returns_only_while_its_predicate_holds(replay_always: bool) -> None:
+    @flotilla.workflow
+    async def sharing() -> list[int]:
+        items: list[int] = []
+
+        async def take() -> int:
+            await flotilla.condition(lambda: items)
+            return items.pop()
+
+        takers = [asyncio.create_task(take()) for _ in range(3)]
+        for number in range(3):
+            items.append(await echo(number))
+            await flotilla.condition(lambda: not items, name="taken")
+        return sorted(await asyncio.gather(*takers))
+
+    assert await result_of(sharing, replay_always=replay_always) == [0, 1, 2]
+
+
+async def test_a_recorded_condition_returns_in_a_replay_although_its_predicate_reads_what_a_step_left() -> None:
+    @flotilla.workflow
+    async def noting() -> None:
+        await note_in(ledger := Ledger([]))
+        await flotilla.condition(lambda: ledger.entries)
+        await echo(1)
+
+    await result_of(noting)

@@ -1,0 +1,287 @@
+"""Cleanup steps run when a run is cancelled or continues as new."""
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+import pytest
+
+import flotilla
+from flotilla import _cleanup
+from flotilla.testing import replay
+from support import echo, node_with, redeploy, until
+
+pytestmark = pytest.mark.flotilla
+
+effects: list[str] = []
+proceed = flotilla.Signal("proceed")
+
+
+@pytest.fixture(autouse=True)
+def _forget_effects() -> None:
+    effects.clear()
+
+
+@flotilla.step
+async def effect(what: str) -> None:
+    await asyncio.sleep(0.01)
+    effects.append(what)
+
+
+@flotilla.step
+async def work() -> None:
+    """Returns after its run was cancelled."""
+    effects.append("work")
+    while not flotilla.current_step().is_cancelled:
+        await asyncio.sleep(0.01)
+
+
+async def cancel_during_work(node: flotilla.Node, workflow: Any) -> flotilla.Run[Any]:
+    async def is_working() -> bool:
+        return "work" in effects
+
+    run = await node.start(workflow)
+    await until(is_working)
+    await run.cancel()
+    return run
+
+
+async def release() -> None:
+    await effect("unlock")
+    await effect("notify")
+
+
+async def with_finally() -> None:
+    try:
+        await work()
+    finally:
+        await effect("unlock")
+        await effect("notify")
+
+
+async def with_helper() -> None:
+    try:
+        return await work()
+    finally:
+        await release()
+
+
+async def with_error() -> None:
+    with contextlib.suppress(LookupError):
+        try:
+            await work()
+            raise LookupError
+        finally:
+            await release()
+
+
+async def with_manager() -> None:
+    @contextlib.asynccontextmanager
+    async def locked() -> AsyncIterator[None]:
+        yield
+        await release()
+
+    async with locked():
+        await work()
+
+
+@pytest.mark.parametrize("replay_always", [False, True])
+@pytest.mark.parametrize("body", [with_finally, with_helper, with_error, with_manager])
+async def test_cleanup_runs_once_if_the_cancel_arrived_during_the_last_step(
+    body: Callable[[], Awaitable[None]], replay_always: bool
+) -> None:
+    @flotilla.workflow(strict=True)
+    async def locking() -> None:
+        await body()
+        await effect("too late")
+
+    async with node_with(locking, replay_always=replay_always) as node:
+        run = await cancel_during_work(node, locking)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+        await replay([locking], await run.history())
+    assert effects == ["work", "unlock", "notify"]
+
+
+async def test_a_cleanup_step_that_raises_the_cancellation_itself_is_not_repeated() -> None:
+    @flotilla.step
+    async def give_up() -> None:
+        await work()
+        raise flotilla.RunCancelled("given up")
+
+    @flotilla.workflow
+    async def locking() -> None:
+        try:
+            await echo(1)
+        finally:
+            await give_up()
+
+    async with node_with(locking) as node:
+        with pytest.raises(flotilla.RunCancelled):
+            await (await cancel_during_work(node, locking)).result()
+    assert effects == ["work"]
+
+
+async def test_a_run_whose_cleanup_an_earlier_release_has_skipped_replays_as_it_ran(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    @flotilla.workflow(strict=True)
+    async def locking() -> None:
+        try:
+            await with_finally()
+        finally:
+            await effect("outer")
+            await proceed.receive()
+
+    monkeypatch.setattr(_cleanup, "is_running", lambda: False)
+    monkeypatch.setattr("flotilla._fingerprints.Describer.describe", lambda *_: b"")
+    async with node_with(locking) as node:
+        await redeploy(run := await cancel_during_work(node, locking), monkeypatch.undo)
+        await run.signal(proceed, None)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+    assert effects == ["work", "outer"]
+
+
+@pytest.mark.xfail(reason="`patched` is not false after the last record of a finished run")
+async def test_a_finished_run_whose_last_cleanup_step_was_skipped_still_replays(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    locking = flotilla.workflow(with_finally)
+    with monkeypatch.context() as earlier:
+        earlier.setattr(_cleanup, "is_running", lambda: False)
+        async with node_with(locking) as node:
+            run = await cancel_during_work(node, locking)
+            with pytest.raises(flotilla.RunCancelled):
+                await run.result()
+            history = await run.history()
+    await replay([locking], history)
+
+
+async def test_only_finally_blocks_and_aexit_count_as_cleanup() -> None:
+    wrong = []
+
+    async def expect(is_cleanup: bool) -> bool:
+        await asyncio.sleep(0)
+        if _cleanup.is_running() != is_cleanup:
+            wrong.append(sys._getframe(1).f_lineno)
+        return False
+
+    async def blocks(error: Exception | None) -> None:
+        while await expect(False):
+            pass
+        try:
+            await expect(False)
+            if error:
+                raise error
+        except KeyError:
+            await expect(False)
+            try:
+                return
+            finally:
+                await expect(True)
+        except:  # noqa: E722
+            await expect(False)
+        else:
+            await expect(False)
+        finally:
+            await expect(True)
+            try:
+                async with contextlib.AsyncExitStack() as stack:
+                    stack.push_async_callback(expect, True)
+                    [await expect(True) for _ in range(2)]
+                raise OSError
+            except OSError:
+                await expect(True)
+        try:
+            raise ExceptionGroup("all", [OSError()])
+        except* OSError:
+            await expect(False)
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(expect, True)
+            await expect(False)
+        await expect(False)
+
+    for error in (None, KeyError(), ValueError()):
+        await blocks(error)
+    assert wrong == []
+
+
+@pytest.mark.parametrize("replay_always", [False, True])
+@pytest.mark.parametrize("caller", ["main", "awaited task", "background task", "group", "gather", "map", "shield"])
+async def test_continue_as_new_unwinds_every_task(
+    caller: str, replay_always: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def hold(name: str, steps: int) -> None:
+        try:
+            async with flotilla.compensating() as saga:
+                saga.undo(effect, f"undo {name}")
+                await asyncio.sleep(3_600)
+        finally:
+            for _ in range(steps):
+                await echo(name)
+            await effect(f"finally {name}")
+
+    async def go_on(_: object = None) -> None:
+        try:
+            async with flotilla.compensating() as saga:
+                saga.undo(effect, "undo caller")
+                await echo(1)
+                await flotilla.continue_as_new(True)
+        except Exception:
+            await effect("swallowed")
+        finally:
+            await effect("finally caller")
+        await effect("too late")
+
+    @flotilla.workflow
+    async def looping(is_next: bool) -> list[str]:
+        if is_next:
+            return sorted(effects)
+        try:
+            if caller == "gather":
+                await asyncio.gather(hold("a", 0), hold("b", 3), go_on())
+            if caller == "group":
+                async with asyncio.TaskGroup() as group:
+                    _tasks = [group.create_task(each) for each in (hold("a", 0), hold("b", 3), go_on())]
+            _tasks = [asyncio.create_task(each) for each in (hold("a", 0), hold("b", 3))]
+            if caller == "background task":
+                _tasks.append(asyncio.create_task(go_on()))
+                await proceed.receive()
+            if caller == "map":
+                await flotilla.map(go_on, [1])
+            if caller == "shield":
+                await flotilla.shield(go_on())
+            await (go_on() if caller == "main" else asyncio.create_task(go_on()))
+        finally:
+            await effect("finally main")
+        return []
+
+    async with node_with(looping, replay_always=replay_always) as node:
+        result = await (await node.start(looping, False)).result()
+    assert result == ["finally a", "finally b", "finally caller", "finally main", "undo a", "undo b"]
+    assert [each.getMessage() for each in caplog.records if each.name == "flotilla"] == []
+
+
+async def test_a_task_that_receives_during_the_cleanup_does_not_interrupt_it() -> None:
+    async def listen(is_ending: asyncio.Event) -> None:
+        await is_ending.wait()
+        await proceed.receive()
+
+    @flotilla.workflow
+    async def looping(is_next: bool) -> None:
+        if is_next:
+            return await proceed.receive()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(listen(is_ending := asyncio.Event()))
+            try:
+                await flotilla.continue_as_new(True)
+            finally:
+                is_ending.set()
+                await release()
+
+    async with node_with(looping) as node:
+        await (await node.start(looping, False, signal=(proceed, None))).result()
+    assert effects == ["unlock", "notify"]

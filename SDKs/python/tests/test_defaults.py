@@ -1,0 +1,95 @@
+"""The defaults of an input are drawn once."""
+
+import collections
+from dataclasses import dataclass, field
+from typing import Any
+from uuid import UUID, uuid4
+
+import pydantic
+import pytest
+
+import flotilla
+from flotilla.testing import simulation
+from support import echo, node_with, redeploy
+
+pytestmark = pytest.mark.flotilla
+
+proceed = flotilla.Signal("proceed")
+
+
+@dataclass
+class Line:
+    key: UUID = field(default_factory=uuid4)
+
+
+@dataclass
+class Options:
+    tries: int = 3
+    tags: list[str] = field(default_factory=list)
+
+
+@dataclass
+class Order:
+    lines: list[Line]
+    first: Line = field(default_factory=Line)
+    options: Options = field(default_factory=Options)
+    groups: dict[str, list[int]] = field(default_factory=lambda: collections.defaultdict(list))
+
+
+class Payment(pydantic.BaseModel):
+    secret: pydantic.SecretStr
+    lines: dict[int, Line] = {}
+    key: UUID = pydantic.Field(default_factory=uuid4, alias="paymentKey")
+
+
+KEY = {"key": str(UUID(int=1))}
+
+
+def watching(kind: Any, seen: list[Any]) -> flotilla.Workflow[Any, None]:
+    @flotilla.workflow
+    async def buying(input: kind) -> None:
+        seen.append(input)
+        await echo(input)
+        await proceed.receive()
+
+    return buying
+
+
+@pytest.mark.parametrize(
+    ("kind", "given"),
+    [
+        (Line, {}),
+        (Line | None, {}),
+        (Order, {"lines": [KEY, {}], "first": KEY}),
+        (Order, {"lines": []}),
+        (Payment, {"secret": "hidden"}),
+        (Payment, {"secret": "hidden", "paymentKey": KEY["key"], "lines": {"1": {}}}),
+    ],
+)
+async def test_a_replay_gets_the_defaults_of_the_first_execution(kind: Any, given: Any) -> None:
+    seen: list[Any] = []
+    async with node_with(watching(kind, seen)) as node:
+        await redeploy(run := await node.start("buying", given))
+        await run.signal(proceed, None)
+        await run.result()
+    first, second = seen
+    assert first == second
+    assert kind is not Payment or second.secret.get_secret_value() == "hidden"
+    assert kind is not Order or type(second.groups) is collections.defaultdict
+
+
+@pytest.mark.parametrize(
+    ("kind", "given"),
+    [(Order, {"lines": [KEY], "first": KEY}), (Options, {}), (Payment, {"secret": "", "paymentKey": KEY["key"]})],
+)
+async def test_an_input_without_drawn_defaults_is_not_recorded_again(
+    kind: Any, given: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr("flotilla._frames.FIX_INPUT")
+    async with node_with(watching(kind, [])) as node:
+        await (await node.start("buying", given, signal=(proceed, None))).result()
+
+
+async def test_the_test_kit_accepts_drawn_defaults() -> None:
+    async with simulation([watching(Line, [])]) as sim:
+        await (await sim.start("buying", {}, signal=(proceed, None))).result()
