@@ -124,6 +124,7 @@ enum flotilla_frame_kind {
     FLOTILLA_FRAME_GRAPH = 43,
     FLOTILLA_FRAME_CONDITION = 44,
     FLOTILLA_FRAME_CONTINUE_AS_NEW = 45,
+    FLOTILLA_FRAME_FIX_INPUT = 46,
     /* Calls that open scopes. */
     FLOTILLA_FRAME_BRANCH = 50,
     FLOTILLA_FRAME_TIMEOUT = 51,

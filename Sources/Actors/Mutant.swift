@@ -177,6 +177,8 @@ package enum Mutant: String {
     case failsDuringReplay
     /// own: code from before a patch runs the branch that the patch replaced
     case ignoresPatchMarkers
+    /// own: a call takes the record at its position, whatever its fingerprint
+    case ignoresFingerprints
 
     // MARK: Other languages
     /// own: a hosted function is told the next outcome while it still works on the last one

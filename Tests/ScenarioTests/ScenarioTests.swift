@@ -40,6 +40,9 @@ import Testing
         arguments: Simulation.seeds(6))
     func programs(seed: UInt64) async { await check(.programs, seed) }
 
+    @Test("random programs under deploys continue correctly or pause", arguments: Simulation.seeds(6))
+    func deploys(seed: UInt64) async { await check(.deploys, seed) }
+
     @Test(
         "workflows that are tied to each other under faults: children, signals and firings count once, all parents end",
         arguments: Simulation.seeds(1))

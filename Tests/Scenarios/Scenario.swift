@@ -16,7 +16,8 @@ package struct Scenario: Sendable {
     package static let usual: [Scenario] = [workflows, registers, bodies]
     /// Tens of nodes in two tiers, which take more time.
     package static let fleets: [Scenario] = [growth, shrinkage, rebalancing, tiers]
-    package static let all: [Scenario] = usual + [quickDisks, bursts, compositions, programs, backups, queues] + fleets
+    package static let all: [Scenario] =
+        usual + [quickDisks, bursts, compositions, programs, deploys, backups, queues] + fleets
 
     package static func named(_ name: String) -> Scenario? { all.first { $0.name == name } }
 

@@ -145,7 +145,6 @@ async def test_a_run_whose_cleanup_an_earlier_release_has_skipped_replays_as_it_
     assert effects == ["work", "outer"]
 
 
-@pytest.mark.xfail(reason="`patched` is not false after the last record of a finished run")
 async def test_a_finished_run_whose_last_cleanup_step_was_skipped_still_replays(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

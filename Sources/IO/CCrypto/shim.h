@@ -1,6 +1,5 @@
 #include <openssl/err.h>
 #include <openssl/evp.h>
-#include <openssl/hmac.h>
 #include <openssl/pem.h>
 #include <openssl/sha.h>
 #include <openssl/ssl.h>
@@ -23,3 +22,16 @@ static inline int flotilla_tls_add_chain_certificate(SSL_CTX *context, X509 *cer
 static inline int flotilla_tls_set_server_name(SSL *ssl, const char *name) {
     return SSL_set_tlsext_host_name(ssl, name);
 }
+
+// Hashes two pieces as one. SHA256() can fail, because it looks up a provider in OpenSSL's configuration at each call.
+#pragma clang diagnostic push
+#pragma clang diagnostic ignored "-Wdeprecated-declarations"
+static inline void flotilla_sha256(
+    const void *first, size_t first_count, const void *second, size_t second_count, unsigned char *digest) {
+    SHA256_CTX context;
+    SHA256_Init(&context);
+    SHA256_Update(&context, first, first_count);
+    SHA256_Update(&context, second, second_count);
+    SHA256_Final(digest, &context);
+}
+#pragma clang diagnostic pop

@@ -10,6 +10,12 @@ public struct AES256GCM: Sendable {
 
     private let key: [UInt8]
 
+    /// Whether OpenSSL's configuration offers the cipher.
+    package static var isAvailable: Bool {
+        let key = AES256GCM(key: [UInt8](repeating: 0, count: keyByteCount))
+        return key?.seal([], nonce: [UInt8](repeating: 0, count: nonceByteCount), header: []) != nil
+    }
+
     /// - Returns: nil unless the key has `keyByteCount` bytes.
     public init?(key: [UInt8]) {
         guard key.count == Self.keyByteCount else { return nil }

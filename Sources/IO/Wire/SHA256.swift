@@ -7,13 +7,11 @@ public struct SHA256Digest: Hashable, Sendable, CustomStringConvertible {
     public let bytes: [UInt8]
 
     /// Hashes `content`.
-    public init(of content: [UInt8]) {
+    public init(of content: [UInt8]) { self.init(of: [], followedBy: content) }
+
+    init(of first: [UInt8], followedBy second: [UInt8]) {
         bytes = [UInt8](unsafeUninitializedCapacity: Self.byteCount) { digest, count in
-            content.withUnsafeBytes { content in
-                // Without bytes there may be no address, and the library asks for one.
-                let start = content.baseAddress ?? UnsafeRawPointer(digest.baseAddress!)
-                _ = CCrypto.SHA256(start.assumingMemoryBound(to: UInt8.self), content.count, digest.baseAddress)
-            }
+            flotilla_sha256(first, first.count, second, second.count, digest.baseAddress)
             count = Self.byteCount
         }
     }

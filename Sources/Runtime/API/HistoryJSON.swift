@@ -18,6 +18,7 @@ package enum HistoryJSON {
         if let bytes = history.outputBytes { object["outputBytes"] = .integer(Int64(bytes)) }
         if let deeds = history.deeds { object["deeds"] = .array(deeds.map(value)) }
         if let semantics = history.semantics { object["semantics"] = .integer(Int64(semantics)) }
+        if let calls = history.startedCalls { object["startedCalls"] = .array(calls.map(value)) }
         if let input = history.input { object["input"] = WorkflowJSON.document(input) }
         WorkflowJSON.addEnd(output: history.output, failure: history.failure, to: &object)
         return object
@@ -28,6 +29,16 @@ package enum HistoryJSON {
             "kind": .string("\(deed.kind)"), "principal": .string(deed.principal),
             "time": WorkflowJSON.time(deed.doneAt),
         ])
+    }
+
+    private static func value(_ call: StartedCall) -> JSONText {
+        var object: [String: JSONText] = [
+            "kind": .string(call.isWait ? "wait" : "step"), "name": .string(call.key.name.text),
+            "occurrence": WorkflowJSON.number(call.key.occurrence), "time": WorkflowJSON.time(call.recordedAt),
+            "timeNanoseconds": .integer(call.recordedAt % 1_000),
+        ]
+        if call.fingerprint != 0 { object["fingerprint"] = .string(String(call.fingerprint, radix: 16)) }
+        return .object(object)
     }
 
     private static func value(_ event: WorkflowEvent) -> JSONText {
@@ -42,6 +53,7 @@ package enum HistoryJSON {
             if time % 1_000 > 0 { object[name + "Nanoseconds"] = .integer(time % 1_000) }
         }
         addTime("time", event.recordedAt)
+        if let fingerprint = event.fingerprint { object["fingerprint"] = .string(String(fingerprint, radix: 16)) }
         switch event.detail {
         case .step(let owner, let epoch, let attempt, let duration):
             object["owner"] = WorkflowJSON.number(owner.rawValue)
@@ -105,6 +117,15 @@ extension WorkflowHistory {
             events: try events.elements.map { try WorkflowEvent(HistoryField($0, "an event")) },
             next: try document["next"]?.value.text)
         if run.has("semantics") { semantics = Int(clamping: try run.number("semantics")) }
+        if run.has("startedCalls") {
+            startedCalls = try run.elements("startedCalls").map { element in
+                let field = try HistoryField(element, "a started call")
+                return StartedCall(
+                    isWait: try field.text("kind") == "wait",
+                    key: StepKey(try field.text("name"), try field.number("occurrence")),
+                    recordedAt: try field.time("time"), fingerprint: try field.fingerprint ?? 0)
+            }
+        }
         if run.has("deeds") {
             deeds = try run.elements("deeds").map { try WorkflowDeed(HistoryField($0, "a deed")) }
         }
@@ -153,6 +174,7 @@ extension WorkflowEvent {
             name: name, occurrence: try field.number("occurrence"), recordedAt: try field.time("time"),
             bytes: field.has("bytes") ? Int(clamping: try field.number("bytes")) : 0, value: field.bytes("value"),
             detail: detail)
+        fingerprint = try field.fingerprint
         if field.has("principal") { principal = try field.text("principal") }
     }
 }
@@ -206,6 +228,17 @@ private struct HistoryField {
             guard has("failure") else { return nil }
             let failure = try HistoryField(members["failure"], "\(name).failure")
             return WorkflowFailure(type: try failure.text("type"), message: try failure.text("message"))
+        }
+    }
+
+    /// Nil where there is none.
+    var fingerprint: UInt64? {
+        get throws {
+            guard has("fingerprint") else { return nil }
+            guard let number = UInt64(try text("fingerprint"), radix: 16) else {
+                throw Self.error("has a fingerprint in \(name) that is not hexadecimal")
+            }
+            return number
         }
     }
 

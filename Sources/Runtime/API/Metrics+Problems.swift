@@ -44,5 +44,9 @@ extension Metrics {
         page.family(
             "flotilla_workflow_failures_total", .counter, "Runs that failed on this node, by workflow type.",
             figures.failures.sorted { $0.key < $1.key }.map { .init(labels: ["type": $0.key], value: "\($0.value)") })
+        page.family(
+            "flotilla_unreceived_messages_total", .counter,
+            "Signals and updates whose runs finished on this node without receiving them.",
+            [.init(value: "\(figures.unreceivedMessages)")])
     }
 }

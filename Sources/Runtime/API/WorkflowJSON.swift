@@ -60,6 +60,7 @@ package enum WorkflowJSON {
         object["epoch"] = number(description.epoch)
         object["input"] = document(description.input)
         if let origin = description.forkedFrom { object["forkedFrom"] = .string(origin) }
+        if let warnings = description.warnings { object["warnings"] = .array(warnings.map(JSONText.string)) }
         if let trace = description.trace { object["traceparent"] = .string(trace.traceparent) }
         addEnd(output: description.output, failure: description.failure, to: &object)
         object["steps"] = .array(

@@ -102,6 +102,7 @@ enum ClientTables {
             if let value = workflow["queue"]?[name] { add(label, value.cell, to: &facts) }
         }
         for wait in workflow["waits"]?.elements ?? [] { add("waits", wait["description"]?.cell ?? "", to: &facts) }
+        for warning in workflow["warnings"]?.elements ?? [] { add("warning", warning.cell, to: &facts) }
         if let earlier = workflow["earlierSteps"]?.cell, earlier != "0" {
             facts.add(["earlier steps", "\(earlier) more, see flotilla workflow history"])
         }

@@ -34,6 +34,9 @@ enum NodeRunCommand {
                 "step-grace-period", "DURATION",
                 "how long running steps may take to finish when the node stops or a run is paused (default: 10s)"
             ).under("Execution"),
+            .flag(
+                "strict-replay", "pause an open run if new code starts a call before the end of its history"
+            ).under("Execution"),
             .value(
                 "payload-file-limit", "BYTES", "store larger commands in files outside the log (default: 262144)"
             ).under("Storage"),
@@ -159,6 +162,7 @@ enum NodeRunCommand {
             }
             configuration.limits.stepGracePeriod = period
         }
+        if options.has("strict-replay") { configuration.limits.isReplayStrict = true }
         configuration.allowsInsecureListening = options.has("insecure")
         if let folder = options.string("certs") {
             var certificates = NodeCertificates(folder: folder, node: id)

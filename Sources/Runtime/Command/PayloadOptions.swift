@@ -35,8 +35,7 @@ enum PayloadOptions {
 
     /// - Parameter text: a line for each key; what follows a # is a remark.
     static func codec(keys text: String) throws(PayloadError) -> AESGCMCodec {
-        var keys: [String: [UInt8]] = [:]
-        var current: String?
+        var keys: [(id: String, key: [UInt8])] = []
         for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
             let words = line.prefix { $0 != "#" }.split { $0 == " " || $0 == "\t" || $0 == "\r" }
             guard !words.isEmpty else { continue }
@@ -45,14 +44,10 @@ enum PayloadOptions {
                 throw PayloadError(
                     .invalidConfiguration, "line \(index + 1) is not an ID and a key of 64 hexadecimal digits")
             }
-            let id = String(words[0])
-            guard keys.updateValue(key, forKey: id) == nil else {
-                throw PayloadError(.invalidConfiguration, "line \(index + 1) repeats key '\(id)'")
-            }
-            current = current ?? id
+            keys.append((String(words[0]), key))
         }
-        guard let current else { throw PayloadError(.invalidConfiguration, "the file contains no key") }
-        return try AESGCMCodec(keys: keys, current: current)
+        guard !keys.isEmpty else { throw PayloadError(.invalidConfiguration, "the file contains no key") }
+        return try AESGCMCodec(keys: keys)
     }
 
     private static func bytes(_ digits: Substring) -> [UInt8]? {

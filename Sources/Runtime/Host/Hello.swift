@@ -39,10 +39,11 @@ struct Hello: Sendable {
         logger = try Self.logger(try options.text("logLevel") ?? "info", link.pipe)
         let replaysAlways = try options.flag("replayAlways") ?? false
         for workflow in try options.list("workflows") ?? [] {
-            let type = try Self.type(FrameOptions(workflow, allowing: ["name", "version"]))
-            workflows.append(
-                HostedExecution.definition(
-                    type, on: link, usesHostThread: role != .simulation, replaysAlways: replaysAlways))
+            let settings = try FrameOptions(workflow, allowing: ["name", "version", "strict"])
+            var definition = HostedExecution.definition(
+                try Self.type(settings), on: link, usesHostThread: role != .simulation, replaysAlways: replaysAlways)
+            definition.isStrict = try settings.flag("strict") ?? false
+            workflows.append(definition)
         }
         workflows += try (options.list("objects") ?? []).map { try Self.object($0, link).definition }
         _ = try WorkflowEngine.definitions(of: workflows)

@@ -122,7 +122,7 @@ final class HostSession: Sendable {
     }
 
     private func finish(_ failure: (any Error)?) {
-        pipe.send(Frame(kind: .closed, payload: failure.map(ErrorJSON.bytes) ?? []))
+        pipe.send(Frame(kind: .closed, payload: failure.map { ErrorJSON.bytes($0) } ?? []))
         ended.send()
     }
 

@@ -34,7 +34,7 @@ extension NodeServices {
         figures.clockSkewSeconds = await clockReadings().skew
         let disk = disk
         (figures.diskSize, figures.diskLeft) = (disk?.size, disk?.left)
-        figures.failures = failedRuns.totals
+        (figures.failures, figures.unreceivedMessages) = (failedRuns.totals, unreceivedMessages.total)
         figures.utilisation = view.utilisation(figures.workflows)
         return figures
     }

@@ -29,6 +29,7 @@ final class NodeServices: Sendable {
     let gate: AdmissionGate
     let features: [any RunningFeature]
     let failedRuns: FailedRuns
+    let unreceivedMessages: UnreceivedMessages
     /// The facts that were gathered last, and when.
     let lastFacts = Lock<(time: MonotonicTime, facts: FleetFacts)?>(nil)
     let backupSource: BackupSource
@@ -96,6 +97,8 @@ final class NodeServices: Sendable {
         failedRuns = FailedRuns(
             types: Set(workflows.map(\.definition.type.name)), now: { [loop = core.loop] in loop.now }, logger: logger)
         engines.tools.add(failedRuns)
+        unreceivedMessages = UnreceivedMessages(logger: logger)
+        engines.tools.add(unreceivedMessages)
         let context = FeatureContext(
             router: router, settings: configuration.features, logger: logger, address: address,
             failureTimeout: configuration.executorFailureTimeout, sender: environment.sender,
@@ -148,6 +151,7 @@ final class NodeServices: Sendable {
             }
             group.addTask { await self.server.run(self.answering) }
             for feature in features { group.addTask { await feature.run() } }
+            group.addTask { try await self.guardPayloadKeys() }
             group.addTask { await self.keepVoters() }
             group.addTask { await self.keepFeatureLevel() }
             group.addTask { await Rebalancer(self).run() }

@@ -3,6 +3,7 @@ import FlotillaFeatures
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
+import FlotillaRouting
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -97,6 +98,7 @@ struct NodeStart {
         // What the fleet agreed on counts from this node's first command on, where it can be known.
         await core.untilCaughtUp(with: ManagementState.group, within: Self.catchUpTimeLimit)
         if let reason = machines.fatalError.value { throw reason }
+        try machines.directory.state.checkPayloadKeys(of: configuration.codec)
         configuration.logger.info(
             "the node has started",
             [

@@ -33,7 +33,7 @@ package struct ActOnRun: RunRequest {
         case .cancel: try await engine.control(id, .cancel, reason: order.reason)
         case .terminate: try await engine.control(id, .terminate, reason: order.reason)
         case .pause: try await engine.control(id, .pause, reason: order.reason)
-        case .resume: try await engine.control(id, .resume, reason: order.reason)
+        case .resume: _ = try await engine.control(id, .resume, reason: order.reason, accepts: order.accepts == true)
         case .retry: try await engine.control(id, .retry, reason: order.reason)
         case .prune: try await engine.prune(id)
         case .signal:

@@ -5,6 +5,8 @@ package import FlotillaValues
 extension StepKey {
     /// The call at which a body heard that its run is to end.
     package static let endRequest = StepKey("$cancelled", 0)
+    /// The position at which the function called `continueAsNew`. Only its cleanup follows.
+    package static func continuing(_ occurrence: UInt64) -> StepKey { StepKey("$continuing", occurrence) }
     /// The state of a durable object, which each `CommitCalls` overwrites.
     package static let objectState = StepKey("$state", 0)
 

@@ -79,6 +79,8 @@ package struct Run: Sendable {
         /// The node that recorded it.
         package var owner: NodeID
         package var effort = StepEffort()
+        /// Identifies the call that made the record; 0 if unknown. See `CallMatcher`.
+        package var fingerprint: UInt64 = 0
 
         package init(value: [UInt8], epoch: UInt64, recordedAt: Int64, owner: NodeID, effort: StepEffort = StepEffort())
         {
@@ -95,6 +97,8 @@ package struct Run: Sendable {
         package var startedAt: Int64
         /// Nil until it has fired.
         package var firedAt: Int64?
+        /// As in `Step`.
+        package var fingerprint: UInt64 = 0
 
         package var hasFired: Bool { firedAt != nil }
 
@@ -215,6 +219,8 @@ package struct Run: Sendable {
     @Sparse package var retryPlan: RetryPlan?
     /// Nil for a run without start options.
     @Sparse package var gate: RunGate?
+    /// Set once a signal-with-start has found the run open.
+    @Sparse package var successor: Successor?
     /// Only the internal run of a queue has one.
     @Sparse var queueRecord: QueueRecord?
     /// The time that something was recorded with last; 0 while the run has the group's times. See `place(_:)`.

@@ -25,6 +25,7 @@ extension Run {
                 writer.varint(7, step.owner.rawValue)
                 writer.varint(8, UInt64(step.effort.attempt))
                 writer.signed(9, step.effort.duration)
+                writer.fixed64(11, step.fingerprint)
             }
         }
         for (key, timer) in timers.sorted() {
@@ -33,6 +34,7 @@ extension Run {
                 writer.signed(5, timer.startedAt)
                 writer.signed(6, timer.deadline)
                 if let firedAt = timer.firedAt { writer.varintAlways(10, UInt64(bitPattern: firedAt)) }
+                writer.fixed64(11, timer.fingerprint)
             }
         }
         for (key, checkpoint) in checkpoints.sorted() {
@@ -80,6 +82,7 @@ extension Run {
         writer.signed(101, wakeAt)
         if let gate { writer.message(110) { gate.write(to: &$0) } }
         if let queueRecord { writer.message(111) { queueRecord.write(to: &$0) } }
+        if let successor { writer.message(112) { successor.write(to: &$0) } }
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -130,13 +133,15 @@ extension Run {
             let key = StepKey(member.name, member.occurrence)
             switch field {
             case 11:
-                let step = Step(
+                var step = Step(
                     value: member.value, epoch: member.epoch, recordedAt: member.recordedAt, owner: member.owner,
                     effort: member.effort)
+                step.fingerprint = member.fingerprint
                 run.steps.insert(step, for: key)
             case 12:
-                run.timers.insert(
-                    Timer(deadline: member.deadline, startedAt: member.recordedAt, firedAt: member.firedAt), for: key)
+                var timer = Timer(deadline: member.deadline, startedAt: member.recordedAt, firedAt: member.firedAt)
+                timer.fingerprint = member.fingerprint
+                run.timers.insert(timer, for: key)
             default:
                 run.checkpoints.insert(
                     Checkpoint(
@@ -204,6 +209,7 @@ private struct RunHeader {
     var wakeAt: Int64 = 0
     var gate: RunGate?
     var queueRecord: QueueRecord?
+    var successor: Successor?
 
     mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -273,6 +279,9 @@ private struct RunHeader {
         case 111:
             var inner = try reader.message()
             queueRecord = try QueueRecord(from: &inner)
+        case 112:
+            var inner = try reader.message()
+            successor = try Successor(from: &inner)
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -311,13 +320,13 @@ private struct RunHeader {
         (run.semantics, run.interruptedAt) = (semantics, interruptedAt)
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)
-        (run.gate, run.queueRecord) = (gate, queueRecord)
+        (run.gate, run.queueRecord, run.successor) = (gate, queueRecord, successor)
         return run
     }
 }
 
 /// The fields of a step (3 value, 4 epoch, 5 time, 7 owner, 8 attempt, 9 duration), a timer (5 start, 6 deadline,
-/// 10 firing) or a checkpoint (2 count, 3 value, 5 time, 40 first).
+/// 10 firing) or a checkpoint (2 count, 3 value, 5 time, 40 first). Steps and timers have 11 fingerprint.
 private struct RunMember {
     var name = ""
     var occurrence: UInt64 = 0
@@ -329,6 +338,7 @@ private struct RunMember {
     var effort = StepEffort(attempt: 0, duration: 0)
     var firedAt: Int64?
     var first: UInt64 = 0
+    var fingerprint: UInt64 = 0
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         while let field = try reader.next() {
@@ -343,6 +353,7 @@ private struct RunMember {
             case 8: effort.attempt = try reader.uint32()
             case 9: effort.duration = try reader.signed()
             case 10: firedAt = Int64(bitPattern: try reader.varint())
+            case 11: fingerprint = try reader.fixed64()
             case 40: first = try reader.varint()
             default: throw reader.unknownField(in: "a step, timer or checkpoint")
             }

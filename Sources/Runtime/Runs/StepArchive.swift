@@ -141,6 +141,7 @@ extension CheckpointRecord {
         writer.varint(3, step.owner.rawValue)
         writer.varint(4, UInt64(step.effort.attempt))
         writer.signed(5, step.effort.duration)
+        writer.fixed64(6, step.fingerprint)
         self.init(sequence: occurrence, value: writer.bytes, recordedAt: step.recordedAt)
     }
 
@@ -157,6 +158,7 @@ extension CheckpointRecord {
                 case 3: step.owner = NodeID(try reader.varint())
                 case 4: step.effort.attempt = try reader.uint32()
                 case 5: step.effort.duration = try reader.signed()
+                case 6: step.fingerprint = try reader.fixed64()
                 default: throw reader.unknownField(in: "a step of the history")
                 }
             }

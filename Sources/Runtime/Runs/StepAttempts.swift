@@ -17,6 +17,8 @@ package struct StepAttempts: Hashable, Sendable {
     package var owner: NodeID
     package var epoch: UInt64
     package var effort: StepEffort
+    /// As in `Run.Step`.
+    package var fingerprint: UInt64 = 0
 
     /// The body's error for a step that has failed; the same each time.
     package func message(for step: StepKey) -> String {
@@ -51,6 +53,7 @@ extension StepAttempts {
         writer.signed(9, effort.duration)
         writer.varint(10, epoch)
         if let thrown { writer.bytesAlways(11, thrown) }
+        writer.fixed64(12, fingerprint)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (StepKey, StepAttempts) {
@@ -73,6 +76,7 @@ extension StepAttempts {
             case 9: attempts.effort.duration = try reader.signed()
             case 10: attempts.epoch = try reader.varint()
             case 11: attempts.thrown = try reader.bytes()
+            case 12: attempts.fingerprint = try reader.fixed64()
             default: throw reader.unknownField(in: "attempts at a step")
             }
         }

@@ -14,6 +14,13 @@ package struct StepProgress: Hashable, Sendable {
     package var owner: NodeID
     /// When the group heard first of the step; 0 where it starts over.
     package var begunAt: Int64
+    /// As in `Run.Step`.
+    package var fingerprint: UInt64 = 0
+
+    package init(value: [UInt8], attempt: UInt32, recordedAt: Int64, owner: NodeID, begunAt: Int64) {
+        (self.value, self.attempt, self.recordedAt) = (value, attempt, recordedAt)
+        (self.owner, self.begunAt) = (owner, begunAt)
+    }
 }
 
 extension Run {
@@ -41,6 +48,7 @@ extension StepProgress {
         writer.signed(5, recordedAt)
         writer.varint(6, owner.rawValue)
         writer.signed(7, begunAt)
+        writer.fixed64(8, fingerprint)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (StepKey, StepProgress) {
@@ -55,6 +63,7 @@ extension StepProgress {
             case 5: progress.recordedAt = try reader.signed()
             case 6: progress.owner = NodeID(try reader.varint())
             case 7: progress.begunAt = try reader.signed()
+            case 8: progress.fingerprint = try reader.fixed64()
             default: throw reader.unknownField(in: "the progress of a step")
             }
         }

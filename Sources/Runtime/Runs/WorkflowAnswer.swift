@@ -77,6 +77,8 @@ package struct OperationResult: Hashable, Sendable {
     package var slotEpoch: UInt64 = 0
     /// The version of a run whose start left it open.
     package var version: UInt32 = 0
+    /// How many signals and updates a run that has just finished never received.
+    package var unreceivedCount: UInt64 = 0
     /// Of an operation on messages.
     package var messages: MessageResult?
 
@@ -93,6 +95,7 @@ package struct OperationResult: Hashable, Sendable {
         if let group { writer.varintAlways(34, group.rawValue) }
         writer.varint(35, slotEpoch)
         writer.varint(36, UInt64(version))
+        writer.varint(37, unreceivedCount)
         if let messages { writer.message(64) { messages.write(to: &$0) } }
     }
 
@@ -131,6 +134,7 @@ package struct OperationResult: Hashable, Sendable {
             case 34: group = GroupID(try reader.varint())
             case 35: slotEpoch = try reader.varint()
             case 36: version = try reader.uint32()
+            case 37: unreceivedCount = try reader.varint()
             case 64:
                 var inner = try reader.message()
                 messages = try MessageResult(from: &inner)

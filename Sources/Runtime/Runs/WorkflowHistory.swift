@@ -22,6 +22,8 @@ public struct WorkflowHistory: Hashable, Codable, Sendable {
     public var semantics: Int? = nil
     /// The events, ordered by the group's clock.
     public var events: [WorkflowEvent]
+    /// The calls of an open run that have started and have no outcome yet. A replay check needs them. Nil without values.
+    package var startedCalls: [StartedCall]? = nil
     /// The cursor to pass as `after` for the next page, or nil on the last page.
     public var next: String?
 
@@ -76,6 +78,8 @@ public struct WorkflowEvent: Hashable, Codable, Sendable {
     @Base64 public var value: [UInt8]? = nil
     /// The authenticated sender of a message, in the format of `WorkflowDeed.principal`, or nil if it is unknown.
     public var principal: String? = nil
+    /// A hash of the call's function and arguments, or of a sleep's duration. Nil if there is none, or without values.
+    package var fingerprint: UInt64? = nil
     /// The kind of the event, and the data that is specific to that kind.
     public var detail: Detail
 
@@ -115,6 +119,48 @@ extension WorkflowHistory {
         semantics = Int(run.semantics.rawValue)
         self.events = events
         self.next = next
+        if withValues, !run.status.isFinished { startedCalls = StartedCall.all(of: run) }
+    }
+}
+
+/// A step or a wait that the history does not list as an event yet.
+package struct StartedCall: Hashable, Codable, Sendable {
+    /// Whether it waits for a message or a condition. Its key is then that of a `RunMessages.Ask`.
+    package var isWait: Bool
+    package var key: StepKey
+    package var recordedAt: Int64
+    package var fingerprint: UInt64
+
+    package init(isWait: Bool, key: StepKey, recordedAt: Int64, fingerprint: UInt64) {
+        (self.isWait, self.key, self.recordedAt, self.fingerprint) = (isWait, key, recordedAt, fingerprint)
+    }
+
+    /// Returns nil if there are none.
+    static func all(of run: Run) -> [StartedCall]? {
+        var calls: [StepKey: StartedCall] = [:]
+        func add(_ key: StepKey, _ time: Int64, _ fingerprint: UInt64, isWait: Bool = false) {
+            guard isWait || run.outcome(of: RecordKey(.step, key)) == nil else { return }
+            calls[key] = StartedCall(isWait: isWait, key: key, recordedAt: time, fingerprint: fingerprint)
+        }
+        for (key, step) in run.progress where step.begunAt != 0 { add(key, step.begunAt, step.fingerprint) }
+        run.attempts.visit { add($0, $1.failedAt, $1.fingerprint) }
+        for (_, message) in run.relations?.outbox.elements ?? [] {
+            if let key = message.step { add(key, message.createdAt, message.fingerprint) }
+        }
+        run.messages?.asks.visit { key, ask in
+            let isOver = ConditionKey(ask: key).map { run.steps[$0.step] != nil } ?? (ask.outcome != nil)
+            if !isOver { add(key, ask.recordedAt, 0, isWait: true) }
+        }
+        return calls.isEmpty ? nil : calls.values.sorted { $0.key < $1.key }
+    }
+
+    package func restore(in run: inout Run) {
+        guard !isWait else {
+            return run.withMessages { $0.asks.insert(RunMessages.Ask(recordedAt: recordedAt), for: key) }
+        }
+        run.progress[key] = StepProgress(
+            value: [], attempt: 1, recordedAt: recordedAt, owner: NodeID(0), begunAt: recordedAt)
+        run.progress[key]?.fingerprint = fingerprint
     }
 }
 

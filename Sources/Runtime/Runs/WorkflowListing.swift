@@ -202,6 +202,9 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
     public var trace: TraceContext?
     /// The workflow ID and the step that this run was forked from.
     public var forkedFrom: String?
+    /// What the status does not show: differences between code and history that did not pause the run, and messages
+    /// that a finished run never received. Nil if there is nothing.
+    public var warnings: [String]?
 
     package init(_ run: Run, key: RunKey) {
         trace = run.trace
@@ -211,7 +214,9 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
         epoch = run.epoch
         input = run.input
         earlierSteps = run.archivedStepCount
-        steps = run.steps.members.map { key, step in
+        let found = run.warnings
+        warnings = found.isEmpty ? nil : found
+        steps = run.steps.members.filter { !$0.key.isReplayState }.map { key, step in
             Step(
                 name: key.name.text, occurrence: key.occurrence, value: step.value,
                 epoch: step.epoch, recordedAt: step.recordedAt, owner: step.owner, attempt: Int(step.effort.attempt),

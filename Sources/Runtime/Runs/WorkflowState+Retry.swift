@@ -96,7 +96,7 @@ extension Run {
         }
     }
 
-    private static func isCompletion(_ end: [UInt8]) -> Bool {
+    static func isCompletion(_ end: [UInt8]) -> Bool {
         (try? JSONText(parsing: end))?.members["status"] == .integer(Int64(WorkflowStatus.completed.rawValue))
     }
 }

@@ -26,7 +26,8 @@ public func replay(history: WorkflowHistory, against workflow: any RegisterableW
     }
     guard let difference = try await HistoryReplay(history, against: definition).difference() else { return }
     throw ReplayMismatch(
-        workflowID: history.info.workflowID, type: definition.type, lines: difference.lines, end: difference.end)
+        workflowID: history.info.workflowID, type: definition.type, lines: difference.lines,
+        end: difference.end ?? difference.pause.map { "the run would pause: \($0)" } ?? difference.newCall)
 }
 
 /// An error that means that a workflow's code does not match a recorded history.
@@ -40,7 +41,7 @@ public struct ReplayMismatch: Error, Hashable, Sendable, CustomStringConvertible
     /// It lists each recorded step, sleep and checkpoint in chronological order, and the first call that only the code
     /// makes. A line starts with "- " if only the history has it, and with "+ " if only the code has it.
     public var lines: [String]
-    /// The outcomes of the recorded run and of the code, if they differ.
+    /// The outcomes of the recorded run and of the code, if they differ. For an open run, why it would pause.
     public var end: String?
 
     public var description: String {

@@ -22,6 +22,8 @@ extension FeatureLevel {
     /// Version 0.3.0. It enables:
     /// - schedules that keep overdue firings across a pause;
     /// - pauses for differences between code and history, and their acceptance;
-    /// - concurrent calls on one stream, checkpoint or mailbox.
+    /// - concurrent calls on one stream, checkpoint or mailbox;
+    /// - fingerprints of calls, cleanup at `continueAsNew`, successors, and forks that keep children;
+    /// - check values of payload keys.
     package static let release4: UInt32 = 10
 }

@@ -14,6 +14,9 @@ public struct WorkflowLimits: Hashable, Sendable {
     /// then cancelled. If it ignores the cancellation for the same time again, it is logged and abandoned.
     public var stepGracePeriod: Duration = .seconds(10)
 
+    /// Whether all workflows are replayed strictly, as after `RegisterableWorkflow.strict()`.
+    public var isReplayStrict = false
+
     /// The idle time after which a run is evicted from memory. Nil keeps all runs in memory.
     ///
     /// A run is evicted if it has only waited for this long, and is not due to wake within the same time. For a run

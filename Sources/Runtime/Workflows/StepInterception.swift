@@ -35,10 +35,12 @@ extension WorkflowContext {
 
 extension WorkflowDefinition {
     package func intercepted(by interception: @escaping StepInterception) -> WorkflowDefinition {
-        WorkflowDefinition(type: type, contentType: contentType) { [run] input, context in
+        var definition = WorkflowDefinition(type: type, contentType: contentType) { [run] input, context in
             var context = context
             context.interception = interception
             return try await run(input, context)
         }
+        definition.isStrict = isStrict
+        return definition
     }
 }

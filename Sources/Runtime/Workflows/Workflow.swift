@@ -64,6 +64,18 @@ public protocol RegisterableWorkflow: Sendable {
     var definition: WorkflowDefinition { get }
 }
 
+extension RegisterableWorkflow {
+    /// Returns a definition whose open runs pause if a deploy may have changed their path.
+    ///
+    /// By default, a step, a child or a sleep that is new before the end of a run's history starts with a warning. It may
+    /// be a renamed step, whose effect then happens twice. In strict mode it pauses the run, unless `patched` guards it.
+    public func strict() -> WorkflowDefinition {
+        var definition = definition
+        definition.isStrict = true
+        return definition
+    }
+}
+
 /// A type-erased workflow, whose input and output are bytes. Bindings for other languages use this type.
 public struct WorkflowDefinition: RegisterableWorkflow {
     /// A workflow function that takes an encoded input and returns an encoded output.
@@ -78,6 +90,8 @@ public struct WorkflowDefinition: RegisterableWorkflow {
     public let run: Run
     /// The queue whose workers run the code; nil where the node does.
     package var queue: String?
+    /// See `RegisterableWorkflow.strict()`.
+    package var isStrict = false
     /// When there is something to do for the body of a run that has only waited so far, in nanoseconds since 1970; nil for at
     /// once. It is not begun before, so that a million of them take no more than their records.
     package var beginsAt: (@Sendable (_ run: FlotillaRuns.Run, _ input: [UInt8]) -> Int64?)?

@@ -12,6 +12,9 @@ _SWIFT_ONLY = {
     "trace": "a host gets the trace context with each attempt",
 }
 
+#: Frames that Swift has no counterpart of. The SDKs' own tests cover them.
+_HOSTED_ONLY = {"FIX_INPUT"}
+
 #: For each frame that workflow code, a step or a service causes, the Swift whose port sends it.
 _FRAMES = {
     "CANCEL": ".cancelAll(",
@@ -87,7 +90,7 @@ def check() -> str:
     """Fails if a member or a frame has no scenario. Returns a summary, with the error codes that scenarios expect."""
     code, members = _exercised_code(), _context_members()
     header = re.findall(r"FLOTILLA_FRAME_(\w+) = (\d+)", (ROOT / "SDKs/c/flotilla.h").read_text())
-    frames = [name for name, number in header if int(number) in _CALL_NUMBERS]
+    frames = [name for name, number in header if int(number) in _CALL_NUMBERS and name not in _HOSTED_ONLY]
     errors = (ROOT / "Sources/Runtime/Values/WorkflowError.swift").read_text()
     codes = re.findall(r"^        case (\w+)$", errors, re.MULTILINE)
     if "step" not in members or "STEP" not in frames or "stepFailed" not in codes:

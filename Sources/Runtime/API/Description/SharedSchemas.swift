@@ -20,7 +20,7 @@ extension Schema {
         "RunDescription",
         run.with([
             "epoch": .whole, "input": .any, "output?": .any, "failure?": failure, "forkedFrom?": .text,
-            "traceparent?": .text, "earlierSteps": .whole,
+            "traceparent?": .text, "earlierSteps": .whole, "warnings?": .list(.text),
             "waits": .list([
                 "reason": .text, "name": .text, "occurrence": .whole, "description": .text, "since?": .moment,
                 "until?": .moment, "attempts?": .whole, "failure?": failure, "queue?": .text,
@@ -46,7 +46,7 @@ extension Schema {
         "attempt?": .whole, "durationNanoseconds?": .whole, "deadline?": .moment, "firedAt?": .moment,
         "timeNanoseconds?": .whole, "firedAtNanoseconds?": .whole,
         "sender?": .text, "principal?": .text, "message?": .whole, "bytes?": .whole, "value?": .any,
-        "failure?": failure,
+        "failure?": failure, "fingerprint?": .text,
     ]
 
     static let cluster = Schema.named(
@@ -120,6 +120,10 @@ extension Schema {
         [
             "workflow": run.with([
                 "inputBytes": .whole, "outputBytes?": .whole, "semantics?": .whole,
+                "startedCalls?": .list([
+                    "kind": .text, "name": .text, "occurrence": .whole, "time": .moment, "timeNanoseconds": .whole,
+                    "fingerprint?": .text,
+                ]),
                 "deeds?": .list(["kind": .text, "principal": .text, "time": .moment]), "input?": .any, "output?": .any,
                 "failure?": failure,
             ]),

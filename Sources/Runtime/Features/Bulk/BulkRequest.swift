@@ -36,6 +36,13 @@ public struct BulkRequest: Codable, Sendable {
     ///
     /// Set it to `WorkflowCount.asOf` of a count that somebody has confirmed. Nil is the start of the operation.
     public var asOf: Int64?
+    /// With `resume`: accepts each run's differences from its history, as `WorkflowClient.resumeAccepting` does.
+    public var acceptsDifferences: Bool {
+        get { accepts == true }
+        set { accepts = newValue ? true : nil }
+    }
+    /// Optional, because older nodes and clients do not send it.
+    private var accepts: Bool?
     package var signal: BulkOrder.Signal?
     package var subject = Subject.workflows
 
@@ -64,7 +71,9 @@ public struct BulkRequest: Codable, Sendable {
         if !includesInternal { filter.excludesInternal = true }
         // Lists know cancelled jobs as terminated runs.
         let change = subject == .jobs && action == .cancel ? .terminate : action
-        return BulkOrder(action: change, filter: filter, reason: reason, signal: signal)
+        var order = BulkOrder(action: change, filter: filter, reason: reason, signal: signal)
+        order.accepts = accepts
+        return order
     }
 
     /// The workflow IDs of the selection, each once.
@@ -92,6 +101,7 @@ public struct BulkRequest: Codable, Sendable {
         guard reason.utf8.count <= WorkflowLimits.reasonBytesMax else {
             return "a reason must not exceed \(WorkflowLimits.reasonBytesMax) bytes"
         }
+        if acceptsDifferences, action != .resume { return "only 'resume' accepts differences" }
         guard let signal else { return action == .signal ? "the signal's name is missing" : nil }
         guard action == .signal else { return "'\(action)' sends no signal" }
         guard (1...WorkflowLimits.nameBytesMax).contains(signal.name.utf8.count), !signal.name.hasPrefix("$") else {

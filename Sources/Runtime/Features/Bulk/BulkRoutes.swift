@@ -30,7 +30,7 @@ package enum BulkRoutes {
             "id?": .text, "ids?": .list(.text), "all?": .flag, "reason?": .text, "rate?": .count(BulkRequest.rateMax),
             "asOf?": .moment,
         ]
-        if subject == .workflows { body = body + ["signal?": .text, "value?": .any] }
+        if subject == .workflows { body = body + ["signal?": .text, "value?": .any, "accept?": .flag] }
         return [
             Route(
                 "GET /v1/bulk/\(subject)/{action}", .reader, "countBulk\(name)",
@@ -54,6 +54,7 @@ package enum BulkRoutes {
             throw Problem.badRequest(#"nothing is selected: give a filter in the query, or "ids", or "all": true"#)
         }
         request.reason = try body.string("reason") ?? ""
+        request.acceptsDifferences = try body.flag("accept")
         request.rate = try body.number("rate").map { Int(clamping: $0) } ?? BulkRequest.rateDefault
         if body["asOf"] != nil { request.asOf = try body.moment("asOf") }
         request.signal = try body.string("signal").map { .init(name: $0, value: body.document("value").bytes) }

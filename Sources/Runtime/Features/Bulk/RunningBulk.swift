@@ -31,8 +31,9 @@ struct RunningBulk: RunningFeature, BulkCalls {
         let order = try request.order(at: router.core.loop.wallNow.nanoseconds)
         // The level is known once the node has heard of the fleet.
         _ = try await router.workflowGroups()
-        guard router.core.featureLevel.agreed >= FeatureLevel.release3 else {
-            throw WorkflowError(.unavailable, "bulk operations work once all nodes are upgraded")
+        let level = request.acceptsDifferences ? FeatureLevel.release4 : FeatureLevel.release3
+        guard router.core.featureLevel.agreed >= level else {
+            throw WorkflowError(.unavailable, "this bulk operation works once all nodes are upgraded")
         }
         return order
     }
@@ -127,6 +128,7 @@ extension BulkRequest {
             hash.add(part)
             hash.add(UInt8(0))
         }
+        if acceptsDifferences { hash.add("accept") }
         return String(hash.value, radix: 16)
     }
 }

@@ -21,7 +21,7 @@ extension Subcommand {
         let all = CommandDescription.Option.flag("all", "instead of an ID: all \(noun) that match the filter")
         let own = description.options.map(\.name)
         let added = ([all] + filter + BulkCommands.options + [SharedOptions.json]).filter { !own.contains($0.name) }
-        let shared = ["all", "reason", "value", "json", APIClient.option.name] + filter.map(\.name)
+        let shared = ["all", "reason", "accept", "value", "json", APIClient.option.name] + filter.map(\.name)
         let arguments = description.arguments
         var command = self
         command.description.arguments[0] = "[ID]"
@@ -65,6 +65,7 @@ private struct BulkStart {
         let (client, path) = (APIClient(options), "/v1/bulk/\(subject)/\(action)")
         var body: [String: JSONValue] = ["all": true]
         body["reason"] = options.string("reason").map(JSONValue.string)
+        if action == .resume, subject == .workflows, options.has("accept") { body["accept"] = true }
         body["rate"] = try options.number("rate", in: 1...Int64(BulkRequest.rateMax)).map(JSONValue.integer)
         body["signal"] = options.arguments.first.map(JSONValue.string)
         let value = action == .signal ? ["value": try SharedOptions.input(options, "value")] : [:]

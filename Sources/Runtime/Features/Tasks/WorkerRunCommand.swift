@@ -106,6 +106,7 @@ package enum WorkerRunCommand {
         if bodies != nil {
             worker.resources[LentBody.trial] = 1
             worker.labels[LentBody.semanticsLabel.name] = LentBody.semanticsLabel.value
+            worker.labels[LentBody.fingerprintsLabel.name] = LentBody.fingerprintsLabel.value
         }
         var program = WorkerProgram(
             commands: commands, worker: worker,

@@ -28,6 +28,25 @@ extension ClusterID {
 
 extension ProtobufWriter {
     package mutating func write(_ field: Int, _ cluster: ClusterID) { message(field) { cluster.write(to: &$0) } }
+
+    mutating func write(payloadKey id: String, _ check: UInt64) {
+        string(1, id)
+        fixed64(2, check)
+    }
+}
+
+extension ProtobufReader {
+    mutating func payloadKey() throws(WireError) -> (id: String, check: UInt64) {
+        var (id, check) = ("", UInt64(0))
+        while let field = try next() {
+            switch field {
+            case 1: id = try string()
+            case 2: check = try fixed64()
+            default: throw unknownField(in: "a payload key")
+            }
+        }
+        return (id, check)
+    }
 }
 
 extension NodeLabel {

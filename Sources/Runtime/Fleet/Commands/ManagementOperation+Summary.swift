@@ -30,6 +30,7 @@ extension ManagementOperation {
         case .revokeToken: "revoke a token"
         case .changeServices: "change services"
         case .limitQueue(let queue, _): "set the limits of queue '\(queue)'"
+        case .bindPayloadKey: "register a payload key"
         case .setHold(let isHeld): isHeld ? "put the fleet on hold" : "resume the fleet"
         }
     }

@@ -46,13 +46,15 @@ package enum ManagementOperation: Hashable, Sendable {
     case limitQueue(String, QueueLimits)
     /// From `FeatureLevel.release3` on.
     case setHold(Bool)
+    /// From `FeatureLevel.release4` on. The first check value of a key ID stands.
+    case bindPayloadKey(String, check: UInt64)
 
     private enum Number: UInt32 {
         case registerNode = 1
         case removeNode, createCommonCluster, raiseFeatureLevel, createCluster, destroyCluster, associateNode,
             disassociateNode, reportWorkflows, changeNodeRole, setPolicy, moveSlots, drainCluster, resumeCluster,
             moveRuns, drainNode, beginMigration, confirmDeparture, recoverCluster, createToken, revokeToken,
-            changeServices, limitQueue, setHold
+            changeServices, limitQueue, setHold, bindPayloadKey
     }
 
     private static let version: UInt32 = 1
@@ -132,6 +134,9 @@ package enum ManagementOperation: Hashable, Sendable {
         case .setHold(let isHeld):
             number = .setHold
             writer.bool(1, isHeld)
+        case .bindPayloadKey(let id, let check):
+            number = .bindPayloadKey
+            writer.write(payloadKey: id, check)
         }
         return Operation(type: number.rawValue, version: Self.version, body: writer.bytes)
     }
@@ -182,6 +187,9 @@ package enum ManagementOperation: Hashable, Sendable {
                 isHeld = try reader.bool()
             }
             return .setHold(isHeld)
+        case .bindPayloadKey:
+            let (id, check) = try reader.payloadKey()
+            return .bindPayloadKey(id, check: check)
         case .revokeToken:
             var id: UInt64 = 0
             while let field = try reader.next() {

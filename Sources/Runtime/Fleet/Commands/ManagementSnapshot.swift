@@ -36,6 +36,9 @@ extension ManagementState: SnapshotView {
             writer.message(14) { limits.write(queue, to: &$0) }
         }
         writer.bool(15, isHeld)
+        for (id, check) in payloadKeys.sorted(by: { $0.key < $1.key }) {
+            writer.message(16) { $0.write(payloadKey: id.text, check) }
+        }
         return writer.bytes
     }
 
@@ -81,6 +84,10 @@ extension ManagementState: SnapshotView {
                 let (queue, limits) = try QueueLimits.read(from: &inner)
                 queueLimits[queue] = limits
             case 15: isHeld = try reader.bool()
+            case 16:
+                var inner = try reader.message()
+                let (id, check) = try inner.payloadKey()
+                payloadKeys[ByteText(id)] = check
             default: throw reader.unknownField(in: "the management state")
             }
         }

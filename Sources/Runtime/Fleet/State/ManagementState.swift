@@ -30,6 +30,8 @@ package struct ManagementState: Sendable {
     package var queueLimits: [String: QueueLimits] = [:]
     /// While the fleet is on hold, it runs no steps and no services.
     package var isHeld = false
+    /// The check value of each payload key that has encrypted, by the key's ID.
+    package var payloadKeys: [ByteText: UInt64] = [:]
     /// What the next departure is called.
     package var nextDeparture: UInt64 = 1
 
@@ -85,6 +87,10 @@ package struct ManagementState: Sendable {
         case .changeServices(let change): return try self.change(change, time: time)
         case .limitQueue(let queue, let limits): return try limit(queue, limits)
         case .setHold(let isHeld): return exchange(&self.isHeld, with: isHeld) != isHeld
+        case .bindPayloadKey(let id, let check):
+            guard payloadKeys[ByteText(id)] == nil else { return false }
+            payloadKeys[ByteText(id)] = check
+            return true
         }
     }
 

@@ -46,6 +46,8 @@ package struct FleetFigures: Sendable {
     package var diskLeft: UInt64?
     /// The runs that have failed on the node since it started, by workflow type.
     package var failures: [String: UInt64] = [:]
+    /// The signals and updates whose runs have ended on the node without receiving them, since it started.
+    package var unreceivedMessages: UInt64 = 0
     /// See `FleetStatus.utilisation`.
     package var utilisation = 0.0
 

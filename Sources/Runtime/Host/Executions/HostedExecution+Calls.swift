@@ -32,8 +32,8 @@ extension HostedExecution {
             let graph = try TaskGraph(try options.required("graph") { options[$0] })
             reply.payload = try await context.run(graph, input: try JSONValue(parsing: call.value.bytes)).canonicalBytes
         case .continueAsNew:
-            let version = try call.options("version").version("version")
-            try await context.continueAsNew(try call.value, version: version.map(Int.init))
+            try await continueAsNew(call)
+        case .fixInput: reply.payload = try await execution.fixInput(try call.value.bytes)
         case .branch: try await serve(scope: call.call, of: call.call)
         case .timeout:
             try await context.withTimeout(try duration(of: call), name: call.name) {
@@ -58,20 +58,32 @@ extension HostedExecution {
         try await context.sleep(for: try options.required("duration", options.duration), name: call.name)
     }
 
+    /// A host that unwinds gets a reply, and runs its cleanup. The run continues when its function has ended.
+    private func continueAsNew(_ call: Frame) async throws {
+        let options = try call.options("version", "unwinds")
+        let (input, version) = (try encodeValue(call.value, "the next input"), try options.version("version"))
+        guard try options.flag("unwinds") == true else {
+            try await execution.continueAsNew(input, version: version, keeping: [])
+        }
+        try await execution.announceContinuation(input, version: version)
+    }
+
     // MARK: Steps
 
     private func step(_ call: Frame) async throws -> JSONText {
         var step = StepCall(hosted: call.name, key: nil, policy: nil, runs: .atLeastOnce)
+        if !call.payload.isEmpty { step.arguments = call.payload }
         if !call.options.isEmpty {
             let options = try call.options("key", "retry", "atMostOnce")
             (step.key, step.policy) = (try options["key"].map(Self.label), try options.retry())
             if try options.flag("atMostOnce") == true { step.runs = .atMostOnce }
         }
+        step.didFail = { [self, number = call.call] in state.withLock { _ = $0.handles.failedSteps.insert(number) } }
         return try await context.step(step) { try await attempt($0, of: call.call).value }
     }
 
     /// The text of a key in a recorded name, as Swift makes it.
-    private static func label(_ key: JSONValue) throws -> String {
+    static func label(_ key: JSONValue) throws -> String {
         try key.text.map { try BranchScope.text(ofKey: $0) } ?? BranchScope.text(ofKey: key)
     }
 

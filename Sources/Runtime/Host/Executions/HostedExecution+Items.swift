@@ -12,8 +12,13 @@ extension HostedExecution {
             switch item.kind {
             case .cancel: cancel(state.withLock { $0.tree.cancel([item.call]) })
             case .exit: try exit(item.call, .returned(item))
-            case .throw: try exit(item.call, .threw(thrown(item)))
-            case .mismatch: pause(String(decoding: item.payload, as: UTF8.self))
+            case .throw:
+                let error = thrown(item)
+                if !pausesForBug(item, error) { try exit(item.call, .threw(error)) }
+            case .mismatch:
+                let reason = String(decoding: item.payload, as: UTF8.self)
+                guard try item.options("ifStrict").flag("ifStrict") == true else { return pause(reason) }
+                _ = execution.pausesIfStrict(reason)
             case .found: try find(item)
             case .checked:
                 let problem = item.payload.isEmpty ? nil : String(decoding: item.payload, as: UTF8.self).cut(1_000)
@@ -37,6 +42,14 @@ extension HostedExecution {
         let error = execution.mismatch(reason.cut(1_000))
         // The run began under semantics that do not pause.
         if !execution.isOver { try? exit(CallTree.root, .threw(error)) }
+    }
+
+    /// In strict mode, a bug neither fails the run nor starts an undo step. Other scopes may still catch it.
+    private func pausesForBug(_ item: Frame, _ error: any Error) -> Bool {
+        guard item.call == CallTree.root || state.withLock({ $0.tree.scopes[item.call]?.compensation != nil }),
+            ErrorJSON.isBug(item.payload), !execution.isContinuing
+        else { return false }
+        return execution.pausesIfStrict("the function has thrown \(WorkflowFailure(error))")
     }
 
     private func cancel(_ tasks: [Task<Void, Never>]) {
@@ -83,7 +96,9 @@ extension HostedExecution {
             guard !execution.isOver else { throw CancellationError() }
             try await perform(item, &reply)
         } catch {
-            (reply, failure) = (Frame(kind: .failure, call: item.call, payload: ErrorJSON.bytes(error)), error)
+            let hasRun = state.withLock { $0.handles.failedSteps.remove(item.call) != nil }
+            let payload = ErrorJSON.bytes(error, ofStepThatHasRun: hasRun)
+            (reply, failure) = (Frame(kind: .failure, call: item.call, payload: payload), error)
         }
         if let observation = execution.executor.observation, observation != .owed { reply.flags = .heard }
         let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
@@ -192,10 +207,8 @@ extension HostedExecution {
         let options = try item.options("key", "retry")
         let policy = try options.retry() ?? RetryPolicy(attempts: nil)
         let body: @Sendable (StepContext) async throws -> Void = { _ = try await self.attempt($0, of: item.call) }
-        switch options["key"] {
-        case nil: scope.undo(item.name, retry: policy, body)
-        case .string(let key)?: scope.undo(item.name, key: key, retry: policy, body)
-        case let key?: scope.undo(item.name, key: key, retry: policy, body)
-        }
+        scope.undo(
+            hosted: item.name, key: options["key"].map { key in Result { try Self.label(key) } }, retry: policy,
+            arguments: item.payload.isEmpty ? nil : item.payload, body)
     }
 }

@@ -74,8 +74,28 @@ extension HostedExecution {
     /// The host evaluates the predicate at the end of each turn, and sends `found`.
     private func condition(_ call: Frame) async throws -> JSONText? {
         defer { state.withLock { $0.handles.found[call.call] = nil } }
-        return try await execution.condition(call.name, within: try call.options("timeout").duration("timeout")) {
+        let options = try call.options("timeout", "recheck")
+        let recheck: () async throws -> Bool = { [self] in
+            let isTrue = try await check(call.call, []) == nil
+            if !isTrue { state.withLock { $0.handles.found[call.call] = nil } }
+            return isTrue
+        }
+        var holds: (() async throws -> Bool)?
+        if try options.flag("recheck") == true { holds = recheck }
+        return try await execution.condition(call.name, within: try options.duration("timeout"), holds: holds) {
             [state] in state.withLock { $0.handles.found[call.call] }
+        }
+    }
+
+    /// Asks the host about a call before it gets its reply.
+    /// - Returns: the host's objection, or nil.
+    private func check(_ call: UInt32, _ payload: [UInt8]) async throws -> String? {
+        try await withUnsafeThrowingContinuation { verdict in
+            state.withLock { state in
+                guard !state.hasReturned else { return verdict.resume(throwing: CancellationError()) }
+                state.handles.checks[call] = verdict
+                state.post(Frame(kind: .check, call: call, payload: payload))
+            }
         }
     }
 
@@ -85,15 +105,7 @@ extension HostedExecution {
         _ call: Frame, _ options: FrameOptions, _ receive: () async throws -> Value
     ) async throws -> Value {
         guard let type = try options.text("type") else { return try await receive() }
-        let check = MessageCheck(type: type.cut(WorkflowLimits.nameBytesMax)) { [state] json in
-            try await withUnsafeThrowingContinuation { verdict in
-                state.withLock { state in
-                    guard !state.hasReturned else { return verdict.resume(throwing: CancellationError()) }
-                    state.handles.checks[call.call] = verdict
-                    state.post(Frame(kind: .check, call: call.call, payload: json))
-                }
-            }
-        }
+        let check = MessageCheck(type: type.cut(WorkflowLimits.nameBytesMax)) { try await self.check(call.call, $0) }
         return try await MessageCheck.$current.withValue(check) { try await receive() }
     }
 }

@@ -35,6 +35,8 @@ final class HostedExecution: Sendable {
     /// The objects that later frames refer to by call number.
     struct Handles {
         var failures: [UInt32: any Error] = [:]
+        /// Steps that have run and failed, until their reply is made.
+        var failedSteps: Set<UInt32> = []
         var awaitables: [UInt32: @Sendable (Duration?) async throws -> JSONText?] = [:]
         var updates: [UInt32: UpdateRequest<JSONText, JSONText>] = [:]
         var found: [UInt32: JSONText] = [:]
@@ -81,11 +83,12 @@ final class HostedExecution: Sendable {
         do {
             let exit = try await serve(scope: CallTree.root, of: CallTree.root, announcedBy: begin)
             await finishCalls()
-            return try exit.value.bytes
+            if !execution.isContinuing { return try exit.value.bytes }
         } catch {
             await finishCalls()
-            throw error
+            if !execution.isContinuing { throw error }
         }
+        try await execution.completeContinuation()
     }
 
     /// The execution has stopped on this node. Any thread.

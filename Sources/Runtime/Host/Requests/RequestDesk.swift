@@ -71,7 +71,7 @@ extension Node: RequestTarget {
 struct RequestDesk: Sendable {
     /// How long a request is retried while no node serves it.
     private static let retryTime: Duration = .seconds(30)
-    private static let historyPath = "/host/history/"
+    static let historyPath = "/host/history/"
 
     let tasks = NumberedTasks()
     private let pipe: HostPipe
@@ -101,7 +101,7 @@ struct RequestDesk: Sendable {
         }
     }
 
-    private static func respond(
+    static func respond(
         to request: HostRequest, by target: any RequestTarget, isIdempotent: Bool
     ) async throws -> HTTPResponse {
         guard !request.target.hasPrefix(historyPath) else {

@@ -78,6 +78,9 @@ final class RemoteRole: HostRole, RequestTarget {
     }
 
     func respond(to request: HostRequest) async throws -> HTTPResponse {
+        if request.target == DeployCheckRequest.path, hello.role == .client {
+            return try await DeployCheckRequest(hello: hello, target: self).respond(to: request)
+        }
         guard let sender = sender.withLock({ $0 }) else { throw NotSent(reason: "the client is not ready") }
         let place = failures.withLock { $0 }
         var outgoing = OutgoingRequest(addresses[place % addresses.count] + request.target)

@@ -7,10 +7,12 @@ enum ErrorJSON {
     /// The code of `CancellationError`, which cancels a branch and not the run.
     static let branchCancelled = "branchCancelled"
 
-    static func bytes(_ error: any Error) -> [UInt8] {
+    static func bytes(_ error: any Error, ofStepThatHasRun hasRun: Bool = false) -> [UInt8] {
         switch error {
         case let error as WorkflowError:
-            return bytes(error.code.rawValue, error.message, error.failure, isOwn: error.ending != nil)
+            return bytes(
+                error.code.rawValue, error.message, error.failure, isOwn: error.ending != nil,
+                hasAlreadyRun: hasRun && error.code == .cancelled)
         case is CancellationError: return bytes(branchCancelled, "the branch was cancelled")
         case let error as NodeError: return bytes(error.code.rawValue, error.message)
         case let error as UsageError: return bytes(NodeError.Code.invalidConfiguration.rawValue, error.message)
@@ -23,11 +25,13 @@ enum ErrorJSON {
 
     /// - Parameter isOwn: `failure` is the very error that a step threw, so the host may restore and throw that.
     private static func bytes(
-        _ code: String, _ message: String, _ failure: WorkflowFailure? = nil, isOwn: Bool = false
+        _ code: String, _ message: String, _ failure: WorkflowFailure? = nil, isOwn: Bool = false,
+        hasAlreadyRun: Bool = false
     ) -> [UInt8] {
         var members: [String: JSONText] = ["code": .string(code), "message": .string(message)]
         members["failure"] = failure.map(WorkflowJSON.value)
         if isOwn { members["isOwn"] = .bool(true) }
+        if hasAlreadyRun { members["hasAlreadyRun"] = .bool(true) }
         return JSONText.object(members).bytes
     }
 
@@ -61,6 +65,9 @@ enum ErrorJSON {
             }
         return code.rawValue
     }
+
+    /// Whether the host says that errors of this kind are nearly always bugs.
+    static func isBug(_ payload: [UInt8]) -> Bool { (try? JSONText(parsing: payload).members["isBug"]) == .bool(true) }
 
     /// The stack that the host has sent with an error.
     static func stack(in payload: [UInt8]) -> String? {

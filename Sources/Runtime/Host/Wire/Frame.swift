@@ -14,7 +14,7 @@ struct Frame: Sendable, Equatable {
         case setAttributes = 31
         case attributes, receive, receiveUpdate, reply, reject, awakeable, child, await, signal
         case callObject = 41
-        case task, graph, condition, continueAsNew
+        case task, graph, condition, continueAsNew, fixInput
         // Calls that open scopes.
         case branch = 50
         case timeout, shield, compensating, map

@@ -25,6 +25,8 @@ package struct OutboxMessage: Hashable, Sendable {
     package var former: FormerStep?
     /// Of a child's start, from `FeatureLevel.release3` on.
     @Sparse package var options: StartOptions?
+    /// From `FeatureLevel.release4` on. See `Run.Step`.
+    package var fingerprint: UInt64 = 0
 
     package struct FormerStep: Hashable, Sendable {
         package var step: StepKey
@@ -71,6 +73,7 @@ extension OutboxMessage {
         case .reportEnd: break
         }
         if let options { writer.message(18) { options.write(to: &$0) } }
+        writer.fixed64(19, fingerprint)
         if let former {
             writer.string(14, former.step.name.text)
             writer.varint(15, former.step.occurrence)
@@ -95,6 +98,7 @@ package struct OutboxMessageFields {
     private var formerExecution: UInt64 = 0
     private var isRetry = false
     private var options: StartOptions?
+    private var fingerprint: UInt64 = 0
 
     package mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -118,6 +122,7 @@ package struct OutboxMessageFields {
         case 18:
             var inner = try reader.message()
             options = try StartOptions(from: &inner)
+        case 19: fingerprint = try reader.fixed64()
         default: throw reader.unknownField(in: "what is on its way to another run")
         }
     }
@@ -136,7 +141,7 @@ package struct OutboxMessageFields {
         var message = OutboxMessage(
             workflowID: workflowID, content: content, step: stepName.map { StepKey($0, occurrence) },
             createdAt: createdAt)
-        message.options = options
+        (message.options, message.fingerprint) = (options, fingerprint)
         message.former = formerName.map {
             OutboxMessage.FormerStep(step: StepKey($0, formerOccurrence), execution: formerExecution)
         }

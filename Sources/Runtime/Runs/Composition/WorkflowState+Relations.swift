@@ -41,6 +41,9 @@ package enum ChildKey {
     private static let endPrefix = "$childEnd/"
 
     package static func start(_ name: String) -> String { prefix + name }
+    package static func name(of start: StepKey) -> String {
+        String(decoding: start.name.text.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
+    }
     package static func isStart(_ step: StepKey) -> Bool { step.name.text.hasPrefix(prefix) }
     package static func isEnd(_ step: StepKey) -> Bool { step.name.text.utf8.starts(with: endPrefix.utf8) }
     /// The second start of a child whose default ID another run has.

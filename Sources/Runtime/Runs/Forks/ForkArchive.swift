@@ -30,6 +30,8 @@ package struct ForkArchive: Hashable, Sendable {
 
     /// By name.
     package var series: [Series] = []
+    /// From `FeatureLevel.release4` on: the checkpoints and streams that steps have written to, which no replay repeats.
+    package var values: [Series] = []
     /// What was recorded before this time comes along.
     package var before: Int64
     /// At that time the step was recorded that the fork does again.
@@ -53,8 +55,8 @@ package struct ForkArchive: Hashable, Sendable {
 
 extension ForkArchive {
     package func write(to writer: inout ProtobufWriter) {
-        for series in series {
-            writer.message(1) { writer in
+        for (field, series) in series.map({ (1, $0) }) + values.map({ (4, $0) }) {
+            writer.message(field) { writer in
                 writer.string(1, series.name.text)
                 writer.varint(2, series.end)
                 writer.bool(3, series.isCut)
@@ -79,10 +81,13 @@ extension ForkArchive {
                 series.append(try Series(from: &inner))
             case 2: before = Int64(bitPattern: try reader.varint())
             case 3: isRecorded = try reader.bool()
+            case 4:
+                var inner = try reader.message()
+                values.append(try Series(from: &inner))
             default: throw reader.unknownField(in: "what a fork brings along")
             }
         }
-        guard Set(series.map(\.name)).count == series.count else {
+        guard [series, values].allSatisfy({ Set($0.map(\.name)).count == $0.count }) else {
             throw WireError(.invalidValue, "a fork brings a step along twice")
         }
     }

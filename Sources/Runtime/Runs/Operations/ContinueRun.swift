@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
 
@@ -17,6 +18,8 @@ extension CompositionOperation {
         package var formerID: RunID
         /// Children that the next execution goes on with, by what their starts are recorded as.
         package var kept: [StepKey] = []
+        /// From `FeatureLevel.release4` on: only checks the type, and records `StepKey.continuing` with this occurrence.
+        package var announcement: UInt64?
 
         package init(run: RunAddress, type: WorkflowType, input: [UInt8], formerID: RunID, kept: [StepKey] = []) {
             self.run = run
@@ -43,6 +46,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
                 writer.varint(2, child.occurrence)
             }
         }
+        if let announcement { writer.varintAlways(7, announcement) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -51,6 +55,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         var type: WorkflowType?
         var input: [UInt8] = []
         var kept: [StepKey] = []
+        var announcement: UInt64?
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -63,6 +68,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
             case 6:
                 var inner = try reader.message()
                 kept.append(try Self.readChild(from: &inner))
+            case 7: announcement = try reader.varint()
             default: throw reader.unknownField(in: "continueRun")
             }
         }
@@ -72,6 +78,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         self.init(
             run: RunAddress(workflowID: workflowID, runID: runID), type: type, input: input, formerID: formerID,
             kept: kept)
+        self.announcement = announcement
     }
 
     private static func readChild(from reader: inout ProtobufReader) throws(WireError) -> StepKey {
@@ -91,6 +98,12 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         guard state.knownTypes.contains(type) else {
             throw Refused(.unknownWorkflow, "no node ever registered \(type); continue as a version that one has")
         }
+        if let announcement {
+            return try WorkflowOperation.RecordStep(
+                address: run, step: .continuing(announcement), value: Array("true".utf8), effort: StepEffort(),
+                keeping: 0
+            ).apply(to: &state, context)
+        }
         _ = try state.withOwnedRun(run, context, whilePaused: false) { _ in OperationResult() }
         state.beginNextExecution(of: key, type: type, input: input, formerID: formerID, keeping: kept, context)
         return OperationResult(runID: run.runID)
@@ -103,6 +116,7 @@ extension WorkflowState {
         _ context: ApplyContext
     ) {
         var former = takeOut(key)
+        if context.featureLevel >= FeatureLevel.release4, !former.isObject(key) { former.failOpenUpdates(context) }
         startCount += 1
         var next = Run(
             sequence: startCount, runID: former.runID, type: type, contentType: former.contentType, input: input,
@@ -116,14 +130,11 @@ extension WorkflowState {
         next.attributes = former.attributes
         (next.trace, next.fork, next.deeds) = (former.trace, former.fork, former.deeds)
         next.isListed = former.isListed
-        next.gate = former.gate
+        (next.gate, next.successor) = (former.gate, former.successor)
         next.messages = former.messages?.continued(at: context.time)
         next.relations = closingRelations(former, at: context.time, isLast: false, keeping: Set(kept))?
             .continued(from: former.execution, keeping: kept)
-        // Who has heard of it has answered by going on.
-        if former.steps[StepKey.endRequest] == nil, former.status != .cancelled {
-            next.cancellation = former.cancellation
-        }
+        if !former.hasAnsweredCancellation, former.status != .cancelled { next.cancellation = former.cancellation }
         keep(&former, as: formerID, of: key, context)
         restore(next, for: key)
         assign(next.sequence)
@@ -151,6 +162,30 @@ extension WorkflowState {
 }
 
 extension Run {
+    /// Whether the function observed its cancellation before it decided to continue.
+    fileprivate var hasAnsweredCancellation: Bool {
+        guard let observed = steps[StepKey.endRequest] else { return false }
+        var announcedAt: Int64?
+        steps.visit { key, step in
+            if key.name == StepKey.continuing(0).name { announcedAt = max(announcedAt ?? .min, step.recordedAt) }
+        }
+        return observed.recordedAt < announcedAt ?? .max
+    }
+
+    /// Rejects the updates that the execution has received and not answered, because their effects may be half done.
+    fileprivate mutating func failOpenUpdates(_ context: ApplyContext) {
+        let failure = WorkflowFailure(
+            WorkflowError(.rejected, "the execution ended after it received the update, and before it answered"))
+        var open: [StepKey] = []
+        messages?.messages.visit { key, message in
+            if message.takenAt != nil, message.reply == nil, Mailbox(key.name)?.kind == .update { open.append(key) }
+        }
+        for key in open.sorted() {
+            let reply = RunMessages.Reply(content: .failure(failure), recordedAt: place(context))
+            withMessages { _ = $0.messages.update(key) { $0.reply = reply } }
+        }
+    }
+
     /// The same under another id.
     fileprivate func renamed(_ id: RunID) -> Run {
         var renamed = Run(
@@ -172,6 +207,7 @@ extension Run {
         renamed.origin = origin
         renamed.content = content
         renamed.semantics = semantics
+        (renamed.output, renamed.failure) = (output, failure)
         return renamed
     }
 }

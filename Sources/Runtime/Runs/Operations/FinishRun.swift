@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
 
@@ -69,8 +70,13 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
             return OperationResult()
         }
         let key = RunKey(context.namespace, address.workflowID)
+        if let successor = state.runs.read(key, { $0.successor(after: result) }) ?? nil {
+            state.begin(successor, of: key, after: result, context)
+            return OperationResult()
+        }
+        var answer = OperationResult()
         state.transition(key) { run in
-            run.finishedAt = context.time
+            (run.finishedAt, run.successor) = (context.time, nil)
             switch result {
             case .success(let output):
                 run.status = .completed
@@ -81,8 +87,10 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
                 run.retryPlan = retryPlan
             case .cancelled: run.status = .cancelled
             }
+            guard context.featureLevel >= FeatureLevel.release4 else { return }
+            answer.unreceivedCount = run.unreceivedMessages.reduce(0) { $0 + $1.count }
         }
         state.closeRelations(key, time: context.time)
-        return OperationResult()
+        return answer
     }
 }

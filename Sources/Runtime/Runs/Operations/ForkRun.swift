@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaIO
 package import FlotillaValues
 
@@ -85,11 +86,16 @@ extension ForkRun: ReplicatedOperation {
         if let problem = try state.admit(start, key, context) { return OperationResult(turnedDown: problem) }
         state.startCount += 1
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
+        if context.featureLevel >= FeatureLevel.release4 {
+            run.inheritReplayState(of: source, before: moment)
+            run.inheritChildren(of: source, origin.source, before: moment, context)
+        }
         run.fork = origin
         // The fork redoes calls in the middle of what it inherits, such as checkpoints and a step before a receipt.
         run.acceptHistory(context)
         run.note(.fork, context)
         state.addArchive(archive, before: moment, to: &run, key, context)
+        if let archive { state.inheritValues(archive, of: source, before: moment, in: &run, key, context) }
         if case .reserved = start.placement { run.isListed = true }
         state.restore(run, for: key)
         state.assign(run.sequence)
@@ -179,8 +185,8 @@ extension Run {
 
     /// A run that has recorded what this one had before a moment; what was recorded at that moment is done again.
     ///
-    /// Checkpoints are recorded anew as the body comes by. A child whose end the body had not met is started anew,
-    /// since it is told to its own parent. Messages that were not received are this run's.
+    /// The function writes its checkpoints again. Of the children, it has those whose end the body had met;
+    /// see `inheritChildren` for the others. Messages that were not received are this run's.
     fileprivate func forked(
         before moment: Int64, with start: WorkflowOperation.StartRun, sequence: UInt64, at time: Int64
     ) -> Run {

@@ -30,6 +30,8 @@ extension WorkflowOperation {
         package var address: RunAddress
         package var step: StepKey
         package var failed: StepFailure
+        /// From `FeatureLevel.release4` on. See `Run.Step`.
+        package var fingerprint: UInt64 = 0
     }
 
     package static func recordFailure(
@@ -51,6 +53,7 @@ extension WorkflowOperation.RecordFailure: ReplicatedOperation {
         if let delay = failed.delay { writer.varintAlways(8, UInt64(bitPattern: delay)) }
         if let progress = failed.progress { writer.bytesAlways(9, progress) }
         if let thrown = failed.thrown { writer.bytesAlways(10, thrown) }
+        writer.fixed64(11, fingerprint)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -58,6 +61,7 @@ extension WorkflowOperation.RecordFailure: ReplicatedOperation {
         var failure: WorkflowFailure?
         var effort = StepEffort(attempt: 0, duration: 0)
         var delay: Int64?
+        var fingerprint: UInt64 = 0
         var (progress, thrown): ([UInt8]?, [UInt8]?) = (nil, nil)
         while let field = try reader.next() {
             switch field {
@@ -69,6 +73,7 @@ extension WorkflowOperation.RecordFailure: ReplicatedOperation {
             case 8: delay = Int64(bitPattern: try reader.varint())
             case 9: progress = try reader.bytes()
             case 10: thrown = try reader.bytes()
+            case 11: fingerprint = try reader.fixed64()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
@@ -76,7 +81,8 @@ extension WorkflowOperation.RecordFailure: ReplicatedOperation {
         guard let failure else { throw WireError(.invalidValue, "a failed attempt without its failure") }
         self.init(
             address: address, step: fields.key,
-            failed: StepFailure(failure: failure, effort: effort, delay: delay, progress: progress, thrown: thrown))
+            failed: StepFailure(failure: failure, effort: effort, delay: delay, progress: progress, thrown: thrown),
+            fingerprint: fingerprint)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -97,8 +103,10 @@ extension WorkflowOperation.RecordFailure: ReplicatedOperation {
                 StepAttempts(
                     startedAt: begunAt, failedAt: run.place(context), nextAt: nextAt, failure: failed.failure,
                     thrown: failed.thrown, owner: owner, epoch: context.ownerEpoch, effort: failed.effort), for: step)
+            if fingerprint != 0 { run.attempts.update(step) { $0.fingerprint = fingerprint } }
             if let progress = failed.progress {
                 run.note(progress, of: step, attempt: failed.effort.attempt, context)
+                run.progress[step]?.fingerprint = fingerprint
             }
             return OperationResult(deadline: nextAt ?? 0)
         }

@@ -50,9 +50,11 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
             guard run.runID == address.runID, run.epoch == context.ownerEpoch,
                 run.status == .paused || run.status == .terminated, run.steps[step] == nil, !run.isArchived(step)
             else { return false }
+            let fingerprint = run.progress[step]?.fingerprint ?? 0
             run.progress[step] = StepProgress(
                 value: value, attempt: attempt, recordedAt: context.time, owner: node,
                 begunAt: run.progress[step]?.begunAt ?? 0)
+            run.progress[step]?.fingerprint = fingerprint
             return true
         }
         return OperationResult(wasDone: isRecorded != true)

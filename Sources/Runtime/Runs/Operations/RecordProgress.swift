@@ -10,6 +10,8 @@ extension WorkflowOperation {
         package var attempt: UInt32
         /// Empty where the attempt only begins.
         package var value: [UInt8]
+        /// From `FeatureLevel.release4` on. See `Run.Step`.
+        package var fingerprint: UInt64 = 0
     }
 
     package static func recordProgress(
@@ -27,19 +29,22 @@ extension WorkflowOperation.RecordProgress: ReplicatedOperation {
         writer.write(address, step)
         writer.bytes(5, value)
         writer.varint(6, UInt64(attempt))
+        writer.fixed64(7, fingerprint)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = StepFields()
-        var (value, attempt) = ([UInt8](), UInt32(0))
+        var (value, attempt, fingerprint) = ([UInt8](), UInt32(0), UInt64(0))
         while let field = try reader.next() {
             switch field {
             case 5: value = try reader.bytes()
             case 6: attempt = try reader.uint32()
+            case 7: fingerprint = try reader.fixed64()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
-        self.init(address: try fields.address(), step: fields.key, attempt: attempt, value: value)
+        self.init(
+            address: try fields.address(), step: fields.key, attempt: attempt, value: value, fingerprint: fingerprint)
     }
 
     /// Progress that comes behind the end of its attempt changes nothing.
@@ -50,6 +55,7 @@ extension WorkflowOperation.RecordProgress: ReplicatedOperation {
                 return OperationResult(wasDone: true)
             }
             run.note(value, of: step, attempt: attempt, context)
+            run.progress[step]?.fingerprint = fingerprint
             return OperationResult()
         }
     }

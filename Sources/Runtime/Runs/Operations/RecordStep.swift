@@ -11,6 +11,8 @@ extension WorkflowOperation {
         package var effort: StepEffort
         /// How many occurrences of the step's name stay in the state, up to this one; 0: all.
         package var keeping: UInt64
+        /// From `FeatureLevel.release4` on. See `Run.Step`.
+        package var fingerprint: UInt64 = 0
     }
 
     package static func recordStep(
@@ -35,23 +37,26 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
         writer.varint(6, UInt64(effort.attempt))
         writer.signed(7, effort.duration)
         writer.varint(8, keeping)
+        writer.fixed64(9, fingerprint)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = StepFields()
         var value: [UInt8] = []
         var effort = StepEffort(attempt: 0, duration: 0)
-        var keeping: UInt64 = 0
+        var (keeping, fingerprint) = (UInt64(0), UInt64(0))
         while let field = try reader.next() {
             switch field {
             case 5: value = try reader.bytes()
             case 6: effort.attempt = try reader.uint32()
             case 7: effort.duration = try reader.signed()
             case 8: keeping = try reader.varint()
+            case 9: fingerprint = try reader.fixed64()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
         self.init(address: try fields.address(), step: fields.key, value: value, effort: effort, keeping: keeping)
+        self.fingerprint = fingerprint
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -64,8 +69,9 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             // The owner that says it again has the value.
             if run.isArchived(step) { return OperationResult(wasDone: true) }
             guard let owner = run.recordingNode else { preconditionFailure("running run \(run.runID) has no owner") }
-            let record = Run.Step(
+            var record = Run.Step(
                 value: value, epoch: context.ownerEpoch, recordedAt: run.place(context), owner: owner, effort: effort)
+            record.fingerprint = fingerprint
             run.steps.insert(record, for: step)
             run.attempts.remove(step)
             run.progress[step] = nil

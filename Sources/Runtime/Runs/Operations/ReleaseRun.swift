@@ -5,10 +5,13 @@ extension WorkflowOperation {
     /// Ends the owner's epoch after its grace period. A run that is not paused gets a new owner. Under the run's epoch.
     package struct ReleaseRun: Hashable, Sendable {
         package var address: RunAddress
+        /// From `FeatureLevel.release4` on, if the owner stopped with no step running: the `Run.interruptedAt` that its
+        /// execution began with, which stays.
+        package var interruptedAt: Int64?
     }
 
-    package static func releaseRun(_ address: RunAddress) -> WorkflowOperation {
-        .releaseRun(ReleaseRun(address: address))
+    package static func releaseRun(_ address: RunAddress, interruptedAt: Int64? = nil) -> WorkflowOperation {
+        .releaseRun(ReleaseRun(address: address, interruptedAt: interruptedAt))
     }
 }
 
@@ -16,12 +19,21 @@ extension WorkflowOperation.ReleaseRun: ReplicatedOperation {
     static var number: OperationNumber { .releaseRun }
     var subject: String? { address.workflowID }
 
-    func write(to writer: inout ProtobufWriter) { writer.write(address) }
+    func write(to writer: inout ProtobufWriter) {
+        writer.write(address)
+        if let interruptedAt { writer.varintAlways(3, UInt64(bitPattern: interruptedAt)) }
+    }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = RunFields()
-        while let field = try reader.next() { try fields.read(field, of: Self.number, from: &reader) }
-        self.init(address: try fields.address())
+        var interruptedAt: Int64?
+        while let field = try reader.next() {
+            switch field {
+            case 3: interruptedAt = Int64(bitPattern: try reader.varint())
+            default: try fields.read(field, of: Self.number, from: &reader)
+            }
+        }
+        self.init(address: try fields.address(), interruptedAt: interruptedAt)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -32,6 +44,9 @@ extension WorkflowOperation.ReleaseRun: ReplicatedOperation {
             return OperationResult()
         }
         if let running { state.reassign(running, at: context.time) }
+        if let interruptedAt {
+            state.update(RunKey(context.namespace, address.workflowID)) { $0.interruptedAt = interruptedAt }
+        }
         return result
     }
 }

@@ -164,7 +164,12 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         if let signal, let (known, id) = state.runs.read(key, { ($0.type, $0.runID) }),
             ByteText(known.name) == ByteText(type.name)
         {
-            _ = try sending(signal).apply(to: &state, context)
+            let sent = try sending(signal).apply(to: &state, context)
+            if !sent.wasDone, context.featureLevel >= FeatureLevel.release4, state.knownTypes.contains(type) {
+                state.update(key) {
+                    $0.expectSuccessor(self, box: Mailbox(.signal, signal.name), sender: signal.sender)
+                }
+            }
             return OperationResult(wasDone: true, runID: id)
         }
         if let run = state.runs[key] {

@@ -14,6 +14,8 @@ extension WorkflowOperation {
         package var address: RunAddress
         package var timer: StepKey
         package var setting: TimerSetting
+        /// From `FeatureLevel.release4` on. See `Run.Step`.
+        package var fingerprint: UInt64 = 0
     }
 
     package static func startTimer(
@@ -33,21 +35,24 @@ extension WorkflowOperation.StartTimer: ReplicatedOperation {
         case .after(let duration): writer.varintAlways(5, UInt64(bitPattern: duration))
         case .at(let deadline): writer.varintAlways(6, UInt64(bitPattern: deadline))
         }
+        writer.fixed64(7, fingerprint)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = StepFields()
         var setting: WorkflowOperation.TimerSetting?
+        var fingerprint: UInt64 = 0
         while let field = try reader.next() {
             switch field {
             case 5: setting = .after(Int64(bitPattern: try reader.varint()))
             case 6: setting = .at(Int64(bitPattern: try reader.varint()))
+            case 7: fingerprint = try reader.fixed64()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
         let address = try fields.address()
         guard let setting else { throw WireError(.invalidValue, "a timer without a time") }
-        self.init(address: address, timer: fields.key, setting: setting)
+        self.init(address: address, timer: fields.key, setting: setting, fingerprint: fingerprint)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -68,7 +73,9 @@ extension WorkflowOperation.StartTimer: ReplicatedOperation {
                 let (sum, isTooLarge) = startedAt.addingReportingOverflow(max(0, duration))
                 deadline = isTooLarge ? .max : sum
             }
-            run.timers.insert(Run.Timer(deadline: deadline, startedAt: startedAt), for: timer)
+            var started = Run.Timer(deadline: deadline, startedAt: startedAt)
+            started.fingerprint = fingerprint
+            run.timers.insert(started, for: timer)
             return OperationResult(deadline: deadline)
         }
     }

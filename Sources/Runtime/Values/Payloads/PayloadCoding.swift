@@ -51,6 +51,16 @@ public struct PayloadCoding: Sendable {
     /// Whether nobody reads what is written without a key.
     package var isEncrypting: Bool { writing.contains { $0.isEncrypting } }
 
+    /// The check values of the AES keys, by ID.
+    package var keyChecks: [String: [UInt64]] {
+        codecs.values.lazy.compactMap { $0 as? AESGCMCodec }.first?.checks ?? [:]
+    }
+
+    /// The AES key that new payloads are written with.
+    package var encryptingKey: (id: String, check: UInt64)? {
+        writing.lazy.compactMap { $0 as? AESGCMCodec }.first?.encryptingKey
+    }
+
     /// Whether a codec made these bytes.
     package static func isEncoded(_ bytes: [UInt8]) -> Bool { bytes.first == mark }
 

@@ -9,6 +9,7 @@ public final class CompensationScope: Sendable {
         var name: String
         var key: Result<String, any Error>?
         var policy: RetryPolicy
+        var arguments: [UInt8]?
         var body: @Sendable (StepContext) async throws -> Void
     }
 
@@ -50,6 +51,21 @@ public final class CompensationScope: Sendable {
     ) {
         let key = Result { try BranchScope.text(ofKey: key) }
         undos.withLock { $0.append(Undo(name: name, key: key, policy: retry, body: body)) }
+    }
+
+    /// Registers an undo step of a function in another language.
+    /// - Parameter key: as `BranchScope.text(ofKey:)` returns it.
+    package func undo(
+        hosted name: String, key: Result<String, any Error>?, retry: RetryPolicy, arguments: [UInt8]?,
+        _ body: @escaping @Sendable (StepContext) async throws -> Void
+    ) {
+        undos.withLock { $0.append(Undo(name: name, key: key, policy: retry, arguments: arguments, body: body)) }
+    }
+
+    /// Drops the undo steps of this scope and of those around it, because their work has succeeded.
+    func commit() {
+        _ = take()
+        outer?.commit()
     }
 
     /// The last first; once.
@@ -141,7 +157,7 @@ extension WorkflowContext {
         // Branches that are cancelled together undo at the same time, often with one name.
         let call = StepCall(
             name: undo.name, key: try undo.key?.get(), policy: undo.policy, mayOverlap: execution.semantics == .v2,
-            undoCause: cause)
+            arguments: undo.arguments, undoCause: cause)
         do {
             try await step(call, discarding: undo.body)
         } catch let error as WorkflowError where error.code == .cancelled && execution.semantics == .v1 {

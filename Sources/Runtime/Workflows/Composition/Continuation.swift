@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRuns
@@ -19,33 +20,91 @@ extension WorkflowContext {
     ///     try await context.continueAsNew(balance)
     /// }
     /// ```
-    /// From this call on, no branch receives a message. Attributes, unreceived signals and unanswered updates carry over. Callers that wait for the result keep waiting.
-    /// This execution's history is retained like that of a finished run. Its ID is the workflow ID, "~" and the
-    /// execution number, such as `account-7~1`.
+    /// From this call on, no branch receives a message. Attributes and unreceived messages carry over. An update that was
+    /// received and not answered fails. Callers that wait for the result keep waiting. This execution's history is
+    /// retained like that of a finished run. Its ID is the workflow ID, "~" and the execution number, such as
+    /// `account-7~1`.
     ///
-    /// Swift child tasks of the workflow function are cancelled. Each child workflow is handled according to its
-    /// `ParentClosePolicy`, and the next execution does not receive its result.
+    /// The other branches are cancelled, and the next execution starts after their undo steps. Each child workflow is
+    /// handled according to its `ParentClosePolicy`, and the next execution does not receive its result.
     /// - Parameter version: the workflow version of the next execution. Nil keeps the current version.
     /// - Throws: `CancellationError` on success. Otherwise, `WorkflowError` with `unknownWorkflow` if no node ever
     ///   registered that version, `resultTooLarge` or `unencodable`, and once with `cancelled`.
     public func continueAsNew<Input: Encodable>(_ input: Input, version: Int? = nil) async throws -> Never {
-        try await execution.continueAsNew(
-            try encodeValue(input, "the input of the next execution"), version: version.map { UInt32(clamping: $0) },
-            keeping: [])
+        let bytes = try encodeValue(input, "the input of the next execution")
+        try await execution.announceContinuation(bytes, version: version.map { UInt32(clamping: $0) })
+        execution.function.withLock { $0 }?.cancel()
+        try await execution.completeContinuation()
     }
 }
 
 extension RunExecution {
+    /// Records that the function will continue as new after its cleanup. It continues at once where that is not supported.
+    package func announceContinuation(_ input: [UInt8], version: UInt32?) async throws {
+        guard followsRelease4 else { try await continueAsNew(input, version: version, keeping: []) }
+        try checkOutsideStep("continueAsNew")
+        // The first call decides.
+        guard state.withLock({ $0.lifecycle.continuation == nil }) else { return }
+        let continuation = try self.continuation(input, version: version, keeping: [])
+        let step = count(StepKey.continuing(0).name.text, counter: .steps)
+        let record = RecordKey(.step, step)
+        holdMessages(true)
+        defer { if state.withLock({ $0.lifecycle.continuation == nil }) { holdMessages(false) } }
+        let announce: @Sendable () -> Void = { [self] in
+            do { if continuation.type == recorded.type { try checkContinuation() } } catch {
+                return fail(record, error)
+            }
+            var announcement = continuation
+            (announcement.input, announcement.announcement) = ([], step.occurrence)
+            submit(
+                .composition(.continueRun(announcement)),
+                refused: { error in
+                    let error = (error as? Refused).map { WorkflowError(.unknownWorkflow, $0.message) } ?? error
+                    self.submitFailure(self.failure(error, StepEffort(), nil), of: step)
+                })
+        }
+        // It observes a cancellation even inside a shield, because the next execution would not.
+        let reply = try await BranchScope.with(
+            { $0.isShielded = false }, { try await schedule(record, .wait, work: announce) })
+        switch reply {
+        case .outcome(.value): break
+        case .outcome(.failure(let failed)): throw error(of: failed, at: step)
+        case .cancelled: throw Self.cancelled
+        case .outcome, .begin: throw unexpected(record)
+        }
+        BranchScope.current.compensation?.commit()
+        state.withLock { state in
+            state.lifecycle.continuation = state.lifecycle.continuation ?? continuation
+            state.scheduler.isContinuing = true
+        }
+    }
+
+    package var isContinuing: Bool { state.withLock { $0.lifecycle.continuation != nil } }
+
+    /// Waits for the cleanup of the other branches, and starts the announced execution.
+    package func completeContinuation() async throws -> Never {
+        guard let continuation = state.withLock({ $0.lifecycle.continuation }) else { throw CancellationError() }
+        var traits = PendingCall.Traits()
+        (traits.listens, traits.hasGracePeriod) = (false, false)
+        _ = try await schedule(RecordKey(.step, .continuation), .step, traits: traits)
+        // The function's own task is cancelled by now.
+        try await Task { try await self.receiptsAreRecorded() }.value
+        try await propose(continuation)
+    }
+
+    private func holdMessages(_ isHolding: Bool) {
+        state.withLock { $0.scheduler.isHoldingMessages = isHolding }
+        if !isHolding { executor.wake() }
+    }
+
+    /// Continues without any cleanup.
     /// - Parameter kept: children that the next execution can ask for, by the keys that they were started under.
     package func continueAsNew(_ input: [UInt8], version: UInt32?, keeping kept: [StepKey]) async throws -> Never {
         try checkOutsideStep("continueAsNew")
         let record = RecordKey(.step, StepKey.continuation)
         // The input is fixed, so a message that another branch received from now on would be lost.
-        state.withLock { $0.scheduler.isHoldingMessages = semantics != .v1 }
-        defer {
-            state.withLock { $0.scheduler.isHoldingMessages = false }
-            executor.wake()
-        }
+        holdMessages(semantics != .v1)
+        defer { holdMessages(false) }
         // It hears of a cancellation even inside a shield, because the next execution would not.
         let reply = try await BranchScope.with(
             { $0.isShielded = false }, { try await schedule(record, semantics == .v2 ? .wait : .step) })
@@ -54,25 +113,31 @@ extension RunExecution {
         defer { state.withLock { _ = $0.scheduler.remove(record) } }
         // What the body has not received the next execution does.
         try await receiptsAreRecorded()
+        let continuation = try self.continuation(input, version: version, keeping: kept)
+        // An unknown version is refused without a record, so the history may rightly continue after such a call.
+        if continuation.type == recorded.type { try checkContinuation() }
+        try await propose(continuation)
+    }
+
+    private func continuation(
+        _ input: [UInt8], version: UInt32?, keeping kept: [StepKey]
+    ) throws -> CompositionOperation.Continuation {
         let limit = environment.limits.inputBytesMax
         guard input.count <= limit else {
             throw WorkflowError(
                 .resultTooLarge, "the input of the next execution takes \(input.count) bytes, the limit is \(limit)")
         }
-        let type = WorkflowType(recorded.type.name, version: version ?? recorded.type.version)
-        // An unknown version is refused without a record, so the history may rightly continue after such a call.
-        if type == recorded.type { try checkContinuation() }
         let formerID = RunID(
             milliseconds: environment.loop.wallNow.nanoseconds / 1_000_000,
             random: (environment.random(), environment.random()))
+        return CompositionOperation.Continuation(
+            run: address, type: WorkflowType(recorded.type.name, version: version ?? recorded.type.version),
+            input: try environment.codec.encode(JSONCoding.canonical(input)), formerID: formerID, kept: kept)
+    }
+
+    private func propose(_ continuation: CompositionOperation.Continuation) async throws -> Never {
         do {
-            _ = try await proposeUncancellably(
-                .composition(
-                    .continueRun(
-                        .init(
-                            run: address, type: type,
-                            input: try environment.codec.encode(JSONCoding.canonical(input)), formerID: formerID,
-                            kept: kept))))
+            _ = try await proposeUncancellably(.composition(.continueRun(continuation)))
         } catch let refused as Refused where refused.code == .unknownWorkflow {
             throw WorkflowError(.unknownWorkflow, refused.message)
         }

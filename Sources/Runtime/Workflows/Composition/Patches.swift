@@ -27,7 +27,8 @@ extension RunExecution {
         guard enclosingStep == nil else { return known ?? true }
         // What is recorded behind this place was recorded by code without the change.
         let isNew = hasCaughtUp && state.withLock { $0.claims.startedCalls.isEmpty }
-        guard !isDryRun || known != nil || isNew else { return false }
+        let hasFinished = recorded.status.isFinished || notes?.isComplete == true
+        guard !isDryRun || known != nil || isNew && !hasFinished else { return false }
         var answer = false
         if semantics == .v1 || known ?? isNew {
             answer = try await value(at: step) { _ in isNew }

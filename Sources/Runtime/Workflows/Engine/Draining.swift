@@ -1,6 +1,6 @@
 import FlotillaActors
 import FlotillaIO
-import FlotillaRuns
+package import FlotillaRuns
 import FlotillaValues
 
 // The grace period of running steps. An execution whose run is paused, or whose node stops, starts nothing more. It
@@ -36,7 +36,13 @@ extension RunExecution {
             environment.context.featureLevel.agreed >= FeatureLevel.release3
         else { return }
         // A refusal means that the run has ended or has another owner already.
-        _ = try? await environment.proposeUntilAnswered(.releaseRun(address), ownerEpoch: epoch)
+        _ = try? await environment.proposeUntilAnswered(release, ownerEpoch: epoch)
+    }
+
+    /// The operation that gives up the run.
+    package var release: WorkflowOperation {
+        let isInOrder = hasStoppedInOrder && environment.context.featureLevel.agreed >= FeatureLevel.release4
+        return .releaseRun(address, interruptedAt: isInOrder ? recorded.interruptedAt : nil)
     }
 }
 

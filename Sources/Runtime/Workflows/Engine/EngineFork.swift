@@ -58,11 +58,16 @@ extension WorkflowEngine {
         fork.archive = try await archive(of: source, before: fork.origin.step, id, besides: fork.start.input.count)
     }
 
-    /// Reads the source's steps that a fork has to bring along; nil where all are in the state.
+    /// Reads the source's steps and values that a fork has to bring along; nil where all are in the state.
     private func archive(
         of source: Run, before step: StepKey, _ id: String, besides inputBytes: Int
     ) async throws -> ForkArchive? {
-        guard let archives = source.archives else { return nil }
+        let keepsValues = environment.context.featureLevel.agreed >= FeatureLevel.release4
+        let written = source.checkpoints.sorted().filter { name, latest in
+            keepsValues && latest.first == 0 && source.steps[.writer(of: name, 0)] != nil
+        }
+        guard source.archives != nil || !written.isEmpty else { return nil }
+        let archives = source.archives ?? BucketedMap()
         let key = RunKey(defaultNamespace, id)
         let owner = source.checkpointRun(key, in: environment.group)
         return try await readingHistory(of: source, key) { journal in
@@ -77,24 +82,37 @@ extension WorkflowEngine {
             }
             let roomMax = ForkArchive.bytesMax - max(0, inputBytes - ForkArchive.inputBytesBesides)
             var room = roomMax
+            func take(_ record: CheckpointRecord, into series: inout ForkArchive.Series, before: Int64) throws {
+                guard record.recordedAt < before else {
+                    series.isCut = true
+                    return
+                }
+                room -= ForkArchive.size(of: record)
+                guard room >= 0 else {
+                    throw WorkflowError(
+                        .invalidInput,
+                        "the history of '\(id)' before step \(step) exceeds \(roomMax) bytes; fork it from an earlier step"
+                    )
+                }
+                series.records.append(record)
+            }
             for (name, archive) in archives.sorted() {
                 var series = ForkArchive.Series(name: name, end: archive.end)
                 try await journal.visitSteps(name, archive, of: owner) { record in
-                    guard record.recordedAt < found.before else {
-                        series.isCut = true
-                        return false
-                    }
-                    room -= ForkArchive.size(of: record)
-                    guard room >= 0 else {
-                        throw WorkflowError(
-                            .invalidInput,
-                            "the history of '\(id)' before step \(step) exceeds \(roomMax) bytes; fork it from an "
-                                + "earlier step")
-                    }
-                    series.records.append(record)
-                    return true
+                    try take(record, into: &series, before: found.before)
+                    return !series.isCut
                 }
                 found.series.append(series)
+            }
+            for (name, latest) in written {
+                var series = ForkArchive.Series(name: name, end: latest.count)
+                while !series.isCut, series.records.count < series.end {
+                    let page = try await journal.page(
+                        of: CheckpointKey(run: owner, name: name), from: UInt64(series.records.count), limit: 256,
+                        until: series.end)
+                    for record in page where !series.isCut { try take(record, into: &series, before: found.before) }
+                }
+                found.values.append(series)
             }
             return found
         }

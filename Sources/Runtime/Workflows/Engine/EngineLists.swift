@@ -13,8 +13,6 @@ extension WorkflowEngine {
         var run = try await withContent(try await recordedRun(key), key)
         let archived = try await latestArchivedSteps(of: run, key)
         for (step, result) in archived { run.steps.insert(result, for: step) }
-        // Every fork has this record, and it is no step of the user's.
-        run.steps.remove(Run.baselineKey)
         var description = WorkflowDescription(run, key: key)
         description.earlierSteps -= UInt64(archived.count)
         return description.shown(by: environment.codec)

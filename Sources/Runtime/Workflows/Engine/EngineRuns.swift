@@ -27,6 +27,11 @@ extension WorkflowEngine: WorkflowObserver {
                 state.resting.removeAll()
                 state.forgetFirstRecords()
             }
+            for (key, result) in changes.succeeded {
+                for waiter in state.takeWaiters(for: key) {
+                    endings.append((waiter, .outcome(WorkflowOutcome(result))))
+                }
+            }
             for key in keys {
                 let run = machine.state.runs.shared(key)
                 if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
@@ -187,7 +192,7 @@ extension WorkflowEngine: WorkflowObserver {
         environment.logger.log(.debug, "run begins on \(node)", execution.metadata)
         // The one task that its creator may leave behind: a body that never ends would hold up the node's end, and the
         // next life of its run, for ever.
-        let body = Task(executorPreference: remote == nil ? execution.executor : nil) {
+        let work: @Sendable () async -> Void = {
             if let remote {
                 await self.serve(remote, execution)
             } else {
@@ -197,6 +202,7 @@ extension WorkflowEngine: WorkflowObserver {
             stop.fulfill(.ended)
             self.state.withLock { $0.clearUnresponsive(execution) }
         }
+        let body = remote == nil ? execution.start(work) : Task { await work() }
         let reason = await withTaskCancellationHandler {
             (try? await stop.wait()) ?? .shutdown
         } onCancel: {

@@ -31,7 +31,10 @@ package struct HistoryReader: Sendable {
         var found = page.finished()
         let isCut = found.count > limit
         if isCut { found.removeLast() }
-        guard withValues else { return (found.map(\.event), isCut ? found.last?.position : nil) }
+        guard withValues else {
+            for number in found.indices { found[number].event.fingerprint = nil }
+            return (found.map(\.event), isCut ? found.last?.position : nil)
+        }
         var bytes = 0
         for (number, (position, event)) in found.enumerated() {
             guard number == 0 || bytes + event.bytes <= Self.valueBytesMax else {
@@ -54,14 +57,16 @@ package struct HistoryReader: Sendable {
                     name: key.name.text, occurrence: key.occurrence, recordedAt: attempts.failedAt, bytes: 0,
                     detail: .failedStep(
                         owner: attempts.owner, epoch: attempts.epoch, attempt: Int(attempts.effort.attempt),
-                        duration: .nanoseconds(attempts.effort.duration), failure: attempts.failure))
+                        duration: .nanoseconds(attempts.effort.duration), failure: attempts.failure)
+                ).with(fingerprint: attempts.fingerprint)
             }
         }
         run.timers.visit { key, timer in
             page.add(EventPosition(time: timer.startedAt, kind: .sleep, key: key)) {
                 WorkflowEvent(
                     name: key.name.text, occurrence: key.occurrence, recordedAt: timer.startedAt, bytes: 0,
-                    detail: .sleep(deadline: timer.deadline, firedAt: timer.firedAt))
+                    detail: .sleep(deadline: timer.deadline, firedAt: timer.firedAt)
+                ).with(fingerprint: timer.fingerprint)
             }
         }
     }
@@ -187,6 +192,13 @@ extension WorkflowEvent {
             detail: .step(
                 owner: step.owner, epoch: step.epoch, attempt: Int(step.effort.attempt),
                 duration: .nanoseconds(step.effort.duration)))
+        self = with(fingerprint: step.fingerprint)
+    }
+
+    fileprivate func with(fingerprint: UInt64) -> WorkflowEvent {
+        var event = self
+        event.fingerprint = fingerprint == 0 ? nil : fingerprint
+        return event
     }
 }
 

@@ -38,6 +38,19 @@ extension RunExecution {
         return (error as? WorkflowError)?.code == .cancelled && isCancelled
     }
 
+    /// Whether the function's final error is one of the user's that holds the run's cancellation.
+    func wrapsCancellation(_ error: any Error) -> Bool {
+        func holdsCancellation(_ value: Any, depth: Int) -> Bool {
+            if let error = value as? WorkflowError { return error.code == .cancelled }
+            if value is CancellationError { return true }
+            return depth > 0
+                && Mirror(reflecting: value).children.prefix(16).contains {
+                    holdsCancellation($0.value, depth: depth - 1)
+                }
+        }
+        return semantics == .v2 && isCancelled && !(error is WorkflowError) && holdsCancellation(error, depth: 4)
+    }
+
     /// Returns whether the run was cancelled. Each check gets the same answer in every replay.
     package func checkCancellation(_ name: String) async throws -> Bool {
         if !name.isEmpty { try checkName(name) }

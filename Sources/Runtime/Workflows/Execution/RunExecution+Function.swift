@@ -6,14 +6,13 @@ import FlotillaValues
 extension RunExecution {
     /// Runs the user's function and records how it ended, unless it ended because it was stopped here.
     package func runFunction(_ definition: WorkflowDefinition) async {
-        let context = WorkflowContext(execution: self)
         let result: RunResult
         var plan: RetryPlan?
         do {
-            let output = try await definition.run(try await input(), context)
+            let output = try await call(definition, input: try await input())
             try checkSize(output, "the output of \(definition.type)")
             result = .success(try environment.codec.encode(output))
-        } catch let error where isCancellation(error) {
+        } catch let error where isCancellation(error) || wrapsCancellation(error) {
             result = .cancelled
         } catch let error as WorkflowError where error.code == .undecodableInput && hasLostInput {
             _ = stopForMismatch(error, at: nil)
@@ -27,6 +26,7 @@ extension RunExecution {
         }
         guard !Task.isCancelled, !isOver else { return }
         do {
+            try checkTimers()
             try await finish(with: result, retryPlan: plan)
             report(result)
         } catch is CancellationError {

@@ -12,9 +12,18 @@ extension RunExecution {
     package var isTerminated: Bool { state.withLock { $0.lifecycle.isTerminated } }
     package var hasRunningSteps: Bool { state.withLock { $0.scheduler.hasStepsToFinish } }
 
+    /// Whether the execution was drained, and left no step running.
+    package var hasStoppedInOrder: Bool { state.withLock { $0.lifecycle.hasStoppedInOrder } }
+
+    /// The same has happened on the worker that ran the function.
+    package func noteStopInOrder() { state.withLock { $0.lifecycle.hasStoppedInOrder = true } }
+
     /// From here on, the execution records nothing and delivers nothing.
     package func end(isTerminated: Bool) {
         let (waiters, handlers) = state.withLock { state in
+            if !state.isOver, state.lifecycle.isDraining, state.lifecycle.isFunctionHere {
+                state.lifecycle.hasStoppedInOrder = !state.scheduler.hasRunningStep
+            }
             let handlers = state.lifecycle.end(isTerminated: isTerminated)
             // Both may retain the execution.
             state.checkpoints.removeWriters()

@@ -16,13 +16,16 @@ extension RunExecution {
         _ operation: WorkflowOperation, refused: (@Sendable (any Error) -> Void)? = nil,
         done: (@Sendable (OperationResult) -> Void)? = nil
     ) {
+        var stamped = operation
         let isBehindWrites = state.withLock { state -> Bool? in
             guard !state.isOver else { return nil }
+            if state.matcher.hasOpenCalls { stamped.addFingerprint { state.matcher.fingerprint(of: $0) } }
             state.eviction.countRecord()
             state.eviction.openCommand()
             return state.writeBehind.isPending
         }
         guard let isBehindWrites else { return }
+        let operation = stamped
         guard isBehindWrites else { return send(operation, refused, done) }
         afterWrites { [self] areCommitted in
             if areCommitted { send(operation, refused, done) } else { refused?(CancellationError()) }
@@ -37,14 +40,17 @@ extension RunExecution {
             state.withLock { $0.eviction.closeCommand() }
             switch result {
             case .success(let result):
-                if case .finishRun(let finish) = operation, case .failure(let failure) = finish.result {
-                    environment.context.tools.get(FailedRuns.self)?
-                        .note(key.workflowID.text, type: recorded.type.name, failure)
-                }
+                if case .finishRun(let finish) = operation { reportEnd(finish.result, result.unreceivedCount) }
                 done?(result)
             case .failure(let error): refused?(stopping(error))
             }
         }
+    }
+
+    private func reportEnd(_ result: RunResult, _ unreceivedCount: UInt64) {
+        let (id, type, tools) = (key.workflowID.text, recorded.type.name, environment.context.tools)
+        if case .failure(let failure) = result { tools.get(FailedRuns.self)?.note(id, type: type, failure) }
+        if unreceivedCount > 0 { tools.get(UnreceivedMessages.self)?.note(unreceivedCount, id, type: type) }
     }
 
     /// Proposes under the run's epoch, through the owner if this is a worker. It also works after the execution stops.

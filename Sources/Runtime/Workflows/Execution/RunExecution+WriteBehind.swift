@@ -16,7 +16,8 @@ extension RunExecution {
             return false
         }
         return state.withLock {
-            !$0.isOver && $0.scheduler.isEmpty && $0.writeBehind.hasRoom && $0.foreign?.function.allowsShortcut != false
+            !$0.isOver && $0.scheduler.isEmpty && $0.writeBehind.hasRoom && !$0.matcher.hasDoubtfulTimers
+                && $0.foreign?.function.allowsShortcut != false
         }
     }
 

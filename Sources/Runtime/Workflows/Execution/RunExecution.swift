@@ -52,6 +52,8 @@ package final class RunExecution: Sendable {
     /// Opens when the function has ended, or has been abandoned.
     package let departure = Latch()
     let state: Lock<ExecutionState>
+    /// The task that runs the function.
+    let function = Lock<Task<Void, Never>?>(nil)
 
     package init(
         key: RunKey, recorded: Run, environment: EngineEnvironment, mode: Mode = .local,
@@ -77,7 +79,7 @@ package final class RunExecution: Sendable {
             ExecutionState(
                 scheduler: ReplayScheduler(recorded, cancellation: cancellation, isReplay: isReplay),
                 claims: RecordClaims(recorded), unclaimed: Self.recordsToCheck(of: recorded, key, in: environment),
-                eviction: EvictionState(at: environment.loop.now)))
+                matcher: CallMatcher(recorded), eviction: EvictionState(at: environment.loop.now)))
         let address = RunAddress(workflowID: key.workflowID.text, runID: recorded.runID)
         mark = isReplay ? nil : environment.context.traps.mark(recorded, address, in: environment.group)
         executor = RunExecutor(on: environment.loop)
@@ -101,6 +103,15 @@ package final class RunExecution: Sendable {
         case .local: nil
         case .worker(let owner): owner
         case .replay(_, let owner): owner
+        }
+    }
+
+    /// Starts the task that runs the function.
+    package func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+        function.withLock { function in
+            let task = Task(executorPreference: executor, operation: body)
+            function = task
+            return task
         }
     }
 

@@ -77,16 +77,16 @@ extension WorkflowContext {
         try await execution.condition(name, within: limit, predicate)
     }
 
-    /// Waits until `predicate` returns true.
+    /// Waits until `predicate` returns true. It still holds when this method returns.
     public func condition(_ name: String, _ predicate: @escaping @Sendable () -> Bool) async throws {
-        _ = try await execution.condition(name, within: nil) { predicate() ? true : nil }
+        _ = try await execution.condition(name, within: nil, holds: predicate) { predicate() ? true : nil }
     }
 
     /// Waits until `predicate` returns true or a timeout expires.
-    /// - Returns: whether the predicate became true before the timeout.
+    /// - Returns: true if the predicate holds, and false if the timeout has expired.
     public func condition(
         _ name: String, within limit: Duration, _ predicate: @escaping @Sendable () -> Bool
     ) async throws -> Bool {
-        try await execution.condition(name, within: limit) { predicate() ? true : nil } ?? false
+        try await execution.condition(name, within: limit, holds: predicate) { predicate() ? true : nil } ?? false
     }
 }

@@ -122,7 +122,9 @@ import Testing
         let old = PayloadCoding([try AESGCMCodec(keys: ["old": Self.key(1)], current: "old")])
         #expect(try coding.encode(text) == new.encode(text))
         #expect(try coding.decode(old.encode(text)) == text)
-        for wrong in ["", "# none", "a", "a \(a.dropLast())", "a \(a.dropLast())g", "a \(a)\na \(b)", "a \(a) x"] {
+        let both = PayloadCoding([try PayloadOptions.codec(keys: "old \(b)\nold \(a)")])
+        #expect(try both.decode(old.encode(text)) == text)
+        for wrong in ["", "# none", "a", "a \(a.dropLast())", "a \(a.dropLast())g", "a \(a) x"] {
             let error = #expect(throws: PayloadError.self) { try PayloadOptions.codec(keys: wrong) }
             #expect(error?.message.contains("0101") == false)
         }

@@ -158,6 +158,28 @@ import Testing
         }
     }
 
+    @Test("a node with another key under a known ID refuses to run, whether it restarts or joins", arguments: [1, 2])
+    func wrongKey(node: Int) async throws {
+        let byte = Lock<UInt8>(1)
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { configuration in
+            let key = [UInt8](repeating: byte.withLock { $0 }, count: 32)
+            configuration.codec = PayloadCoding([try? AESGCMCodec(keys: ["a": key], current: "a")].compactMap { $0 })
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [], configure: configure) { simulation in
+            await simulation.advance(by: .seconds(2))
+            byte.withLock { $0 = 2 }
+            if node == 1 {
+                simulation.crash(1)
+                simulation.restart(1)
+            } else {
+                simulation.addNode(workflows: [])
+            }
+            await simulation.advance(by: .seconds(10))
+            let error = simulation.takeFailure(of: node) as? NodeError
+            #expect(error?.message.contains("the payload key 'a' is not the key") == true)
+        }
+    }
+
     @Test("a node without the key names it, stops the runs that need it, and goes on; with the key they go on")
     func missingKey() async throws {
         let ids = Lock(["a"])

@@ -22,7 +22,7 @@ extension LinkBytes {
         var run = run
         // Older workers refuse these fields, and no worker needs them.
         (run.tenure, run.wakeAt) = (0, 0)
-        run.gate = nil
+        (run.gate, run.successor) = (nil, nil)
         self.init(TransferredRun(key: key, run: run).encoded)
     }
 
@@ -50,6 +50,8 @@ struct BodyTerms: Codable, Sendable {
     var stepGracePeriod: Duration?
     /// Nil from older nodes.
     var tokenOffset: UInt64?
+    /// Nil from older nodes.
+    var isReplayStrict: Bool?
     var wantsSpans: Bool
     /// The body is only replayed, to answer the query of this name.
     var query: String?
@@ -62,7 +64,7 @@ struct BodyTerms: Codable, Sendable {
         featureLevel = max(environment.context.featureLevel.agreed, FeatureLevel.release2)
         (inputBytesMax, resultBytesMax) = (limits.inputBytesMax, limits.resultBytesMax)
         (stepsInMemory, progressInterval) = (limits.stepsInMemory, limits.progressInterval)
-        stepGracePeriod = limits.stepGracePeriod
+        (stepGracePeriod, isReplayStrict) = (limits.stepGracePeriod, limits.isReplayStrict)
         tokenOffset = environment.context.tokenOffset
         wantsSpans = environment.context.spans != nil
     }
@@ -72,6 +74,7 @@ struct BodyTerms: Codable, Sendable {
         (limits.inputBytesMax, limits.resultBytesMax) = (inputBytesMax, resultBytesMax)
         (limits.stepsInMemory, limits.progressInterval) = (stepsInMemory, progressInterval)
         if let stepGracePeriod { limits.stepGracePeriod = stepGracePeriod }
+        limits.isReplayStrict = isReplayStrict ?? false
         return limits
     }
 }
@@ -120,6 +123,8 @@ enum BodyEnd: Codable, Sendable {
     case mismatch(reason: String)
     case answered(query: BodyNews.Answer)
     case released
+    /// From `FeatureLevel.release4` on: released with no step running.
+    case releasedInOrder
     case lost
 
     static func otherVersion(_ sign: String) -> BodyEnd {

@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 import FlotillaRuns
 import FlotillaValues
@@ -53,7 +54,7 @@ struct BorrowedBody: Sendable {
     func run(_ definition: WorkflowDefinition, restsAfter: Duration?, until release: Promise<Void>) async -> BodyEnd? {
         let hasEnded = Promise<Void>()
         // No child, as on a node: a body that ignores cancellation would keep its place for ever.
-        let body = Task(executorPreference: execution.executor) {
+        let body = execution.start {
             await execution.runFunction(definition)
             execution.endFunction()
             execution.stop.fulfill(.ended)
@@ -90,7 +91,9 @@ struct BorrowedBody: Sendable {
         let unreadable = execution.unreadable.map {
             "its worker cannot read its record (\($0.message)); give workers the nodes' --payload-keys, then resume the run"
         }
-        return (execution.mismatch ?? unreadable).map { .mismatch(reason: $0) } ?? .released
+        if let reason = execution.mismatch ?? unreadable { return .mismatch(reason: reason) }
+        let level = execution.environment.context.featureLevel.agreed
+        return execution.hasStoppedInOrder && level >= FeatureLevel.release4 ? .releasedInOrder : .released
     }
 
     private func untilRest(after pause: Duration) async -> Int64?? {

@@ -36,6 +36,8 @@ final class LentBody: RemoteExecution {
     static let trial = "trial"
     /// The label of workers that can run `SemanticsVersion.v2`. Such runs wait for one, since older workers cannot read them.
     static let semanticsLabel = (name: "flotilla.semantics", value: "2")
+    /// The same for workers that can read fingerprints.
+    static let fingerprintsLabel = (name: "flotilla.fingerprints", value: "1")
     /// A query waits so long for a worker.
     private static let queryPatience: Duration = .seconds(5)
 
@@ -89,6 +91,11 @@ final class LentBody: RemoteExecution {
                 execution.note(mismatch: reason.cut(WorkflowLimits.reasonBytesMax - 16))
                 return nil
             case .lost: try await reportDeath(epoch: run.epoch)
+            case .releasedInOrder:
+                execution.noteStopInOrder()
+                _ = try await execution.propose(.lendRun(execution.address, to: nil))
+                _ = try await execution.propose(execution.release)
+                return nil
             case .released, .answered: break
             }
             _ = try await execution.propose(.lendRun(execution.address, to: nil, reassigns: true))
@@ -104,7 +111,7 @@ final class LentBody: RemoteExecution {
             if let failure = answer.error { throw failure.error }
             return answer.value?.wrappedValue ?? []
         case .lost: try await reportDeath(epoch: 0)
-        case .rests, .mismatch, .released: break
+        case .rests, .mismatch, .released, .releasedInOrder: break
         }
         throw WorkflowError(
             .unavailable,
@@ -140,6 +147,7 @@ final class LentBody: RemoteExecution {
         let deaths = execution == nil ? run.traps?.queries : run.traps?.deaths.filter { $0.place == run.lastPlace }
         if deaths?.count ?? 0 >= RunTraps.suspiciousDeaths { offer.needs.resources = [Self.trial: 1] }
         if run.semantics == .v2 { offer.needs.labels = [Self.semanticsLabel.name: Self.semanticsLabel.value] }
+        if run.hasFingerprints { offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value }
         if execution == nil { offer.priority = TaskOffer.priorities.upperBound }
         let token = exchange.owned.makeToken(for: key.workflowID.text)
         exchange.links.withLock { $0[token.digest] = link }

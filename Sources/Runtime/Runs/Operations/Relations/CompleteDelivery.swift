@@ -54,6 +54,7 @@ extension RelationOperation.CompleteDelivery: ReplicatedOperation {
                 || run.relations?.isClosedByParent == true
             guard mayAsk, let value else { return }
             run.record(value, as: step, context)
+            if message.fingerprint != 0 { run.steps.update(step) { $0.fingerprint = message.fingerprint } }
             answered = step
         }
         if let answered {

@@ -30,7 +30,9 @@ extension RunExecution {
             guard !isOver else { throw CancellationError() }
             var stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
             // A time limit counts from the first attempt of the first owner, so that beginning is recorded too.
-            if stop == nil, call.runs == .atMostOnce || call.policy?.timeLimit != nil && begunAt == nil {
+            // In strict mode, that record keeps changed code from passing over a step in doubt, or taking its key.
+            let isStartRecorded = call.policy?.timeLimit != nil || isStrict
+            if stop == nil, call.runs == .atMostOnce || isStartRecorded && begunAt == nil {
                 _ = try await proposeUncancellably(
                     .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))
                 begunAt = begunAt ?? environment.loop.wallNow.nanoseconds
@@ -109,9 +111,14 @@ extension RunExecution {
         }
     }
 
-    /// Whether the run was cancelled while the step was running, so that the step makes no further attempt.
+    /// Whether the run was cancelled while the step was running, so that the step makes no further attempt. A step in
+    /// doubt continues, because only its result can tell whether there is an effect to compensate.
     private func wasRunningAtCancellation(_ step: StepKey) -> Bool {
-        state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) ?? false }
+        state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) ?? false } && !keepsRetrying(step)
+    }
+
+    private func keepsRetrying(_ step: StepKey) -> Bool {
+        state.withLock { $0.scheduler.calls[RecordKey(.step, step)]?.traits.keepsRetrying ?? false }
     }
 
     /// Returns the failure to record instead of an attempt, if the step's branch or run was cancelled.
@@ -155,6 +162,9 @@ extension RunExecution {
         var failed = failure(error, effort, pause)
         failed.progress = try progress.map { try environment.codec.encode($0) }
         guard pause != nil else { return try await end(step, with: failed) }
+        if keepsRetrying(step), effort.attempt == recorded.attempts[step].map({ $0.effort.attempt + 1 }) ?? 1 {
+            record(ReplayMarker(.inDoubt, RecordKey(.step, step)))
+        }
         let nextAt = try await proposeUncancellably(.recordFailure(address, step, failed)).deadline
         return try await nextAttempt(at: step, nextAt)
     }

@@ -4,21 +4,43 @@ import FlotillaRuns
 import FlotillaValues
 
 extension RunExecution {
-    /// Waits until `predicate` returns a value, and records it like a step's: as a list, empty where the time was
-    /// over.
+    /// Waits until `predicate` returns a value, and records that value.
+    /// - Parameter holds: evaluates the predicate again when the function is about to continue. If another branch has
+    ///   made it false by then, the wait goes on.
+    /// - Returns: nil if the time is over.
     package func condition<Value: Codable & Sendable>(
-        _ name: String, within limit: Duration?, _ predicate: @escaping @Sendable () -> Value?
+        _ name: String, within limit: Duration?, holds: (() async throws -> Bool)? = nil,
+        _ predicate: @escaping @Sendable () -> Value?
     ) async throws -> Value? {
         try checkName(name)
         try checkOutsideStep("condition '\(name)'")
         let name = BranchScope.name(name)
         try begin("condition", name, counter: .conditions)
         defer { finish("condition", name) }
-        let condition = count(name, counter: .conditions)
-        let key = ConditionKey(name, condition.occurrence)
+        var (left, deadline) = (limit, Int64?.none)
+        while true {
+            let condition = count(name, counter: .conditions)
+            if deadline == nil, let limit {
+                let end = environment.loop.wallNow.nanoseconds.addingReportingOverflow(limit.clampedNanoseconds)
+                deadline =
+                    recorded.messages?.asks[ConditionKey(name, condition.occurrence).ask]?.deadline
+                    ?? (end.overflow ? .max : end.partialValue)
+            }
+            // A value that is recorded twice is to be checked again. Earlier versions recorded it once, and did not.
+            let copies = holds != nil && followsRelease4 ? 2 : 1
+            let values = try await wait(for: condition, within: left, copies: copies, predicate)
+            guard values.count > 1, try await holds?() == false else { return values.first }
+            left = deadline.map { .nanoseconds(max(0, $0 &- environment.loop.wallNow.nanoseconds)) }
+        }
+    }
+
+    /// - Returns: the recorded list, which is empty if the time was over.
+    private func wait<Value: Codable & Sendable>(
+        for condition: StepKey, within limit: Duration?, copies: Int, _ predicate: @escaping @Sendable () -> Value?
+    ) async throws -> [Value] {
+        let key = ConditionKey(condition.name.text, condition.occurrence)
         let record = RecordKey(.step, key.step)
         let isFound = Lock(false)
-        // A value that is there for a moment counts.
         let look: @Sendable () -> Void = { [self] in
             guard let value = predicate(),
                 isFound.withLock({ isFound in
@@ -26,7 +48,7 @@ extension RunExecution {
                     return !isFound
                 })
             else { return }
-            submit([value], as: key.step)
+            submit(Array(repeating: value, count: copies), as: key.step)
         }
         let watcher = Promise<Void>()
         defer { watchers.remove(watcher) }
@@ -36,9 +58,7 @@ extension RunExecution {
             look()
         }
         switch reply {
-        case .outcome(.value(let bytes)):
-            let values: [Value] = try recordedValue(bytes, of: record, "condition \(condition)")
-            return values.first
+        case .outcome(.value(let bytes)): return try recordedValue(bytes, of: record, "condition \(condition)")
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }

@@ -11,12 +11,13 @@ extension RunExecution {
     package func signal(_ id: String, name: String, _ value: [UInt8]) async throws {
         try checkOutsideStep("a signal to '\(id)'")
         // Signals that are sent at the same time to different runs are told apart.
-        let step = count("$signal/\(id)/\(name)", counter: .steps)
-        let message = OutboxMessage(
-            workflowID: id,
-            content: .signal(name: name, value: try environment.codec.encode(JSONCoding.canonical(value))),
-            step: step, createdAt: 0)
-        _ = try await outcome(of: message, step)
+        let value = try JSONCoding.canonical(value)
+        let step = try stepKey("$signal/\(id)/\(name)", arguments: value)
+        _ = try await closing(step) {
+            let content = OutboxMessage.Content.signal(name: name, value: try environment.codec.encode(value))
+            return try await outcome(
+                of: OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0), step)
+        }
     }
 
     /// - Parameter policy: nil for a child whose end is nothing to this run.
@@ -30,10 +31,23 @@ extension RunExecution {
         let name = BranchScope.name(name)
         try begin("child", name, counter: .steps)
         defer { finish("child", name) }
-        let step = count(ChildKey.start(name), counter: .steps)
-        if let id { return try await startChild(type, id, as: step, input, attributes, policy, options) }
+        let step = try stepKey(ChildKey.start(name), arguments: Array("\(type.name) \(id ?? "") ".utf8) + input)
+        return try await closing(step) {
+            if let id { return try await startChild(type, id, as: step, input, attributes, policy, options) }
+            return try await startUnnamedChild(type, as: step, input, attributes, policy, options)
+        }
+    }
+
+    /// Starts a child with an ID that is derived from its key.
+    private func startUnnamedChild(
+        _ type: WorkflowType, as step: StepKey, _ input: [UInt8], _ attributes: [String: String],
+        _ policy: ParentClosePolicy?, _ options: StartOptions?
+    ) async throws -> (key: StepKey, id: String, runID: RunID) {
         let execution = recorded.execution == 1 ? "" : "\(recorded.execution)."
-        let id = "\(key.workflowID)/\(execution)\(name)/\(step.occurrence)"
+        // In a fork, an inherited child has the ID that the source gave it.
+        let source: [String]? = try recorded.steps[.parent(ofInherited: step)].map { try decode($0.value, "a parent") }
+        let (parent, runID) = (source?.first ?? key.workflowID.text, source?.last ?? "\(runID)")
+        let id = "\(parent)/\(execution)\(ChildKey.name(of: step))/\(step.occurrence)"
         do {
             return try await startChild(type, id, as: step, input, attributes, policy, options)
         } catch let error as WorkflowError where error.code == .conflict && semantics == .v2 {
@@ -95,6 +109,12 @@ extension RunExecution {
         }
         let reply = try await schedule(record, .wait, watcher: PendingCall.Watcher(child: child, check: look)) {
             [self] in
+            guard !isOrphan(child) else {
+                let problem =
+                    "the fork waits for child '\(id)', whose result only the source run gets; fork from a step "
+                    + "before the child's start"
+                return fail(record, mismatch(problem, at: record))
+            }
             wait(record, until: nil)
             inspect(about: child, look)
         }
@@ -106,6 +126,11 @@ extension RunExecution {
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }
+    }
+
+    /// Whether a fork has inherited a child's start without its end.
+    private func isOrphan(_ child: StepKey) -> Bool {
+        recorded.steps[.parent(ofInherited: child)] != nil && recorded.relations?.children[child] == nil
     }
 
     /// Sends something to another run, unless that was done, and waits for what came of it.

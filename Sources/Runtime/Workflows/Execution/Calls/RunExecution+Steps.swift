@@ -18,6 +18,12 @@ package struct StepCall {
     /// The closure only waits for another thread, so it need not leave the run's executor.
     package var staysOnExecutor = false
 
+    /// Describes the function and its arguments, if they are known.
+    package var arguments: [UInt8]?
+
+    /// Called if the step throws a recorded failure, and not if it is cancelled before its start.
+    package var didFail: (@Sendable () -> Void)?
+
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
 
@@ -25,6 +31,11 @@ package struct StepCall {
 }
 
 extension StepCall {
+    /// A step that runs a task on a worker.
+    package init(task name: String, policy: RetryPolicy, arguments: [UInt8]) {
+        self.init(name: name, policy: policy, arguments: arguments)
+    }
+
     /// A step of a function in another language.
     package init(hosted name: String, key: String?, policy: RetryPolicy?, runs: StepRuns) {
         self.init(name: name, key: key, policy: policy, runs: runs, staysOnExecutor: true)
@@ -64,12 +75,16 @@ extension RunExecution {
     ) async throws -> (step: StepKey, value: [UInt8]) {
         let name = scope.name(call.keyedName)
         if !call.mayOverlap { try begin("step", name, counter: .steps) }
-        let step = count(name, counter: .steps)
         defer { if !call.mayOverlap { finish("step", name) } }
+        let step = try stepKey(name, arguments: call.arguments, isUndo: call.undoCause != nil)
         let record = RecordKey(.step, step)
+        var hasOutcome = false
+        defer { if call.arguments != nil { close(record, hasOutcome: hasOutcome) } }
         let observation = executor.observation
         let position = positionIfNew(record)
-        var reply = try await schedule(record, .step, traits: traits(of: call, step, scope))
+        var traits = traits(of: call, step, scope)
+        if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause) }
+        var reply = try await schedule(record, .step, traits: traits)
         var thrown: (any Error)?
         if case .begin = reply {
             if Task.isCancelled, laterRecord != nil {
@@ -78,9 +93,11 @@ extension RunExecution {
                 throw CancellationError()
             }
             if let position { try admit(record, madeAt: position, undoing: call.undoCause) }
+            if call.arguments != nil { state.withLock { $0.matcher.noteStart(of: record) } }
             (reply, thrown) = try await attempts(at: step, call, scope) { try await body($0, step) }
             if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
         }
+        if case .outcome = reply { hasOutcome = true }
         switch reply {
         case .outcome(.value(let value)):
             noteOutcome(of: step, in: scope)
@@ -90,6 +107,7 @@ extension RunExecution {
             let error = error(of: failed, at: step, call, thrown)
             if isCancelled, isCancellation(error), !scope.isShielded { noteObservation() }
             noteFailure(error, of: step, failed.failure)
+            if failed.failure != .stepOfCancelledRun || failed.effort.attempt > 1 { call.didFail?() }
             throw error
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
@@ -102,10 +120,12 @@ extension RunExecution {
         traits.hasGracePeriod = call.policy?.hasGracePeriod ?? true
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
+        traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil
         if call.runs == .atMostOnce {
             traits.isInDoubt = hasBegun(attempt: Int(tried?.effort.attempt ?? 0) + 1, at: step)
         } else if call.policy?.isCancelledWithRun != true {
             traits.isInDoubt = tried?.nextAt ?? .min <= recorded.interruptedAt
+            traits.keepsRetrying = call.policy != nil && followsRelease4
         }
         return traits
     }

@@ -64,7 +64,7 @@ extension RunExecution {
         let name = BranchScope.name(name)
         try begin("sleep", name, counter: .timers)
         defer { finish("sleep", name) }
-        try await sleep(setting, as: count(name, counter: .timers))
+        try await sleep(setting, as: try timerKey(name, setting))
     }
 
     /// - Parameter listens: whether the cancellation of the run ends the sleep.
@@ -72,6 +72,7 @@ extension RunExecution {
     {
         var traits = PendingCall.Traits()
         traits.listens = listens
+        defer { close(RecordKey(.sleep, timer)) }
         let reply = try await schedule(RecordKey(.sleep, timer), .wait, traits: traits) { [self] in
             if let known = recorded.timers[timer], !isAhead(known.startedAt) {
                 wait(for: timer, until: known.deadline)

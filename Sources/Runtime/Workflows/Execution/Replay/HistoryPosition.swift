@@ -11,39 +11,26 @@ struct HistoryPosition {
     /// Counts all records.
     private(set) var ofRecords = Int64.min
     private var added: Set<RecordKey> = []
+    private var ignored: Set<RecordKey> = []
 
     init(_ run: Run) {
-        run.steps.visit { key, _ in if let call = AddedCall.call(markedBy: key) { added.insert(call) } }
+        run.steps.visit { key, _ in
+            if let marker = ReplayMarker(key), marker.kind == .added { added.insert(marker.call) }
+        }
     }
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
         guard added.isEmpty || !added.contains(RecordKey(place.kind, place.key)) else { return }
+        guard ignored.isEmpty || ignored.remove(RecordKey(place.kind, place.key)) == nil else { return }
         ofRecords = max(ofRecords, place.time)
         if kind != .record { ofWaits = max(ofWaits, place.time) }
     }
 
+    /// Leaves out a record that its call took ahead of others, which may still be claimed.
+    mutating func ignore(_ record: RecordKey) { ignored.insert(record) }
+
     /// - Returns: false if the call is marked already, or if `limit` calls are.
     mutating func markAdded(_ call: RecordKey, limit: Int) -> Bool {
         added.count < limit && added.insert(call).inserted
-    }
-}
-
-/// The records that mark a step or a timer as added before the end of the history.
-enum AddedCall {
-    private static let (step, sleep) = (InnerKey.text("added step/"), InnerKey.text("added sleep/"))
-
-    static func marker(of call: RecordKey) -> StepKey {
-        StepKey((call.kind == .sleep ? sleep : step) + call.key.name.text, call.key.occurrence)
-    }
-
-    static func call(markedBy marker: StepKey) -> RecordKey? {
-        guard InnerKey.isInner(marker) else { return nil }
-        let name = marker.name.text.utf8
-        for (kind, prefix) in [(EventPosition.Kind.step, step.utf8), (.sleep, sleep.utf8)]
-        where name.starts(with: prefix) {
-            return RecordKey(
-                kind, StepKey(String(decoding: name.dropFirst(prefix.count), as: UTF8.self), marker.occurrence))
-        }
-        return nil
     }
 }

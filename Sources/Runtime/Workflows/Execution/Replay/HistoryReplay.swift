@@ -13,6 +13,10 @@ package struct HistoryReplay {
         package var lines: [String]
         /// How the run ended, where the code ends otherwise.
         package var end: String?
+        /// Why the code would pause an open run.
+        package var pause: String?
+        /// The call that an open run would start before the end of its history.
+        package var newCall: String?
     }
 
     private let history: WorkflowHistory
@@ -38,15 +42,32 @@ package struct HistoryReplay {
     /// - Returns: nil where the code does what is recorded.
     package func difference() async throws -> Difference? {
         if let fault = SwiftRuntime.fault { throw NodeError(.invalidConfiguration, fault) }
-        let notes = ReplayNotes()
         let journal = CheckpointJournal.standAlone()
-        let (key, run) = try record(in: journal)
+        var (key, run) = try record(in: journal)
         let environment = EngineEnvironment(
             withoutReplicaOf: Self.group,
             context: EngineContext(boot: 0, definitions: [:], checkpoints: journal, loop: ReplayLoop(), random: { 0 }))
-        let execution = RunExecution(key: key, recorded: run, environment: environment, mode: .replay(notes))
-        let end = await execution.replayFunction(definition, input: run.input)
-        return compare(notes, end, run)
+        while true {
+            let notes = ReplayNotes(isComplete: history.info.status.isFinished)
+            let execution = RunExecution(key: key, recorded: run, environment: environment, mode: .replay(notes))
+            let end = await execution.replayFunction(definition, input: run.input) {
+                if !history.info.status.isFinished { execution.forecast() }
+            }
+            // Each repetition adds a marker, and a history allows only so many.
+            if let marker = notes.marker, run.steps[marker.key] == nil {
+                run.steps.insert(
+                    Run.Step(value: [], epoch: 1, recordedAt: run.lastPlace, owner: NodeID(0)), for: marker.key)
+                continue
+            }
+            var difference = compare(notes, end, run)
+            guard !history.info.status.isFinished, execution.mismatch != nil || notes.newCall != nil else {
+                return difference
+            }
+            difference = difference ?? Difference(lines: [])
+            difference?.pause = execution.mismatch
+            difference?.newCall = notes.newCall
+            return difference
+        }
     }
 
     // MARK: The record
@@ -98,6 +119,12 @@ package struct HistoryReplay {
                 journal.append([.append(CheckpointKey(run: owner, name: step.name), record)])
             case .message, .receipt, .reply, .awakeable: try run.restoreMessages(event)
             }
+            if let fingerprint = event.fingerprint { run.set(fingerprint, of: event) }
+            run.lastPlace = max(run.lastPlace, event.recordedAt)
+        }
+        for call in history.startedCalls ?? [] {
+            call.restore(in: &run)
+            run.lastPlace = max(run.lastPlace, call.recordedAt)
         }
         return (key, run)
     }
@@ -126,7 +153,7 @@ package struct HistoryReplay {
         let end = endDifference(replayed)
         // A run that has not ended goes on behind what is recorded, and a terminated one would have.
         if let first = replayed.unanswered.first, history.info.status.isFinished, history.info.status != .terminated,
-            first.key != StepKey.continuation
+            first.key != .continuation, !first.key.isContinuing
         {
             differs = true
             lines.append("+ " + Self.text(first))
@@ -146,10 +173,14 @@ package struct HistoryReplay {
         case .completed: recorded = Self.text(.success(history.output ?? []))
         case .failed: recorded = history.failure.map { Self.text(.failure($0)) } ?? ""
         case .cancelled: recorded = Self.text(.cancelled)
-        case .continued: recorded = Self.continued
+        case .continued:
+            // A successor follows an execution that has returned or thrown.
+            recorded =
+                history.output.map { Self.text(.success($0)) } ?? history.failure.map { Self.text(.failure($0)) }
+                ?? Self.continued
         case .running, .parked, .paused, .terminated: return nil
         }
-        let hasContinued = replayed.unanswered.contains { $0.key == StepKey.continuation }
+        let hasContinued = replayed.unanswered.contains { $0.key == .continuation || $0.key.isContinuing }
         let end = hasContinued ? Self.continued : replayed.result.map(Self.text) ?? "still running"
         return recorded == end ? nil : "recorded: \(recorded)\nreplayed: \(end)"
     }
@@ -164,6 +195,18 @@ package struct HistoryReplay {
             "completed with \(String(decoding: (try? JSONCoding.canonical(output)) ?? output, as: UTF8.self))"
         case .failure(let failure): "failed with \(failure)"
         case .cancelled: "cancelled"
+        }
+    }
+}
+
+extension Run {
+    fileprivate mutating func set(_ fingerprint: UInt64, of event: WorkflowEvent) {
+        let key = StepKey(event.name, event.occurrence)
+        switch event.detail {
+        case .step: steps.update(key) { $0.fingerprint = fingerprint }
+        case .failedStep: attempts.update(key) { $0.fingerprint = fingerprint }
+        case .sleep: timers.update(key) { $0.fingerprint = fingerprint }
+        case .checkpoint, .message, .receipt, .reply, .awakeable: break
         }
     }
 }

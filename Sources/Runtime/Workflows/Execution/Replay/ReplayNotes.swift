@@ -8,8 +8,32 @@ package final class ReplayNotes: Sendable {
     /// Fulfilled with the result when the body has ended; with nil when the record has nothing to tell it any more.
     package let end = Promise<RunResult?>()
 
+    /// Whether the history is that of a finished run, which records nothing more.
+    let isComplete: Bool
+
+    package init(isComplete: Bool = false) { self.isComplete = isComplete }
+
     /// In the order of the asking.
     package var used: [RecordKey] { met.withLock { $0 } }
+
+    /// Set if the replay has to be repeated with this marker in the run.
+    var marker: ReplayMarker? { wanted.withLock { $0 } }
+    private let wanted = Lock<ReplayMarker?>(nil)
+
+    func stop(for marker: ReplayMarker) {
+        wanted.withLock { $0 = marker }
+        let problem = "the code's calls of '\(marker.call.key.name)' differ from the history; run it again first"
+        end.fulfill(.failure(WorkflowFailure(WorkflowError(.unavailable, problem))))
+    }
+
+    /// The first call that would start although it is new before the end of the history.
+    var newCall: String? { addition.withLock { $0 } }
+    private let addition = Lock<String?>(nil)
+
+    func note(newCall call: RecordKey, before later: RecordKey) {
+        let text = "\(call.kind) \(call.key) is new before the recorded \(later.kind) \(later.key)"
+        addition.withLock { $0 = $0 ?? text }
+    }
 
     func claim(_ record: RecordKey) { met.withLock { $0.append(record) } }
 }
@@ -33,10 +57,10 @@ extension RunExecution {
     ) async -> ReplayedFunction {
         guard let replay = notes else { preconditionFailure("run \(key) is not replayed") }
         // Left behind where it waits for what is not recorded, or goes on after every error.
-        let body = Task(executorPreference: executor) {
+        let body = start {
             // The caller may be a step of another run.
             let result = await BranchScope.$current.withValue(BranchScope()) {
-                await self.result { try await definition.run(input, WorkflowContext(execution: self)) }
+                await self.result { try await self.call(definition, input: input) }
             }
             self.state.withLock { $0.lifecycle.functionHasEnded = true }
             replay.end.fulfill(result)
@@ -56,7 +80,7 @@ extension RunExecution {
     package func result(of body: () async throws -> [UInt8]) async -> RunResult {
         do {
             return .success(try await body())
-        } catch let error where isCancellation(error) {
+        } catch let error where isCancellation(error) || wrapsCancellation(error) {
             return .cancelled
         } catch {
             return .failure(WorkflowFailure(error))

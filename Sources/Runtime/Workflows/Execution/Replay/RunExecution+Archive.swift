@@ -55,6 +55,20 @@ extension RunExecution {
         return RecordedOutcome(place: place, outcome: .value(try step(in: found, named: record.key.name).value))
     }
 
+    func visitArchivedSteps(_ name: ByteText, _ archive: StepArchive, _ visit: (StepKey, Run.Step) -> Void) async throws
+    {
+        let series = HistorySeries(name: StepArchive.series(of: name), end: archive.end)
+        // Keeps a cancellation from being delivered before the function has started.
+        state.withLock { $0.scheduler.beginRead() }
+        defer { state.withLock { $0.scheduler.endRead() } }
+        var next = archive.first(from: 0)
+        while let number = next {
+            let records = try await page(of: series, from: number)
+            for record in records { visit(StepKey(name.text, record.sequence), try step(in: record, named: name)) }
+            next = records.last.flatMap { archive.first(from: $0.sequence + 1) }
+        }
+    }
+
     private func step(in record: CheckpointRecord, named name: ByteText) throws -> Run.Step {
         do throws(WireError) {
             return try record.step

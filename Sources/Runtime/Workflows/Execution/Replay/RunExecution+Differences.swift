@@ -12,11 +12,8 @@ extension RunExecution {
 
     /// Returns the records that a replay is checked against.
     static func recordsToCheck(of run: Run, _ key: RunKey, in environment: EngineEnvironment) -> UnclaimedRecords {
-        // Flotilla's own workflows and durable objects have no workflow function of the user's. Below this level, a
-        // pause could not be accepted.
-        guard run.lastPlace != 0, run.semantics != .v1, run.type.name.utf8.first != UInt8(ascii: "$"),
-            !run.isObjectWithRecordedState(key), environment.context.featureLevel.agreed >= FeatureLevel.release4
-        else { return UnclaimedRecords() }
+        // Below that level, a pause could not be accepted.
+        guard run.lastPlace != 0, followsRelease4(run, key, in: environment) else { return UnclaimedRecords() }
         return UnclaimedRecords(run, after: run.replayBaseline) { value in
             (try? environment.codec.decode(value)) == Array("true".utf8)
         }
@@ -36,6 +33,7 @@ extension RunExecution {
     ///   - cause: the error that an undo step compensates for.
     /// - Throws: `CancellationError` if the run is paused.
     func admit(_ call: RecordKey, madeAt position: Int64, undoing cause: (any Error)? = nil) throws {
+        try checkTimers()
         if let cause, let later = laterRecord, !mutated(.failsDuringReplay) {
             throw pause(afterError: cause, before: later, "would start the undo step \(call.key)")
         }
@@ -47,8 +45,17 @@ extension RunExecution {
         }
         // A wait for a message or a condition has no effect that could happen twice.
         guard call.kind != .receipt, ConditionKey(step: call.key) == nil, let later = laterRecord else { return }
-        guard state.withLock({ $0.scheduler.position.markAdded(call, limit: Self.addedCallsMax) }) else { return }
-        submit(.recordStep(address, AddedCall.marker(of: call), value: try encode(true, "a marker")))
+        guard !isStrict else {
+            throw pause(
+                "in strict mode, this code starts \(call.kind) \(call.key), which is new before the recorded "
+                    + "\(later.kind) \(later.key)", remedy: "roll back, or guard the call with 'patched'",
+                accepting: "starts the call")
+        }
+        notes?.note(newCall: call, before: later)
+        guard !isDryRun, state.withLock({ $0.scheduler.position.markAdded(call, limit: Self.addedCallsMax) }) else {
+            return
+        }
+        record(ReplayMarker(.added, call))
         environment.logger.log(
             .warning,
             "run \(key) starts \(call.kind) \(call.key), which is new before the recorded \(later.kind) \(later.key); if "
@@ -71,6 +78,32 @@ extension RunExecution {
             accepting: "drops the rest of the history")
     }
 
+    private static let undecodableInputType = WorkflowFailure(WorkflowError(.undecodableInput, "")).type
+
+    /// Applies the checks that an execution would apply next. Call it when a dry run has delivered all that it can.
+    func forecast() {
+        guard !isOver else { return }
+        do {
+            try checkTimers()
+            if case .failure(let failure)?? = notes?.end.value, failure.type == Self.undecodableInputType {
+                throw pause("the run's input does not decode: \(failure.message)", accepting: "fails the run")
+            }
+            if case .failure(let failure)?? = notes?.end.value, let later = laterRecord {
+                throw pause(
+                    "the run would fail during replay, before the recorded \(later.kind) \(later.key): \(failure)",
+                    accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
+            }
+            for call in state.withLock({ $0.scheduler.unresolved }) {
+                if call.key.isContinuing { try checkContinuation() }
+                guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
+                else { continue }
+                try admit(call, madeAt: position, undoing: traits.undoCause)
+            }
+        } catch {
+            // The execution has kept the reason.
+        }
+    }
+
     /// Pauses the run if it accepts an update that it has rejected, or the reverse.
     func checkAnswer(_ content: MessageContent, to message: StepKey) throws {
         // Only the first answer counts, and that one claims the record.
@@ -84,6 +117,25 @@ extension RunExecution {
             accepting: "keeps the recorded answer and follows this code")
     }
 
+    var isStrict: Bool { state.withLock { $0.matcher.isStrict } }
+
+    /// Pauses a strict run because of something that is nearly always a bug, unless that was accepted at this position.
+    /// - Returns: whether it did.
+    package func pausesIfStrict(_ suspicion: String) -> Bool {
+        guard isStrict, !isOver else { return false }
+        // An accepted error comes by again in each scope that it leaves, after that scope's undo steps.
+        let headline = String(suspicion.prefix { $0 != "\n" })
+        if isAccepted { state.withLock { $0.lifecycle.acceptedSuspicion = headline } }
+        guard state.withLock({ $0.lifecycle.acceptedSuspicion != headline }) else { return false }
+        _ = pause(
+            "in strict mode, \(suspicion.cut(600))", accepting: "lets it take effect",
+            stack: state.withLock { $0.lifecycle.errorStack })
+        return true
+    }
+
+    /// Whether an operator has accepted the history after the latest delivered outcome.
+    private var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
+
     /// Keeps the stack of an error in another language, in case that error pauses the run.
     package func note(stack: String) { state.withLock { $0.lifecycle.errorStack = stack } }
 
@@ -94,7 +146,7 @@ extension RunExecution {
             accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
     }
 
-    private func pause(
+    func pause(
         _ difference: String, remedy: String = "roll back or fix the code", accepting: String, stack: String? = nil
     ) -> CancellationError {
         let text =

@@ -1,5 +1,5 @@
 import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 
 /// The records of the history that the function has not claimed yet. They show how far an earlier execution got.
 ///
@@ -24,10 +24,10 @@ struct UnclaimedRecords {
         }
         run.steps.visit { key, step in
             guard key != .endRequest, !InnerKey.isInner(key) else { return }
+            // A replay records that the run has not taken a patch, so that marker says nothing about progress.
+            guard !key.isPatchMarker || isTaken(step.value) else { return }
             add(.step, key, step.recordedAt)
-            if step.recordedAt > baseline, key.isPatchMarker, isTaken(step.value) {
-                patches[RecordKey(.step, key)] = step.recordedAt
-            }
+            if step.recordedAt > baseline, key.isPatchMarker { patches[RecordKey(.step, key)] = step.recordedAt }
         }
         for (step, progress) in run.progress where progress.begunAt != 0 { add(.step, step, progress.begunAt) }
         run.attempts.visit { add(.step, $0, $1.failedAt) }
@@ -77,7 +77,7 @@ struct UnclaimedRecords {
 }
 
 extension StepKey {
-    static let patchPrefix = "$patched/"
+    package static let patchPrefix = "$patched/"
 
     fileprivate var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
 }

@@ -64,9 +64,10 @@ extension RunExecution {
     /// - Returns: the error that stands for the expiry. If the run fails because of it, a retry restarts the timeout.
     package func timer(_ timeout: Duration, name: String) async throws -> any Error {
         try checkName(name)
-        let timer = count(BranchScope.name(name), counter: .timers)
+        let setting = WorkflowOperation.TimerSetting.after(max(0, timeout.clampedNanoseconds))
+        let timer = try timerKey(BranchScope.name(name), setting)
         do {
-            try await sleep(.after(max(0, timeout.clampedNanoseconds)), as: timer, listens: false)
+            try await sleep(setting, as: timer, listens: false)
         } catch {
             state.withLock { $0.failures.noteCancelled(RetryPlan(timers: [timer])) }
             throw error

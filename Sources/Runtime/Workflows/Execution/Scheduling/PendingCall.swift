@@ -45,6 +45,14 @@ struct PendingCall {
         var isInDoubt = false
         /// Whether a pause or a shutdown waits for the step.
         var hasGracePeriod = true
+        /// The step is in doubt and has a retry policy, which the run's cancellation does not cut short.
+        var keepsRetrying = false
+        /// An earlier execution has found the step in doubt.
+        var wasInDoubt = false
+        /// The replay's position at a call that is not in the history, if it has to be admitted.
+        var madeAt: Int64?
+        /// For such an undo step, the error that it compensates for.
+        var undoCause: (any Error)?
     }
 
     /// Counts the calls in the order of their making.

@@ -43,6 +43,8 @@ struct ReplayScheduler {
     var position: HistoryPosition
     /// No message is delivered, because the function has passed its state to the next execution.
     var isHoldingMessages = false
+    /// The function has announced its continuation, and only cleans up.
+    var isContinuing = false
 
     init(_ recorded: Run, cancellation: CancellationState, isReplay: Bool) {
         inbox = Inbox(recorded.messages)
@@ -78,7 +80,7 @@ extension ReplayScheduler {
                 noteDelivery(at: known.place, kind)
                 return .outcome(known.outcome)
             }
-            if known == nil, kind == .step, ready.first == nil, !isReplay {
+            if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing {
                 insert(key, kind, traits, nil, nil, nil, .started)
                 return .begin
             }
@@ -244,6 +246,13 @@ extension ReplayScheduler {
         return found
     }
 
+    /// Whether a step has begun an attempt that is not recorded.
+    var hasRunningStep: Bool {
+        var found = false
+        calls.visit { _, call in found = found || call.isRunningStep }
+        return found
+    }
+
     /// Returns the steps that were running at the previous call too, each once, and whether others may follow.
     mutating func takeSlowSteps() -> (slow: [StepKey], hasMore: Bool) {
         var candidates: [RecordKey] = []
@@ -313,8 +322,21 @@ extension ReplayScheduler {
         if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
         guard !isReplay else { return .settled }
         if cancellation.isRequested, let action = recordCancellation() { return action }
-        guard !cancellation.isBeingRecorded, let (number, key) = new.first else { return .none }
+        guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : new.first else {
+            return .none
+        }
         return begin(key, number)
+    }
+
+    /// The continuation starts last. It does not wait for a branch that no cancellation has reached.
+    private var nextCleanup: (key: UInt64, value: RecordKey)? {
+        if let other = new.elements.first(where: { $0.value.key != .continuation }) { return other }
+        var isBusy = false
+        calls.visit { key, call in
+            if case .waiting = call.phase, call.traits.listens { return }
+            isBusy = isBusy || key.key != .continuation
+        }
+        return isBusy ? nil : new.first
     }
 
     /// Only records still start, because a running step's own writes may be queued behind them.
@@ -358,6 +380,7 @@ extension ReplayScheduler {
     private var runningSteps: [StepKey] {
         calls.members.filter { _, call in
             guard call.traits.listens else { return false }
+            if call.traits.keepsRetrying { return call.outcome == nil }
             if case .new = call.phase { return call.traits.isInDoubt && call.outcome == nil }
             return call.isRunningStep
         }.map(\.key.key).sorted()

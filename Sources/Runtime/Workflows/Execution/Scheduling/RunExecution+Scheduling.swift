@@ -16,6 +16,10 @@ extension RunExecution {
     ) async throws -> PendingCall.Reply {
         if isOver { try await refuse() }
         if kind == .wait { try Task.checkCancellation() }
+        if record.kind == .receipt, state.withLock({ $0.lifecycle.continuation != nil }) {
+            throw WorkflowError(
+                .wrongState, "the run is continuing as new, so its next execution receives the messages")
+        }
         var traits = traits
         traits.listens = traits.listens && kind != .record && (kind == .step || !BranchScope.current.isShielded)
         let observation = executor.observation
@@ -38,9 +42,13 @@ extension RunExecution {
         _ work: (@Sendable () -> Void)?
     ) async throws -> PendingCall.Reply {
         var work = work
-        if let start = work, kind == .wait, !ChildKey.isEnd(record.key), let position = positionIfNew(record) {
-            work = { [self] in
-                do { try admit(record, madeAt: position) } catch { return fail(record, error) }
+        var traits = traits
+        if let start = work, let position = positionIfNew(record) {
+            if kind == .wait, !ChildKey.isEnd(record.key), !record.key.isContinuing { traits.madeAt = position }
+            work = { [self, isChecked = traits.madeAt != nil] in
+                do { try isChecked ? admit(record, madeAt: position) : checkTimers() } catch {
+                    return fail(record, error)
+                }
                 start()
             }
         }
@@ -52,6 +60,7 @@ extension RunExecution {
             if kind != .record { state.failures.noteCall() }
             var traits = traits
             traits.isInDoubt = traits.isInDoubt && state.scheduler.deliveredUntil <= recorded.interruptedAt
+            traits.keepsRetrying = traits.wasInDoubt || traits.keepsRetrying && traits.isInDoubt
             let isToBeWatched = kind == .step && known == nil && !state.isWatched
             if isToBeWatched { state.isWatched = true }
             let isLast = isLast && state.foreign?.function.allowsShortcut != false
@@ -106,7 +115,8 @@ extension RunExecution {
     /// Returns the replay's position if a call is not in the history and records are left to claim.
     func positionIfNew(_ call: RecordKey) -> Int64? {
         state.withLock { state in
-            guard !state.unclaimed.isEmpty, !state.claims.startedCalls.contains(call),
+            guard !state.unclaimed.isEmpty || state.matcher.hasDoubtfulTimers,
+                !state.claims.startedCalls.contains(call),
                 call.kind != .sleep || recorded.timers[call.key] == nil
             else { return nil }
             return state.scheduler.position.ofRecords

@@ -32,6 +32,15 @@ package struct CallNames {
         return StepKey(name, next(&counts[Name(counter: counter, text: ByteText(name)), default: 0]))
     }
 
+    /// The key that `next` would return.
+    func cursor(_ name: String, _ counter: Counter) -> StepKey {
+        StepKey(name, counts[Name(counter: counter, text: ByteText(name))] ?? 0)
+    }
+
+    mutating func move(to cursor: StepKey, _ counter: Counter) {
+        counts[Name(counter: counter, text: cursor.name)] = cursor.occurrence
+    }
+
     /// - Returns: false if such a call is running already.
     mutating func begin(_ kind: String, _ name: String) -> Bool { calls.insert(Call(kind: kind, name: name)).inserted }
 

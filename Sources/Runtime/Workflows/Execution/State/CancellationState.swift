@@ -61,6 +61,8 @@ struct CancellationState {
 extension StepKey {
     /// The pending call of `continueAsNew`, which records nothing.
     static let continuation = StepKey("$continue", 0)
+
+    var isContinuing: Bool { name == Self.continuing(0).name }
     /// The prefix of recorded checks for the run's cancellation.
     static let cancellationCheckPrefix = "$look/"
 }

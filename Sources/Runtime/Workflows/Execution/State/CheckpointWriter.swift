@@ -37,17 +37,13 @@ struct CheckpointWriter {
         (self.name, recordedCount, claimed, written) = (name, count, count, count)
         latest = last.flatMap { $0.value.isEmpty ? nil : $0.value }
         var start: UInt64?
-        while let marker = run.steps[Self.marker(name, markerCount)] {
+        while let marker = run.steps[StepKey.writer(of: name, markerCount)] {
             let number = min(UInt64(String(decoding: marker.value, as: UTF8.self)) ?? count, count)
             if let start { writtenBySteps.append(start..<max(start, number)) }
             start = start == nil ? max(number, writtenBySteps.last?.upperBound ?? 0) : nil
             markerCount += 1
         }
         if let start { writtenBySteps.append(start..<count) }
-    }
-
-    private static func marker(_ name: ByteText, _ number: UInt64) -> StepKey {
-        StepKey(InnerKey.text("writer/\(name)"), number)
     }
 
     /// How many of the recorded values the function wrote. Valid before the first claim.
@@ -65,7 +61,7 @@ struct CheckpointWriter {
     mutating func claimForStep() -> Slot { claim(changesWriter: markerCount.isMultiple(of: 2)) }
 
     private mutating func claim(changesWriter: Bool) -> Slot {
-        let slot = Slot(number: claimed, marker: changesWriter ? Self.marker(name, markerCount) : nil)
+        let slot = Slot(number: claimed, marker: changesWriter ? StepKey.writer(of: name, markerCount) : nil)
         claimed += 1
         if changesWriter { markerCount += 1 }
         return slot

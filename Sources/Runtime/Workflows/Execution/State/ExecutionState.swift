@@ -8,6 +8,7 @@ struct ExecutionState {
     var scheduler: ReplayScheduler
     var claims: RecordClaims
     var unclaimed: UnclaimedRecords
+    var matcher: CallMatcher
     var eviction: EvictionState
     var lifecycle = Lifecycle()
     var names = CallNames()

@@ -1,3 +1,4 @@
+import FlotillaRuns
 import FlotillaValues
 
 /// How far an execution is from stopping, and why it stopped.
@@ -16,6 +17,15 @@ struct Lifecycle {
     var unreadable: WorkflowError?
     /// Why the run has to be paused.
     private(set) var mismatch: String?
+
+    /// The first line of the latest likely bug that an operator has accepted.
+    var acceptedSuspicion: String?
+    /// Whether this process runs the function, and so knows its steps.
+    var isFunctionHere = false
+    /// Whether the execution stopped with no step running, so that it leaves none in doubt.
+    var hasStoppedInOrder = false
+    /// The function has called `continueAsNew`, and only cleans up.
+    var continuation: CompositionOperation.Continuation?
 
     /// The stack of the latest error that a function in another language has thrown during replay.
     var errorStack: String?

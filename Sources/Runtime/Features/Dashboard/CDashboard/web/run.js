@@ -43,6 +43,7 @@ export default {
           h("li", null, `${deed.kind} by ${deed.principal} `, moment(deed.time))))],
       ]),
       run.failure && section("Error", h("p.problem", null, failureText(run.failure))),
+      run.warnings && section("Warnings", h("ul.plain", null, run.warnings.map((text) => h("li", null, text)))),
       graph && drawGraph(graph),
       section("History", timeline(run, history.events, params.after, (event) => forkFrom(run, event)),
         h("nav.further", { "aria-label": "More events" },

@@ -1,0 +1,80 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaValues
+
+// What a fork keeps from `FeatureLevel.release4` on, besides the outcomes before its step.
+
+extension Run {
+    /// Keeps what a replay needs to match the inherited records in the same way.
+    mutating func inheritReplayState(of source: Run, before moment: Int64) {
+        source.steps.visit { key, step in
+            guard key.isReplayState else { return }
+            switch ReplayMarker(key)?.kind {
+            case .inDoubt?: return
+            case .added?, .edited?: if step.recordedAt >= moment { return }
+            default: break
+            }
+            steps.insert(step, for: key)
+        }
+    }
+
+    /// Keeps the children that were started before the moment, so that they do not run again. A child that did not
+    /// complete is started again if the fork may wait for it, unless the function had seen its end.
+    mutating func inheritChildren(of source: Run, _ address: RunAddress, before moment: Int64, _ context: ApplyContext)
+    {
+        let parent = JSONValue.array([.string(address.workflowID), .string("\(address.runID)")]).canonicalBytes
+        for (key, start) in source.steps.members.filter({ ChildKey.isStart($0.key) }).sorted(by: { $0.key < $1.key }) {
+            let started = source.steps[ChildKey.restart(of: key)] == nil ? key : ChildKey.restart(of: key)
+            let isKept =
+                steps[key] != nil || start.recordedAt < moment && inherit(started, of: source, context)
+            guard isKept else {
+                steps.remove(.parent(ofInherited: key))
+                continue
+            }
+            steps.insert(start, for: key)
+            if steps[.parent(ofInherited: key)] == nil { record(parent, as: .parent(ofInherited: key), context) }
+        }
+    }
+
+    /// Takes over the end of a child that the function had not seen yet.
+    /// - Returns: false if the child has to start again.
+    private mutating func inherit(_ started: StepKey, of source: Run, _ context: ApplyContext) -> Bool {
+        let child = source.relations?.children[started]
+        guard let end = source.steps[ChildKey.end(of: started)]?.value ?? child?.end else {
+            return child == nil || child?.policy == .abandon
+        }
+        guard Self.isCompletion(end) else { return false }
+        var ended = RunRelations.Child(
+            workflowID: child?.workflowID ?? "", policy: .abandon, execution: execution, startedAt: context.time)
+        ended.end = end
+        withRelations { $0.children.insert(ended, for: started) }
+        return true
+    }
+}
+
+extension WorkflowState {
+    /// Copies the series that steps wrote to, up to the last inherited step. Later values are written again.
+    mutating func inheritValues(
+        _ archive: ForkArchive, of source: Run, before moment: Int64, in run: inout Run, _ key: RunKey,
+        _ context: ApplyContext
+    ) {
+        guard !archive.values.isEmpty else { return }
+        var end = archive.series.flatMap(\.records).map(\.recordedAt).filter { $0 < moment }.max() ?? .min
+        run.steps.visit { if !InnerKey.isInner($0) { end = max(end, $1.recordedAt) } }
+        run.attempts.visit { end = max(end, $1.failedAt) }
+        let owner = run.checkpointRun(key, in: context.group)
+        for series in archive.values {
+            let records = series.records.enumerated().prefix { $1.sequence == $0 && $1.recordedAt < end }.map(\.element)
+            guard let last = records.last else { continue }
+            run.checkpoints.insert(
+                Run.Checkpoint(count: last.sequence + 1, value: last.value, recordedAt: last.recordedAt),
+                for: series.name)
+            let place = CheckpointKey(run: owner, name: series.name)
+            for record in records { changes.checkpoints.append(.append(place, record)) }
+            for marker in (0...).lazy.map({ StepKey.writer(of: series.name, $0) }) {
+                guard let step = source.steps[marker], step.recordedAt < last.recordedAt else { break }
+                run.steps.insert(step, for: marker)
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+package import FlotillaValues
+
+/// What an execution has found out about a call that differs from the history. It is stored as an inner record, so that
+/// every later replay treats the call in the same way.
+package struct ReplayMarker: Hashable, Sendable {
+    package enum Kind: String, CaseIterable, Sendable {
+        /// The call was new before the end of the history, and has started.
+        case added
+        /// A call of this name took the record at its position, although its fingerprint differs.
+        case edited
+        /// The record goes only to a call with its fingerprint.
+        case reserved
+        /// All calls of this name take the records at their positions.
+        case positional
+        /// The code no longer makes the call of this timer.
+        case dropped
+        /// The run was paused because no call took this record in time.
+        case passed
+        /// The step may have had its effect under an earlier owner, so a cancellation does not end its attempts.
+        case inDoubt = "in-doubt"
+    }
+
+    package var kind: Kind
+    /// A step or a timer. Its occurrence is 0 if the marker is about a name.
+    package var call: RecordKey
+
+    package init(_ kind: Kind, _ call: RecordKey) {
+        (self.kind, self.call) = (kind, call)
+        if kind == .edited || kind == .positional { self.call.key.occurrence = 0 }
+    }
+
+    package var key: StepKey {
+        let prefix = Self.prefix(kind, call.kind)
+        return StepKey(prefix + call.key.name.text, call.key.occurrence)
+    }
+
+    /// Returns nil if the record is no marker.
+    package init?(_ key: StepKey) {
+        guard InnerKey.isInner(key) else { return nil }
+        let name = key.name.text.utf8
+        guard let (prefix, kind, callKind) = Self.prefixes.first(where: { name.starts(with: $0.text.utf8) }) else {
+            return nil
+        }
+        let call = StepKey(String(decoding: name.dropFirst(prefix.utf8.count), as: UTF8.self), key.occurrence)
+        self.init(kind, RecordKey(callKind, call))
+    }
+
+    private static func prefix(_ kind: Kind, _ callKind: EventPosition.Kind) -> String {
+        InnerKey.text("\(kind.rawValue) \(callKind == .sleep ? "sleep" : "step")/")
+    }
+
+    private static let prefixes = Kind.allCases.flatMap { kind in
+        [EventPosition.Kind.step, .sleep].map { (text: prefix(kind, $0), kind: kind, callKind: $0) }
+    }
+}
+
+extension StepKey {
+    /// The secret that is hashed into the fingerprints of a run whose payloads are encrypted.
+    package static let fingerprintSalt = StepKey(InnerKey.text("salt"), 0)
+    /// The input with the defaults that the first execution drew.
+    package static let fixedInput = StepKey(InnerKey.text("input"), 0)
+
+    /// Hands a checkpoint key or a stream from the function to its steps, or back. See `CheckpointWriter`.
+    package static func writer(of name: ByteText, _ number: UInt64) -> StepKey {
+        StepKey(InnerKey.text("writer/\(name)"), number)
+    }
+
+    /// In a fork, the workflow ID and the run ID of the run that started an inherited child.
+    package static func parent(ofInherited child: StepKey) -> StepKey {
+        StepKey(parentPrefix + child.name.text, child.occurrence)
+    }
+
+    private static let parentPrefix = InnerKey.text("parent of ")
+
+    /// Whether the engine keeps this record for its replays. It is no step of the user's.
+    package var isReplayState: Bool {
+        guard InnerKey.isInner(self) else { return false }
+        return self == .fingerprintSalt || self == .fixedInput || self == Run.baselineKey
+            || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
+    }
+}
+
+extension Run {
+    /// Whether a worker needs to know fingerprints to read the run.
+    package var hasFingerprints: Bool {
+        var found = progress.values.contains { $0.fingerprint != 0 }
+        steps.visit { found = found || $1.fingerprint != 0 }
+        attempts.visit { found = found || $1.fingerprint != 0 }
+        timers.visit { found = found || $1.fingerprint != 0 }
+        return found || relations?.outbox.elements.contains { $0.value.fingerprint != 0 } == true
+    }
+}

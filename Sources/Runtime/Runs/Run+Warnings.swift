@@ -1,0 +1,42 @@
+import FlotillaValues
+
+extension Run {
+    private static let warningsMax = 20
+
+    /// What an operator should know about the run, although its status does not show it.
+    var warnings: [String] {
+        var markers: [(time: Int64, marker: ReplayMarker)] = []
+        steps.visit { key, step in if let marker = ReplayMarker(key) { markers.append((step.recordedAt, marker)) } }
+        let all =
+            unreceivedMessages.map { box, count in
+                "the run finished without receiving \(count) of its messages to \(box.kind) '\(box.name)'"
+            } + markers.sorted { $0.time < $1.time }.compactMap(\.marker.warning)
+        guard all.count > Self.warningsMax else { return all }
+        return all.prefix(Self.warningsMax) + ["and \(all.count - Self.warningsMax) more"]
+    }
+
+    /// The signals and updates that a finished run never received, by mailbox. A former execution has passed its own on.
+    var unreceivedMessages: [(box: Mailbox, count: UInt64)] {
+        guard status.isFinished, status != .continued, let messages, messages.waitingCount > 0 else { return [] }
+        return messages.boxes.sorted().compactMap { name, box in
+            guard let mailbox = Mailbox(name), mailbox.kind != .awakeable, box.takenCount < box.count else {
+                return nil
+            }
+            return (mailbox, box.count - box.takenCount)
+        }
+    }
+}
+
+extension ReplayMarker {
+    fileprivate var warning: String? {
+        switch kind {
+        case .added:
+            "\(call.kind) \(call.key) was new before the end of the history; if it replaces a recorded call, the "
+                + "effect happened twice"
+        case .edited, .positional:
+            "a call of \(call.kind) '\(call.key.name)' took the record at its position, although its "
+                + (call.kind == .sleep ? "duration differs" : "function or arguments differ")
+        case .reserved, .dropped, .passed, .inDoubt: nil
+        }
+    }
+}

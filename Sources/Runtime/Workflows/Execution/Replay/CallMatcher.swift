@@ -1,0 +1,323 @@
+import FlotillaRuns
+import FlotillaValues
+
+/// Decides which record belongs to a call that has a fingerprint. docs/internals/replay.md gives the reasons.
+///
+/// The cursor of a name is the occurrence after the highest one that a call has taken.
+struct CallMatcher {
+    enum Decision {
+        /// The call uses this key, whether it has a record or not.
+        /// - Parameters:
+        ///   - marker: is to be recorded.
+        ///   - isAhead: the call has passed over unclaimed records.
+        case take(StepKey, marker: ReplayMarker? = nil, isAhead: Bool = false)
+        /// An earlier call took the wrong record. A replay with this marker matches correctly.
+        case rematch(ReplayMarker)
+        /// The record at the call's position was made before the call could have been.
+        case pause(RecordKey)
+        /// In strict mode: the record at the call's position has another fingerprint.
+        case differs(RecordKey)
+        /// Another call has continued this call's unfinished step, and used its idempotency key.
+        case usurped(RecordKey)
+    }
+
+    private struct Record {
+        var fingerprint: UInt64
+        var time: Int64
+        /// The step has begun, and the call that takes the record runs it again.
+        var isUnfinished = false
+    }
+
+    /// Counts the equal calls since the last time that none was open. A call stays open if it took a record by
+    /// position, or got none.
+    private struct Ordinals {
+        var next: UInt64 = 0
+        var open = 0
+    }
+
+    /// The first call of a name that passed over a record, and how many have done so.
+    private struct Jump {
+        var call: UInt64
+        var passed: RecordKey
+        var count = 1
+    }
+
+    /// Calls that are inserted before a reserved record are counted under their name with this suffix.
+    private static let insertedSuffix = "[$new]"
+    /// Durations that keep changing are jitter, and must not drop one timer after another.
+    private static let droppedTimersMax = 8
+
+    private var unclaimed: [RecordKey: Record] = [:]
+    /// The records of each fingerprint, in order. Claimed ones are removed lazily.
+    private var records: [UInt64: ArraySlice<RecordKey>] = [:]
+    /// The time of each step name's latest record.
+    private var latest: [ByteText: Int64] = [:]
+    private var markers: [ReplayMarker: Int64] = [:]
+    private let baseline: Int64
+
+    private var takenByPosition: [UInt64: (record: RecordKey, call: UInt64)] = [:]
+    /// The unfinished steps that went by position, and whether their new call has started.
+    private var continued: [RecordKey: Bool] = [:]
+    private var jumps: [ByteText: Jump] = [:]
+    private var insertedCursors: [ByteText: UInt64] = [:]
+    private var takenInserted: Set<RecordKey> = []
+    /// Timers that a sleep took by position, by the later timer that has the sleep's fingerprint.
+    private var doubtfulTimers: [RecordKey: RecordKey] = [:]
+    private var ordinals: [UInt64: Ordinals] = [:]
+    /// The fingerprints of the calls that have not returned, and the entry of `ordinals` that each one holds.
+    private var open: [RecordKey: (fingerprint: UInt64, call: UInt64?)] = [:]
+
+    /// Whether the history has fingerprints.
+    private(set) var hasRecords = false
+    var salt: [UInt8]?
+    /// Whether differences that cannot be proven pause the run too.
+    var isStrict = false
+
+    init(_ run: Run) {
+        baseline = run.replayBaseline
+        var names: Set<ByteText> = []
+        run.steps.visit { key, step in
+            if let marker = ReplayMarker(key) { markers[marker] = step.recordedAt }
+        }
+        Self.visitRecords(of: run) { key, record in if record.fingerprint != 0 { names.insert(key.key.name) } }
+        guard !names.isEmpty else { return }
+        hasRecords = true
+        Self.visitRecords(of: run) { key, record in
+            let name = key.key.name
+            if names.contains(name) || names.contains(Self.inserted(name)) { add(key, record) }
+        }
+    }
+
+    /// Later visits of a key replace earlier ones.
+    private static func visitRecords(of run: Run, _ visit: (RecordKey, Record) -> Void) {
+        func step(_ key: StepKey, _ fingerprint: UInt64, _ time: Int64, isUnfinished: Bool = false) {
+            visit(RecordKey(.step, key), Record(fingerprint: fingerprint, time: time, isUnfinished: isUnfinished))
+        }
+        for (key, progress) in run.progress where progress.begunAt != 0 {
+            step(key, progress.fingerprint, progress.recordedAt, isUnfinished: true)
+        }
+        for (_, message) in run.relations?.outbox.elements ?? [] {
+            if let key = message.step { step(key, message.fingerprint, message.createdAt) }
+        }
+        run.attempts.visit { step($0, $1.fingerprint, $1.failedAt, isUnfinished: $1.nextAt != nil) }
+        run.steps.visit { step($0, $1.fingerprint, $1.recordedAt) }
+        run.timers.visit { visit(RecordKey(.sleep, $0), Record(fingerprint: $1.fingerprint, time: $1.startedAt)) }
+    }
+
+    private static func inserted(_ name: ByteText) -> ByteText { ByteText(name.text + insertedSuffix) }
+
+    private mutating func add(_ key: RecordKey, _ record: Record) {
+        unclaimed[key] = record
+        if key.kind == .step { latest[key.key.name] = max(latest[key.key.name] ?? .min, record.time) }
+    }
+
+    /// Whether the archived steps of a name have to be added.
+    func knows(_ name: ByteText) -> Bool { latest[name] != nil }
+
+    mutating func add(archived step: Run.Step, as key: StepKey) {
+        add(RecordKey(.step, key), Record(fingerprint: step.fingerprint, time: step.recordedAt))
+    }
+
+    /// Call this once, after all archived steps were added.
+    mutating func index() {
+        for (key, record) in unclaimed where record.fingerprint != 0 {
+            records[record.fingerprint, default: []].append(key)
+        }
+        for (fingerprint, keys) in records where keys.count > 1 {
+            let hasOneName = keys.allSatisfy { $0.key.name == keys[keys.startIndex].key.name }
+            func rank(_ key: RecordKey) -> (Int64, StepKey) { (hasOneName ? 0 : unclaimed[key]?.time ?? 0, key.key) }
+            records[fingerprint] = keys.sorted { rank($0) < rank($1) }[...]
+        }
+    }
+
+    // MARK: Open calls
+
+    var hasOpenCalls: Bool { !open.isEmpty }
+
+    /// Returns 0 if the call has no fingerprint.
+    func fingerprint(of call: RecordKey) -> UInt64 { open[call]?.fingerprint ?? 0 }
+
+    /// The call has ended.
+    /// - Parameter hasOutcome: false if it was cancelled first. It then keeps its ordinal, so that it cannot take the
+    ///   record of a later equal call in a replay.
+    mutating func close(_ key: RecordKey, hasOutcome: Bool) {
+        guard hasOpenCalls, let call = open.removeValue(forKey: key)?.call, hasOutcome else { return }
+        ordinals[call]?.open -= 1
+        if ordinals[call]?.open == 0 { ordinals[call] = nil }
+    }
+
+    /// The call's step is about to run.
+    mutating func noteStart(of key: RecordKey) { if continued[key] != nil { continued[key] = true } }
+
+    /// A call without a fingerprint has taken a key.
+    mutating func claim(_ key: RecordKey) { if hasRecords { unclaimed[key] = nil } }
+
+    mutating func hasUnclaimedRecord(_ fingerprint: UInt64) -> Bool { first(fingerprint) != nil }
+
+    private mutating func first(_ fingerprint: UInt64) -> RecordKey? {
+        guard !unclaimed.isEmpty else { return nil }
+        while let key = records[fingerprint]?.first {
+            if unclaimed[key] != nil { return key }
+            records[fingerprint]?.removeFirst()
+        }
+        return nil
+    }
+
+    private func has(_ kind: ReplayMarker.Kind, _ key: RecordKey) -> Bool {
+        !markers.isEmpty && markers[ReplayMarker(kind, key)] != nil
+    }
+
+    /// Returns nil if the run has the marker already.
+    private mutating func mark(_ kind: ReplayMarker.Kind, _ key: RecordKey) -> ReplayMarker? {
+        guard !has(kind, key) else { return nil }
+        markers[ReplayMarker(kind, key)] = .max
+        return ReplayMarker(kind, key)
+    }
+
+    /// Whether a call that is made at `position` comes too late to be the record's call.
+    private func isStale(_ record: Record, at position: Int64) -> Bool {
+        baseline < record.time && record.time < position
+    }
+
+    /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.
+    private func isGuarded(_ key: RecordKey, _ record: Record) -> Bool {
+        isStrict && record.fingerprint != 0 && record.time > max(baseline, markers[ReplayMarker(.edited, key)] ?? .min)
+    }
+
+    /// Whether the run was paused at this record, and an operator has accepted that.
+    private func isAccepted(passing key: RecordKey) -> Bool {
+        !markers.isEmpty && markers[ReplayMarker(.passed, key)] ?? .max < baseline
+    }
+}
+
+// MARK: Steps
+
+extension CallMatcher {
+    /// Matches a step, a child's start or a signal to another run.
+    /// - Parameter position: the time of the latest delivered outcome.
+    mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: Int64) -> Decision {
+        let ordinal = ordinals[call]?.next ?? 0
+        let fingerprint = Fingerprint.mix(call, ordinal: ordinal)
+        let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
+        guard case .take(let step, var marker, let isAhead) = decision else { return decision }
+        let key = RecordKey(.step, step)
+        if step.name == cursor.name {
+            cursor.occurrence = max(cursor.occurrence, step.occurrence + 1)
+        } else {
+            takenInserted.insert(key)
+        }
+        ordinals[call] = Ordinals(next: ordinal + 1, open: (ordinals[call]?.open ?? 0) + 1)
+        open[key] = (fingerprint, call)
+        guard hasRecords, let record = unclaimed.removeValue(forKey: key), record.fingerprint != 0,
+            record.fingerprint != fingerprint
+        else { return decision }
+        // A finished record keeps its fingerprint, so that the next replay makes the same decision.
+        if record.isUnfinished { continued[key] = false } else { open[key] = (record.fingerprint, nil) }
+        takenByPosition[record.fingerprint] = (key, call)
+        if !isStrict { marker = marker ?? mark(.edited, key) }
+        return .take(step, marker: marker, isAhead: isAhead)
+    }
+
+    private mutating func choose(_ call: UInt64, _ fingerprint: UInt64, cursor: StepKey, at position: Int64) -> Decision
+    {
+        var key = RecordKey(.step, cursor)
+        if unclaimed[key]?.fingerprint == 0 || has(.positional, key) { return .take(cursor) }
+        if let equal = first(fingerprint) {
+            let isAhead =
+                equal.key.name == cursor.name && equal.key.occurrence > cursor.occurrence && unclaimed[key] != nil
+            if isAhead { jumps[cursor.name, default: Jump(call: call, passed: key, count: 0)].count += 1 }
+            return .take(equal.key, isAhead: isAhead)
+        }
+        if let taken = takenByPosition[fingerprint], taken.call != call {
+            return continued[taken.record] == true
+                ? .usurped(taken.record) : .rematch(ReplayMarker(.reserved, taken.record))
+        }
+        if isAccepted(passing: key) {
+            while unclaimed[key]?.time ?? .max < position { key.key.occurrence += 1 }
+        }
+        guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
+        guard isOpen(key, record, to: call) else { return .take(insert(call, before: cursor.name, at: position)) }
+        if isStale(record, at: position) { return .pause(key) }
+        return isGuarded(key, record) ? .differs(key) : .take(key.key)
+    }
+
+    /// Whether a record may go to a call with another fingerprint.
+    private func isOpen(_ key: RecordKey, _ record: Record, to call: UInt64) -> Bool {
+        !has(.reserved, key) && Fingerprint.isUndo(record.fingerprint) == Fingerprint.isUndo(call)
+    }
+
+    /// An argument such as today's date makes all calls equal the last records. The first call then passes over the
+    /// earlier records, and a later one is left without any.
+    private mutating func start(_ call: UInt64, as key: StepKey, at position: Int64) -> Decision {
+        guard let jump = jumps[key.name], jump.count == 1, jump.call == call, unclaimed[jump.passed] != nil,
+            !has(.reserved, jump.passed)
+        else { return .take(key) }
+        guard position > latest[key.name] ?? .min else { return .rematch(ReplayMarker(.positional, jump.passed)) }
+        return .take(key, marker: mark(.reserved, jump.passed))
+    }
+
+    /// Inserted calls have occurrences of their own. Those of the name may belong to steps in doubt.
+    private mutating func insert(_ call: UInt64, before name: ByteText, at position: Int64) -> StepKey {
+        var key = RecordKey(.step, StepKey(Self.inserted(name).text, insertedCursors[name] ?? 0))
+        while takenInserted.contains(key)
+            || unclaimed[key].map({ !isOpen(key, $0, to: call) || isStale($0, at: position) }) == true
+        {
+            key.key.occurrence += 1
+        }
+        insertedCursors[name] = key.key.occurrence + 1
+        return key.key
+    }
+}
+
+// MARK: Timers
+
+extension CallMatcher {
+    /// Durations with jitter equal each other by chance, so a sleep passes only timers that are proven to be dropped.
+    mutating func matchTimer(_ fingerprint: UInt64, cursor: inout StepKey, at position: Int64) -> Decision {
+        var key = RecordKey(.sleep, cursor)
+        let isAccepted = isAccepted(passing: key)
+        while let record = unclaimed[key], record.fingerprint != 0 {
+            let (differs, isStale) = (record.fingerprint != fingerprint, isStale(record, at: position))
+            let isDropped =
+                differs && (has(.dropped, key) || isAccepted && record.time < position)
+                || isStale && timer(fingerprint, after: key, since: position) != nil
+            guard isDropped else {
+                if differs, isStale { return .pause(key) }
+                if differs, isGuarded(key, record), timer(fingerprint, after: key, since: position) == nil {
+                    return .differs(key)
+                }
+                break
+            }
+            key.key.occurrence += 1
+        }
+        cursor.occurrence = key.key.occurrence + 1
+        open[key] = (fingerprint, nil)
+        guard hasRecords else { return .take(key.key) }
+        doubtfulTimers[key] = nil
+        let recorded = unclaimed.removeValue(forKey: key)?.fingerprint ?? 0
+        guard recorded != 0, recorded != fingerprint else { return .take(key.key) }
+        if let equal = timer(fingerprint, after: key, since: position), doubtfulTimers[equal] == nil {
+            doubtfulTimers[equal] = key
+        }
+        return .take(key.key, marker: isStrict ? nil : mark(.edited, key))
+    }
+
+    private mutating func timer(_ fingerprint: UInt64, after key: RecordKey, since position: Int64) -> RecordKey? {
+        // The cursor and the position only advance, so the timers before them are never needed again.
+        while let timer = first(fingerprint) {
+            if timer > key, unclaimed[timer]?.time ?? .min >= position { return timer }
+            records[fingerprint]?.removeFirst()
+        }
+        return nil
+    }
+
+    var hasDoubtfulTimers: Bool { !doubtfulTimers.isEmpty }
+
+    /// Call this when the function does something new. A timer that is unclaimed then belongs to an earlier sleep.
+    func droppedTimer() -> ReplayMarker? {
+        guard let timer = doubtfulTimers.values.min(),
+            markers.keys.count(where: { $0.kind == .dropped }) < Self.droppedTimersMax
+        else { return nil }
+        return ReplayMarker(.dropped, timer)
+    }
+}

@@ -1,0 +1,59 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+/// A 64-bit hash of a call, stored with its record. It is never 0, which stands for a record without one.
+enum Fingerprint {
+    /// Longer arguments are hashed by their length, their start and their end.
+    private static let bytesMax = 8 << 10
+
+    /// The lowest bit tells undo steps from others, which never take each other's records.
+    static func of(_ name: String, arguments: [UInt8], salt: [UInt8] = [], isUndo: Bool = false) -> UInt64 {
+        var writer = ProtobufWriter(reservingCapacity: min(arguments.count, bytesMax) + name.utf8.count + 64)
+        writer.bytes(1, salt)
+        writer.string(2, name)
+        writer.varint(3, UInt64(arguments.count))
+        let half = bytesMax / 2
+        writer.bytes(4, arguments.count <= bytesMax ? arguments : arguments.prefix(half) + arguments.suffix(half))
+        let hash = SHA256Digest(of: writer.bytes).bytes.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        return hash & ~1 | 2 | (isUndo ? 1 : 0)
+    }
+
+    static func of(_ name: String, _ setting: WorkflowOperation.TimerSetting) -> UInt64 {
+        switch setting {
+        case .after(let duration): of(name, arguments: Array("after \(duration)".utf8))
+        case .at(let moment): of(name, arguments: Array("at \(moment)".utf8))
+        }
+    }
+
+    /// Tells equal calls apart. It leaves the two lowest bits alone, and ordinal 0 changes nothing.
+    static func mix(_ fingerprint: UInt64, ordinal: UInt64) -> UInt64 {
+        fingerprint &+ (ordinal &* 0x9E37_79B9_7F4A_7C15) << 2
+    }
+
+    static func isUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 1 == 1 }
+}
+
+extension WorkflowOperation {
+    /// Adds the fingerprint of the call that the operation records, if it records one.
+    mutating func addFingerprint(_ fingerprint: (RecordKey) -> UInt64) {
+        switch self {
+        case .recordStep(var operation):
+            operation.fingerprint = fingerprint(RecordKey(.step, operation.step))
+            self = .recordStep(operation)
+        case .recordFailure(var operation):
+            operation.fingerprint = fingerprint(RecordKey(.step, operation.step))
+            self = .recordFailure(operation)
+        case .recordProgress(var operation):
+            operation.fingerprint = fingerprint(RecordKey(.step, operation.step))
+            self = .recordProgress(operation)
+        case .startTimer(var operation):
+            operation.fingerprint = fingerprint(RecordKey(.sleep, operation.timer))
+            self = .startTimer(operation)
+        case .relation(.send(var operation)):
+            operation.message.fingerprint = operation.message.step.map { fingerprint(RecordKey(.step, $0)) } ?? 0
+            self = .relation(.send(operation))
+        default: break
+        }
+    }
+}

@@ -1,0 +1,169 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// Gives each step and timer its key, and carries out the decisions of the `CallMatcher`.
+
+extension RunExecution {
+    /// Whether a workflow function of the user's runs under the rules of `FeatureLevel.release4`.
+    static func followsRelease4(_ run: Run, _ key: RunKey, in environment: EngineEnvironment) -> Bool {
+        run.semantics != .v1 && run.type.name.utf8.first != UInt8(ascii: "$") && !run.isObjectWithRecordedState(key)
+            && environment.context.featureLevel.agreed >= FeatureLevel.release4
+    }
+
+    var followsRelease4: Bool { Self.followsRelease4(recorded, key, in: environment) }
+
+    private var usesFingerprints: Bool {
+        (followsRelease4 || state.withLock { $0.matcher.hasRecords }) && !mutated(.ignoresFingerprints)
+    }
+
+    /// Runs a workflow function from its start.
+    func call(_ definition: WorkflowDefinition, input: [UInt8]) async throws -> [UInt8] {
+        let isStrict = (definition.isStrict || environment.limits.isReplayStrict) && followsRelease4
+        let hasRecords = state.withLock { state in
+            state.matcher.isStrict = isStrict
+            state.lifecycle.isFunctionHere = true
+            return state.matcher.hasRecords
+        }
+        if let salt = recorded.steps[.fingerprintSalt] {
+            let plain = try readable(salt.value)
+            state.withLock { $0.matcher.salt = plain }
+        }
+        if hasRecords { try await loadArchivedFingerprints() }
+        return try await definition.run(input, WorkflowContext(execution: self))
+    }
+
+    /// Calls are matched in the order of their making, so none of them can wait for the archive.
+    private func loadArchivedFingerprints() async throws {
+        for (name, archive) in recorded.archives?.sorted() ?? [] where state.withLock({ $0.matcher.knows(name) }) {
+            try await visitArchivedSteps(name, archive) { key, step in
+                state.withLock { $0.matcher.add(archived: step, as: key) }
+            }
+        }
+        state.withLock { $0.matcher.index() }
+    }
+
+    /// Returns the key of a step, a child's start or a signal. Call `close` when that call returns.
+    /// - Parameter arguments: describe the call; nil for a closure.
+    /// - Throws: `CancellationError` if the run is paused or replayed instead.
+    func stepKey(_ name: String, arguments: [UInt8]?, isUndo: Bool = false) throws -> StepKey {
+        guard let arguments, usesFingerprints else {
+            return state.withLock { state in
+                let step = state.names.next(name, .steps)
+                state.matcher.claim(RecordKey(.step, step))
+                return step
+            }
+        }
+        var call = Fingerprint.of(name, arguments: arguments, isUndo: isUndo)
+        // Records from before the node encrypted have no salt.
+        if let salt = try fingerprintSalt(), !state.withLock({ $0.matcher.hasUnclaimedRecord(call) }) {
+            call = Fingerprint.of(name, arguments: arguments, salt: salt, isUndo: isUndo)
+        }
+        return try match(name, .step) { $0.matchStep(call, cursor: &$1, at: $2) }
+    }
+
+    /// The same for a timer.
+    func timerKey(_ name: String, _ setting: WorkflowOperation.TimerSetting) throws -> StepKey {
+        guard usesFingerprints else { return count(name, counter: .timers) }
+        let fingerprint = Fingerprint.of(name, setting)
+        return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2) }
+    }
+
+    func close(_ call: RecordKey, hasOutcome: Bool = true) {
+        state.withLock { $0.matcher.close(call, hasOutcome: hasOutcome) }
+    }
+
+    /// Runs a child's start or a signal, and closes it.
+    func closing<Value>(_ step: StepKey, _ body: () async throws -> Value) async throws -> Value {
+        var hasOutcome = true
+        defer { close(RecordKey(.step, step), hasOutcome: hasOutcome) }
+        do {
+            return try await body()
+        } catch {
+            hasOutcome = !(error is CancellationError) && (error as? WorkflowError)?.code != .cancelled
+            throw error
+        }
+    }
+
+    private func match(
+        _ name: String, _ kind: EventPosition.Kind,
+        _ body: (inout CallMatcher, inout StepKey, Int64) -> CallMatcher.Decision
+    ) throws -> StepKey {
+        let counter: CallNames.Counter = kind == .sleep ? .timers : .steps
+        let decision = state.withLock { state in
+            var cursor = state.names.cursor(name, counter)
+            let decision = body(&state.matcher, &cursor, state.scheduler.position.ofWaits)
+            state.names.move(to: cursor, counter)
+            if case .take(let key, _, true) = decision { state.scheduler.position.ignore(RecordKey(kind, key)) }
+            return decision
+        }
+        switch decision {
+        case .take(let key, let marker, _):
+            if let marker { record(marker) }
+            return key
+        case .rematch(let marker): throw rematch(with: marker)
+        case .pause(let record):
+            self.record(ReplayMarker(.passed, record), beforeStop: true)
+            throw pause(
+                "the recorded \(record.kind) \(record.key) had other \(kind == .sleep ? "times" : "arguments") than "
+                    + "this code's call, and came earlier in the run",
+                accepting: "drops that record and makes the call")
+        case .differs(let record):
+            throw pause(
+                "in strict mode, the recorded \(record.kind) \(record.key) had "
+                    + "\(kind == .sleep ? "another duration" : "another function or other arguments") than this code's call",
+                remedy: "roll back, or guard the change with 'patched'", accepting: "gives the call that record")
+        case .usurped(let record):
+            throw pause(
+                "an added call has continued the unfinished step \(record.key), and used the idempotency key of this call",
+                remedy: "check the effects of both calls", accepting: "makes this call with a new key")
+        }
+    }
+
+    /// Without a secret, a fingerprint would confirm a guess of an encrypted argument.
+    private func fingerprintSalt() throws -> [UInt8]? {
+        if let salt = state.withLock({ $0.matcher.salt }) { return salt }
+        guard environment.codec.isEncrypting, !isDryRun else { return nil }
+        let salt = JSONText.string((0..<2).map { _ in String(environment.random(), radix: 16) }.joined()).bytes
+        submit(.recordStep(address, .fingerprintSalt, value: try environment.codec.encode(salt)))
+        state.withLock { $0.matcher.salt = salt }
+        return salt
+    }
+
+    // MARK: Markers
+
+    /// - Parameter beforeStop: the execution stops next, which would drop an operation that is queued.
+    func record(_ marker: ReplayMarker, beforeStop: Bool = false) {
+        guard !isDryRun, !isOver else { return }
+        let operation = WorkflowOperation.recordStep(address, marker.key, value: Array("true".utf8))
+        if beforeStop { forward(operation) { _ in } } else { submit(operation) }
+    }
+
+    /// Stops the execution, so that the next one replays with the marker.
+    private func rematch(with marker: ReplayMarker) -> CancellationError {
+        guard !isOver else { return CancellationError() }
+        record(marker, beforeStop: true)
+        notes?.stop(for: marker)
+        state.withLock { _ = $0.lifecycle.beginDrain() }
+        return halt(.drained)
+    }
+
+    /// Call this before the function does something that is not in the history.
+    /// - Throws: `CancellationError` if a sleep took the timer of one that the code has dropped.
+    func checkTimers() throws {
+        if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
+    }
+
+    // MARK: The input
+
+    /// Returns the input that the run's first execution completed with its defaults, and records this one if there is none.
+    package func fixInput(_ input: [UInt8]) async throws -> [UInt8] {
+        if let fixed = recorded.steps[.fixedInput] { return try readable(fixed.value) }
+        guard !isDryRun else { return input }
+        try checkSize(input, "the input with its defaults")
+        let result = try await proposeUncancellably(
+            .recordStep(address, .fixedInput, value: try environment.codec.encode(input)))
+        return try result.recordedValue.map(readable) ?? input
+    }
+}
