@@ -88,8 +88,6 @@ package struct WorkflowChanges: Sendable {
     package var punctual: Set<RunKey> = []
     /// The runs in `runs` that their timers woke after the deadline.
     package var late: [RunKey] = []
-    /// The runs in `runs` whose function has ended with this result, and that a `Successor` continues.
-    package var succeeded: [(run: RunKey, result: RunResult)] = []
     /// Runs that got a message.
     package var told: [RunKey] = []
     /// Runs with a new reply or stream value, which clients may be waiting for.

@@ -59,6 +59,10 @@ final class DeployLedger: @unchecked Sendable {
         case .addPatch where !inDoubt.isEmpty: return true
         default: break
         }
+        // Of several calls that come before a recorded one, the first can take its record before the others run.
+        let moved =
+            edit.kind == .reorder ? zip(old, new).filter { $0 != $1 }.map(\.1) : new.filter { !old.contains($0) }
+        if moved.contains(where: { $0.all.count > 1 }) { return true }
         // A step in doubt has no record that could hold its fingerprint.
         if inDoubt.contains(where: { $0.sharedName == "mail" }) { return true }
         // A sleep that comes before a recorded one looks like that one with an edited duration.
@@ -93,7 +97,7 @@ final class DeployLedger: @unchecked Sendable {
             let other = both.contains { $0.id == line } ? both.first { $0.id != line } : nil
             if let other, account.keys[other.id] != nil { fail(id, "both sides of the patch ran") }
         }
-        if isStrict, !account.undone.isEmpty { fail(id, "line \(line) ran after the run had begun to compensate") }
+        if !account.undone.isEmpty { fail(id, "line \(line) ran after the run had begun to compensate") }
         accounts[id]?.keys[line] = key
     }
 

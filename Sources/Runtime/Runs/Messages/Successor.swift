@@ -85,7 +85,6 @@ extension WorkflowState {
                 run.gate?.dueAt = context.time(after: gate.timeout)
             }
         }
-        changes.succeeded.append((key, result))
         let formerID = RunID(derivedFrom: runID, execution: execution)
         beginNextExecution(of: key, type: successor.type, input: successor.input, formerID: formerID, context)
     }

@@ -106,13 +106,21 @@ extension WorkflowEngine {
             }
             for (name, latest) in written {
                 var series = ForkArchive.Series(name: name, end: latest.count)
-                while !series.isCut, series.records.count < series.end {
+                let roomBefore = room
+                while !series.isCut, series.records.count < series.end, room >= 0 {
                     let page = try await journal.page(
                         of: CheckpointKey(run: owner, name: name), from: UInt64(series.records.count), limit: 256,
                         until: series.end)
-                    for record in page where !series.isCut { try take(record, into: &series, before: found.before) }
+                    for record in page where !series.isCut { try? take(record, into: &series, before: found.before) }
                 }
-                found.values.append(series)
+                guard room < 0 else {
+                    found.values.append(series)
+                    continue
+                }
+                room = roomBefore
+                environment.logger.warning(
+                    "a fork lacks what earlier steps wrote, because that is too large",
+                    ["source": id.printable, "name": name.text.printable, "limit": "\(roomMax)"])
             }
             return found
         }

@@ -41,14 +41,6 @@ public enum WorkflowOutcome: Hashable, Sendable {
         }
     }
 
-    init(_ result: RunResult) {
-        switch result {
-        case .success(let output): self = .completed(output)
-        case .failure(let failure): self = .failed(failure)
-        case .cancelled: self = .cancelled(reason: "")
-        }
-    }
-
     /// Nil unless the run has ended.
     package init?(_ run: Run) {
         switch run.status {

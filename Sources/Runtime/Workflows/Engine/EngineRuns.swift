@@ -27,11 +27,6 @@ extension WorkflowEngine: WorkflowObserver {
                 state.resting.removeAll()
                 state.forgetFirstRecords()
             }
-            for (key, result) in changes.succeeded {
-                for waiter in state.takeWaiters(for: key) {
-                    endings.append((waiter, .outcome(WorkflowOutcome(result))))
-                }
-            }
             for key in keys {
                 let run = machine.state.runs.shared(key)
                 if let run, isRegistered, machine.state.isOwned(run.value, by: node) {

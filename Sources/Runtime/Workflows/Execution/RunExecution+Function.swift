@@ -27,6 +27,7 @@ extension RunExecution {
         guard !Task.isCancelled, !isOver else { return }
         do {
             try checkTimers()
+            if case .success = result { try checkCompensation("returns") }
             try await finish(with: result, retryPlan: plan)
             report(result)
         } catch is CancellationError {

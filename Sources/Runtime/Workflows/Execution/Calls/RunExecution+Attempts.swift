@@ -31,7 +31,8 @@ extension RunExecution {
             var stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
             // A time limit counts from the first attempt of the first owner, so that beginning is recorded too.
             // In strict mode, that record keeps changed code from passing over a step in doubt, or taking its key.
-            let isStartRecorded = call.policy?.timeLimit != nil || isStrict
+            // Of an undo step, it keeps code without the error from going on.
+            let isStartRecorded = call.policy?.timeLimit != nil || isStrict || call.undoCause != nil && followsRelease4
             if stop == nil, call.runs == .atMostOnce || isStartRecorded && begunAt == nil {
                 _ = try await proposeUncancellably(
                     .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))

@@ -28,8 +28,16 @@ extension RunExecution {
             }
             // A value that is recorded twice is to be checked again. Earlier versions recorded it once, and did not.
             let copies = holds != nil && followsRelease4 ? 2 : 1
+            // A predicate that never held in this execution has been edited, and then the record decides.
+            let (hasHeld, observer) = (Lock(false), Promise<Void>())
+            let observe: @Sendable () -> Void = { if predicate() != nil { hasHeld.withLock { $0 = true } } }
+            if holds != nil {
+                watchers.add(observer, observe)
+                observe()
+            }
+            defer { watchers.remove(observer) }
             let values = try await wait(for: condition, within: left, copies: copies, predicate)
-            guard values.count > 1, try await holds?() == false else { return values.first }
+            guard values.count > 1, hasHeld.withLock({ $0 }), try await holds?() == false else { return values.first }
             left = deadline.map { .nanoseconds(max(0, $0 &- environment.loop.wallNow.nanoseconds)) }
         }
     }

@@ -110,10 +110,10 @@ extension RunExecution {
         let reply = try await schedule(record, .wait, watcher: PendingCall.Watcher(child: child, check: look)) {
             [self] in
             guard !isOrphan(child) else {
-                let problem =
-                    "the fork waits for child '\(id)', whose result only the source run gets; fork from a step "
-                    + "before the child's start"
-                return fail(record, mismatch(problem, at: record))
+                note(
+                    mismatch: "the fork waits for the abandoned child '\(id)', whose result only the source run gets; "
+                        + "fork again from a step before the child's start, or after the child has completed")
+                return fail(record, halt(.mismatch))
             }
             wait(record, until: nil)
             inspect(about: child, look)

@@ -79,7 +79,7 @@ extension RunExecution {
         let step = try stepKey(name, arguments: call.arguments, isUndo: call.undoCause != nil)
         let record = RecordKey(.step, step)
         var hasOutcome = false
-        defer { if call.arguments != nil { close(record, hasOutcome: hasOutcome) } }
+        defer { if call.arguments != nil || call.undoCause != nil { close(record, hasOutcome: hasOutcome) } }
         let observation = executor.observation
         let position = positionIfNew(record)
         var traits = traits(of: call, step, scope)

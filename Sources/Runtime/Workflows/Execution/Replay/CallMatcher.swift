@@ -5,12 +5,20 @@ import FlotillaValues
 ///
 /// The cursor of a name is the occurrence after the highest one that a call has taken.
 struct CallMatcher {
+    enum Match {
+        case expected
+        /// The call has passed over unclaimed records.
+        case ahead
+        /// The record has another fingerprint.
+        case byPosition
+    }
+
     enum Decision {
         /// The call uses this key, whether it has a record or not.
         /// - Parameters:
         ///   - marker: is to be recorded.
-        ///   - isAhead: the call has passed over unclaimed records.
-        case take(StepKey, marker: ReplayMarker? = nil, isAhead: Bool = false)
+        ///   - match: how the record differs from the one that the call made.
+        case take(StepKey, marker: ReplayMarker? = nil, match: Match = .expected)
         /// An earlier call took the wrong record. A replay with this marker matches correctly.
         case rematch(ReplayMarker)
         /// The record at the call's position was made before the call could have been.
@@ -19,6 +27,8 @@ struct CallMatcher {
         case differs(RecordKey)
         /// Another call has continued this call's unfinished step, and used its idempotency key.
         case usurped(RecordKey)
+        /// Another call has taken this call's record, and new calls may have used its result.
+        case misused(RecordKey)
     }
 
     private struct Record {
@@ -55,7 +65,9 @@ struct CallMatcher {
     private var markers: [ReplayMarker: Int64] = [:]
     private let baseline: Int64
 
-    private var takenByPosition: [UInt64: (record: RecordKey, call: UInt64)] = [:]
+    /// By the record's fingerprint, with the replay's position and `newCallCount` at that moment.
+    private var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
+    private var newCallCount = 0
     /// The unfinished steps that went by position, and whether their new call has started.
     private var continued: [RecordKey: Bool] = [:]
     private var jumps: [ByteText: Jump] = [:]
@@ -91,6 +103,7 @@ struct CallMatcher {
     /// Later visits of a key replace earlier ones.
     private static func visitRecords(of run: Run, _ visit: (RecordKey, Record) -> Void) {
         func step(_ key: StepKey, _ fingerprint: UInt64, _ time: Int64, isUnfinished: Bool = false) {
+            let fingerprint = fingerprint == Fingerprint.unknownUndo ? 0 : fingerprint
             visit(RecordKey(.step, key), Record(fingerprint: fingerprint, time: time, isUnfinished: isUnfinished))
         }
         for (key, progress) in run.progress where progress.begunAt != 0 {
@@ -115,7 +128,10 @@ struct CallMatcher {
     func knows(_ name: ByteText) -> Bool { latest[name] != nil }
 
     mutating func add(archived step: Run.Step, as key: StepKey) {
-        add(RecordKey(.step, key), Record(fingerprint: step.fingerprint, time: step.recordedAt))
+        add(
+            RecordKey(.step, key),
+            Record(
+                fingerprint: step.fingerprint == Fingerprint.unknownUndo ? 0 : step.fingerprint, time: step.recordedAt))
     }
 
     /// Call this once, after all archived steps were added.
@@ -149,13 +165,25 @@ struct CallMatcher {
     /// The call's step is about to run.
     mutating func noteStart(of key: RecordKey) { if continued[key] != nil { continued[key] = true } }
 
-    /// A call without a fingerprint has taken a key.
-    mutating func claim(_ key: RecordKey) { if hasRecords { unclaimed[key] = nil } }
+    /// A step, a child or a signal that is not in the history is about to start.
+    mutating func noteNewCall() { newCallCount += 1 }
 
-    mutating func hasUnclaimedRecord(_ fingerprint: UInt64) -> Bool { first(fingerprint) != nil }
+    /// A call without a fingerprint has taken a key. If it is an undo step, its record says so.
+    mutating func claim(_ key: RecordKey, isUndo: Bool) {
+        if hasRecords { unclaimed[key] = nil }
+        if isUndo { open[key] = (Fingerprint.unknownUndo, nil) }
+    }
+
+    mutating func hasUnclaimedRecord(of call: UInt64) -> Bool {
+        first(Fingerprint.mix(call, ordinal: ordinals[call]?.next ?? 0)) != nil
+    }
 
     private mutating func first(_ fingerprint: UInt64) -> RecordKey? {
-        guard !unclaimed.isEmpty else { return nil }
+        guard !unclaimed.isEmpty else {
+            // The replay is over, and the tables of a long history are large.
+            if !records.isEmpty { (unclaimed, records) = ([:], [:]) }
+            return nil
+        }
         while let key = records[fingerprint]?.first {
             if unclaimed[key] != nil { return key }
             records[fingerprint]?.removeFirst()
@@ -199,7 +227,7 @@ extension CallMatcher {
         let ordinal = ordinals[call]?.next ?? 0
         let fingerprint = Fingerprint.mix(call, ordinal: ordinal)
         let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
-        guard case .take(let step, var marker, let isAhead) = decision else { return decision }
+        guard case .take(let step, var marker, _) = decision else { return decision }
         let key = RecordKey(.step, step)
         if step.name == cursor.name {
             cursor.occurrence = max(cursor.occurrence, step.occurrence + 1)
@@ -213,9 +241,9 @@ extension CallMatcher {
         else { return decision }
         // A finished record keeps its fingerprint, so that the next replay makes the same decision.
         if record.isUnfinished { continued[key] = false } else { open[key] = (record.fingerprint, nil) }
-        takenByPosition[record.fingerprint] = (key, call)
+        takenByPosition[record.fingerprint] = (key, call, position, newCallCount)
         if !isStrict { marker = marker ?? mark(.edited, key) }
-        return .take(step, marker: marker, isAhead: isAhead)
+        return .take(step, marker: marker, match: .byPosition)
     }
 
     private mutating func choose(_ call: UInt64, _ fingerprint: UInt64, cursor: StepKey, at position: Int64) -> Decision
@@ -226,11 +254,14 @@ extension CallMatcher {
             let isAhead =
                 equal.key.name == cursor.name && equal.key.occurrence > cursor.occurrence && unclaimed[key] != nil
             if isAhead { jumps[cursor.name, default: Jump(call: call, passed: key, count: 0)].count += 1 }
-            return .take(equal.key, isAhead: isAhead)
+            return .take(equal.key, match: isAhead ? .ahead : .expected)
         }
         if let taken = takenByPosition[fingerprint], taken.call != call {
-            return continued[taken.record] == true
-                ? .usurped(taken.record) : .rematch(ReplayMarker(.reserved, taken.record))
+            guard continued[taken.record] != true else { return .usurped(taken.record) }
+            // A record after the marker was made by an execution in which the call had taken this record already.
+            let markedAt = markers[ReplayMarker(.edited, taken.record)] ?? .max
+            let isUsed = newCallCount > taken.newCalls || position > max(taken.position, markedAt, baseline)
+            return isUsed ? .misused(taken.record) : .rematch(ReplayMarker(.reserved, taken.record))
         }
         if isAccepted(passing: key) {
             while unclaimed[key]?.time ?? .max < position { key.key.occurrence += 1 }
@@ -299,7 +330,7 @@ extension CallMatcher {
         if let equal = timer(fingerprint, after: key, since: position), doubtfulTimers[equal] == nil {
             doubtfulTimers[equal] = key
         }
-        return .take(key.key, marker: isStrict ? nil : mark(.edited, key))
+        return .take(key.key, marker: isStrict ? nil : mark(.edited, key), match: .byPosition)
     }
 
     private mutating func timer(_ fingerprint: UInt64, after key: RecordKey, since position: Int64) -> RecordKey? {
@@ -312,6 +343,8 @@ extension CallMatcher {
     }
 
     var hasDoubtfulTimers: Bool { !doubtfulTimers.isEmpty }
+    /// Whether a call may have taken the record of another.
+    var hasDoubts: Bool { hasDoubtfulTimers || !takenByPosition.isEmpty }
 
     /// Call this when the function does something new. A timer that is unclaimed then belongs to an earlier sleep.
     func droppedTimer() -> ReplayMarker? {

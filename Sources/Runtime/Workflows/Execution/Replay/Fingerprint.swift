@@ -7,6 +7,9 @@ enum Fingerprint {
     /// Longer arguments are hashed by their length, their start and their end.
     private static let bytesMax = 8 << 10
 
+    /// Stands for an undo step whose function and arguments are unknown. It equals no call's fingerprint.
+    static let unknownUndo: UInt64 = 1
+
     /// The lowest bit tells undo steps from others, which never take each other's records.
     static func of(_ name: String, arguments: [UInt8], salt: [UInt8] = [], isUndo: Bool = false) -> UInt64 {
         var writer = ProtobufWriter(reservingCapacity: min(arguments.count, bytesMax) + name.utf8.count + 64)

@@ -34,17 +34,16 @@ extension RunExecution {
     /// - Throws: `CancellationError` if the run is paused.
     func admit(_ call: RecordKey, madeAt position: Int64, undoing cause: (any Error)? = nil) throws {
         try checkTimers()
-        if let cause, let later = laterRecord, !mutated(.failsDuringReplay) {
+        let later = laterRecord ?? state.withLock { $0.unclaimed.firstPassed(after: position) }
+        if let cause, let later, !mutated(.failsDuringReplay) {
             throw pause(afterError: cause, before: later, "would start the undo step \(call.key)")
         }
-        if let marker = state.withLock({ $0.unclaimed.passedPatch(at: position) }), !mutated(.ignoresPatchMarkers) {
-            let patch = marker.name.text.dropFirst(StepKey.patchPrefix.count)
-            throw pause(
-                "the run took the patch '\(patch)', and this code starts \(call.kind) \(call.key) without asking for it",
-                remedy: "deploy the code that has the patch", accepting: "starts the call")
-        }
+        try checkPatches(before: call, madeAt: position)
         // A wait for a message or a condition has no effect that could happen twice.
-        guard call.kind != .receipt, ConditionKey(step: call.key) == nil, let later = laterRecord else { return }
+        guard call.kind != .receipt, ConditionKey(step: call.key) == nil else { return }
+        if cause == nil { try checkCompensation(after: position, "starts \(call.kind) \(call.key)") }
+        if call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
+        guard let later else { return }
         guard !isStrict else {
             throw pause(
                 "in strict mode, this code starts \(call.kind) \(call.key), which is new before the recorded "
@@ -60,6 +59,26 @@ extension RunExecution {
             .warning,
             "run \(key) starts \(call.kind) \(call.key), which is new before the recorded \(later.kind) \(later.key); if "
                 + "it replaces a recorded call, its effect happens twice", metadata)
+    }
+
+    /// Pauses the run if a call that differs from the history stands where the run took a patch.
+    func checkPatches(before call: RecordKey, madeAt position: Int64) throws {
+        guard let marker = state.withLock({ $0.unclaimed.passedPatch(at: position) }), !mutated(.ignoresPatchMarkers)
+        else { return }
+        let patch = marker.name.text.dropFirst(StepKey.patchPrefix.count)
+        throw pause(
+            "the run took the patch '\(patch)', and this code starts \(call.kind) \(call.key) without asking for it",
+            remedy: "deploy the code that has the patch", accepting: "starts the call")
+    }
+
+    /// Pauses the run if the function goes on from where an earlier execution began to compensate.
+    /// - Parameter position: nil for the replay's current one.
+    func checkCompensation(after position: Int64? = nil, _ action: @autoclosure () -> String) throws {
+        let undo = state.withLock { $0.unclaimed.firstUndo(after: position ?? $0.scheduler.position.ofWaits) }
+        guard let undo else { return }
+        throw pause(
+            "the run had begun to compensate with the undo step \(undo.key), and this code \(action()) instead",
+            remedy: "deploy the code that compensates", accepting: "goes on although work was undone")
     }
 
     /// Pauses the run if its function has failed before the end of the history.
@@ -93,6 +112,7 @@ extension RunExecution {
                     "the run would fail during replay, before the recorded \(later.kind) \(later.key): \(failure)",
                     accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
             }
+            if case .success?? = notes?.end.value { try checkCompensation("returns") }
             for call in state.withLock({ $0.scheduler.unresolved }) {
                 if call.key.isContinuing { try checkContinuation() }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt

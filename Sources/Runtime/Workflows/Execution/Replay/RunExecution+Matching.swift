@@ -49,15 +49,16 @@ extension RunExecution {
     /// - Throws: `CancellationError` if the run is paused or replayed instead.
     func stepKey(_ name: String, arguments: [UInt8]?, isUndo: Bool = false) throws -> StepKey {
         guard let arguments, usesFingerprints else {
+            let isUndo = isUndo && followsRelease4
             return state.withLock { state in
                 let step = state.names.next(name, .steps)
-                state.matcher.claim(RecordKey(.step, step))
+                state.matcher.claim(RecordKey(.step, step), isUndo: isUndo)
                 return step
             }
         }
         var call = Fingerprint.of(name, arguments: arguments, isUndo: isUndo)
         // Records from before the node encrypted have no salt.
-        if let salt = try fingerprintSalt(), !state.withLock({ $0.matcher.hasUnclaimedRecord(call) }) {
+        if let salt = try fingerprintSalt(), !state.withLock({ $0.matcher.hasUnclaimedRecord(of: call) }) {
             call = Fingerprint.of(name, arguments: arguments, salt: salt, isUndo: isUndo)
         }
         return try match(name, .step) { $0.matchStep(call, cursor: &$1, at: $2) }
@@ -95,11 +96,15 @@ extension RunExecution {
             var cursor = state.names.cursor(name, counter)
             let decision = body(&state.matcher, &cursor, state.scheduler.position.ofWaits)
             state.names.move(to: cursor, counter)
-            if case .take(let key, _, true) = decision { state.scheduler.position.ignore(RecordKey(kind, key)) }
+            if case .take(let key, _, .ahead) = decision { state.scheduler.position.ignore(RecordKey(kind, key)) }
             return decision
         }
         switch decision {
-        case .take(let key, let marker, _):
+        case .take(let key, let marker, let match):
+            if match == .byPosition {
+                try checkPatches(
+                    before: RecordKey(kind, key), madeAt: state.withLock { $0.scheduler.position.ofRecords })
+            }
             if let marker { record(marker) }
             return key
         case .rematch(let marker): throw rematch(with: marker)
@@ -114,6 +119,11 @@ extension RunExecution {
                 "in strict mode, the recorded \(record.kind) \(record.key) had "
                     + "\(kind == .sleep ? "another duration" : "another function or other arguments") than this code's call",
                 remedy: "roll back, or guard the change with 'patched'", accepting: "gives the call that record")
+        case .misused(let record):
+            throw pause(
+                "another call has taken the recorded step \(record.key), which belongs to a later call, and new steps "
+                    + "may have used its result; the code loops over a set, or calls were added",
+                remedy: "check the effects of those steps", accepting: "gives each call its own record")
         case .usurped(let record):
             throw pause(
                 "an added call has continued the unfinished step \(record.key), and used the idempotency key of this call",
@@ -160,8 +170,13 @@ extension RunExecution {
     /// Returns the input that the run's first execution completed with its defaults, and records this one if there is none.
     package func fixInput(_ input: [UInt8]) async throws -> [UInt8] {
         if let fixed = recorded.steps[.fixedInput] { return try readable(fixed.value) }
-        guard !isDryRun else { return input }
-        try checkSize(input, "the input with its defaults")
+        guard !isDryRun, (try? checkSize(input, "the input with its defaults")) != nil else { return input }
+        // Keeps a recorded cancellation from being delivered before the function has started.
+        state.withLock { $0.scheduler.beginRead() }
+        defer {
+            state.withLock { $0.scheduler.endRead() }
+            executor.wake()
+        }
         let result = try await proposeUncancellably(
             .recordStep(address, .fixedInput, value: try environment.codec.encode(input)))
         return try result.recordedValue.map(readable) ?? input

@@ -8,10 +8,15 @@ package import FlotillaValues
 struct UnclaimedRecords {
     /// Each record with its time. Archived steps are left out, because each name also has later steps in memory.
     private var times: [RecordKey: Int64] = [:]
+    /// The records that the replay's position has passed, and the time of the latest one.
+    private var passed: [RecordKey: Int64] = [:]
+    private var passedUntil = Int64.min
+    /// The records of undo steps.
+    private var undos: [RecordKey: Int64] = [:]
     /// The markers of patches that the run has taken, with their times.
     private var patches: [RecordKey: Int64] = [:]
 
-    var isEmpty: Bool { times.isEmpty && patches.isEmpty }
+    var isEmpty: Bool { times.isEmpty && patches.isEmpty && undos.isEmpty }
 
     init() {}
 
@@ -19,18 +24,22 @@ struct UnclaimedRecords {
     ///   - baseline: records up to this time are left out, because an operator has accepted or redirected the run.
     ///   - isTaken: whether the value of a patch marker says that the run took the patch.
     init(_ run: Run, after baseline: Int64, isTaken: ([UInt8]) -> Bool) {
-        func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64) {
-            if time > baseline { times[RecordKey(kind, key)] = time }
+        func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64, _ fingerprint: UInt64 = 0) {
+            guard time > baseline else { return }
+            times[RecordKey(kind, key)] = time
+            if Fingerprint.isUndo(fingerprint) { undos[RecordKey(kind, key)] = time }
         }
         run.steps.visit { key, step in
             guard key != .endRequest, !InnerKey.isInner(key) else { return }
             // A replay records that the run has not taken a patch, so that marker says nothing about progress.
             guard !key.isPatchMarker || isTaken(step.value) else { return }
-            add(.step, key, step.recordedAt)
+            add(.step, key, step.recordedAt, step.fingerprint)
             if step.recordedAt > baseline, key.isPatchMarker { patches[RecordKey(.step, key)] = step.recordedAt }
         }
-        for (step, progress) in run.progress where progress.begunAt != 0 { add(.step, step, progress.begunAt) }
-        run.attempts.visit { add(.step, $0, $1.failedAt) }
+        for (step, progress) in run.progress where progress.begunAt != 0 {
+            add(.step, step, progress.begunAt, progress.fingerprint)
+        }
+        run.attempts.visit { add(.step, $0, $1.failedAt, $1.fingerprint) }
         run.timers.visit { add(.sleep, $0, $1.startedAt) }
         run.checkpoints.visit { name, latest in
             guard CheckpointWriter(name, in: run).writtenBySteps.last?.upperBound != latest.count else { return }
@@ -54,15 +63,28 @@ struct UnclaimedRecords {
     func contains(_ record: RecordKey) -> Bool { times[record] != nil }
 
     mutating func claim(_ record: RecordKey) {
-        guard !isEmpty else { return }
-        (times[record], patches[record]) = (nil, nil)
+        guard !isEmpty || !passed.isEmpty else { return }
+        (times[record], patches[record], passed[record], undos[record]) = (nil, nil, nil, nil)
     }
 
-    /// Returns the earliest record after `position`. Forgets the others, whose calls the code has dropped.
+    /// Returns the earliest record after `position`, which never decreases.
     mutating func first(after position: Int64) -> RecordKey? {
         guard !times.isEmpty else { return nil }
-        if times.values.contains(where: { $0 <= position }) { times = times.filter { $0.value > position } }
-        return times.min { ($0.value, $0.key) < ($1.value, $1.key) }?.key
+        for (record, time) in times.filter({ $0.value <= position }) {
+            (times[record], passed[record], passedUntil) = (nil, time, max(passedUntil, time))
+        }
+        return Self.earliest(of: times)
+    }
+
+    /// Returns the earliest record that another branch has moved the position past, since a call was made at `position`.
+    func firstPassed(after position: Int64) -> RecordKey? {
+        position < passedUntil ? Self.earliest(of: passed.filter { $0.value > position }) : nil
+    }
+
+    func firstUndo(after position: Int64) -> RecordKey? { Self.earliest(of: undos.filter { $0.value > position }) }
+
+    private static func earliest(of records: [RecordKey: Int64]) -> RecordKey? {
+        records.min { ($0.value, $0.key) < ($1.value, $1.key) }?.key
     }
 
     /// Returns the patch marker that a call has passed over, if the call was made at `position`.

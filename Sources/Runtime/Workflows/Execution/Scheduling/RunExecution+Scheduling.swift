@@ -115,7 +115,7 @@ extension RunExecution {
     /// Returns the replay's position if a call is not in the history and records are left to claim.
     func positionIfNew(_ call: RecordKey) -> Int64? {
         state.withLock { state in
-            guard !state.unclaimed.isEmpty || state.matcher.hasDoubtfulTimers,
+            guard !state.unclaimed.isEmpty || state.matcher.hasDoubts,
                 !state.claims.startedCalls.contains(call),
                 call.kind != .sleep || recorded.timers[call.key] == nil
             else { return nil }

@@ -128,6 +128,44 @@ import Testing
         #expect(world.effects == ["first", "second", "slow"])
     }
 
+    @Test("a rollback does not continue a run that has begun to compensate")
+    func rollbackWhileCompensating() async throws {
+        @Sendable func code(hasBug: Bool) -> [any RegisterableWorkflow] {
+            [
+                Semantics.workflow { context in
+                    try await context.compensating { scope in
+                        scope.undo("refund") { try await $0.clock.sleep(for: .seconds(60)) }
+                        if hasBug { throw Semantics.Declined() }
+                        try await world.step("ship", context)
+                    }
+                }
+            ]
+        }
+        try await play(code(hasBug: true)) { simulation in
+            try await simulation.redeploy(code(hasBug: false))
+            #expect(try await pauseReason(simulation).contains("had begun to compensate with the undo step refund"))
+        }
+        #expect(world.effects.isEmpty)
+    }
+
+    @Test("a condition that a run has passed stays passed after its predicate is edited")
+    func editedCondition() async throws {
+        @Sendable func code(needing count: Int) -> [any RegisterableWorkflow] {
+            [
+                Semantics.workflow { context in
+                    let approvals = context.variable(2)
+                    try await context.condition("approved") { approvals.value >= count }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            ]
+        }
+        try await play(code(needing: 2)) { simulation in
+            try await deploy(code(needing: 3), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
     @Test("code from before a patch does not run the replaced step, and code that has dropped the patch continues")
     func rollback() async throws {
         try await play(order([.patched(new: "new", old: "old"), .wait])) { simulation in

@@ -99,12 +99,23 @@ import Testing
         }
     }
 
+    @Test("a run pauses if a new step has run while a call held the record of a later one")
+    func misused() async throws {
+        try await deploy([.mail("a"), .wait], [.mail("n"), .step("use"), .mail("a"), .wait]) { simulation, run in
+            #expect(run.info.reason?.contains("may have used its result") == true)
+            _ = try await simulation.ask { try await $0.resumeAccepting("run") }
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["a", "use", "n"])
+    }
+
     @Test("a sleep keeps its own timer after a shorter one before it was removed")
     func removedSleep() async throws {
         try await deploy([.sleep(1), .sleep(3_600), .step("late")], [.sleep(3_600), .step("late")]) { simulation, _ in
             #expect(world.effects.isEmpty)
             await simulation.skip(.seconds(3_590))
-            #expect(try await simulation.status() == .completed)
+            let status = try await simulation.status()
+            #expect(status == .completed)
         }
     }
 
