@@ -1,0 +1,1 @@
+"""Random workflow programs under random deploys. test_random_deploys.py runs them."""
