@@ -17,6 +17,10 @@ package enum Terminal {
         }
     }
 
+    /// Makes a write beyond `ulimit -f` fail like one to a full disk, instead of killing the process.
+    /// Unlike SIG_IGN, a handler is not passed on to programs.
+    package static func ignoreFileSizeSignal() { signal(SIGXFSZ) { _ in } }
+
     package static func isInteractive(_ stream: Stream) -> Bool { isatty(stream.rawValue) == 1 }
 
     /// Colours are for terminals, unless the reader said NO_COLOR (no-color.org) or the terminal is a dumb one.

@@ -32,6 +32,7 @@ public enum FlotillaCommand {
         workflows: [any RegisterableWorkflow], services: [FleetService], sample: String?
     ) async -> Never {
         Terminal.reserveClosedStreams()
+        Terminal.ignoreFileSizeSignal()
         let table = CommandTable(workflows: workflows, services: services, sample: sample)
         let status = await run(Array(CommandLine.arguments.dropFirst()), table)
         await LogLines.flush()

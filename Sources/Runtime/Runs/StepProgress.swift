@@ -33,9 +33,12 @@ extension Run {
     package mutating func note(_ progress: [UInt8], of step: StepKey, attempt: UInt32, _ context: ApplyContext) {
         guard let owner = recordingNode else { preconditionFailure("running run \(runID) has no owner") }
         let known = self.progress[step]
+        // A replay compares the beginning with other records, so it needs a position of its own.
+        let begunAt =
+            self.begunAt(of: step) ?? (context.featureLevel >= FeatureLevel.release4 ? place(context) : context.time)
         self.progress[step] = StepProgress(
             value: progress.isEmpty ? known?.value ?? [] : progress, attempt: attempt, recordedAt: context.time,
-            owner: owner, begunAt: begunAt(of: step) ?? context.time)
+            owner: owner, begunAt: begunAt)
     }
 }
 

@@ -62,7 +62,7 @@ async def resume(run: flotilla.Run[Any], program: Program) -> None:
     await send_signals(run, program)
 
 
-async def settle(run: flotilla.Run[Any], deadline: float) -> None:
+async def settle(run: flotilla.Run[Any], program: Program, deadline: float) -> None:
     """Waits until a run has finished or is paused, and reports its state."""
     while (state := await run.describe())["status"] not in ("completed", "failed", "cancelled", "paused"):
         if time.monotonic() > deadline:
@@ -70,9 +70,11 @@ async def settle(run: flotilla.Run[Any], deadline: float) -> None:
         await asyncio.sleep(0.2)
     if state["status"] == "paused":
         ledger.write("paused", run.id, reason=state["reason"])
-        if MISUSED_RECORD in state["reason"] and time.monotonic() < deadline:
+        # A renamed step runs again, and leaves the old record unclaimed under either version.
+        is_renamed = program.edit == "rename" and not program.is_strict and "continues as new" in state["reason"]
+        if (MISUSED_RECORD in state["reason"] or is_renamed) and time.monotonic() < deadline:
             await run.resume(accept=True)
-            return await settle(run, deadline)
+            return await settle(run, program, deadline)
     ledger.write("settled", run.id, state=state)
 
 
@@ -91,9 +93,8 @@ async def main(version: int, task: str, programs: dict[str, Program]) -> None:
                     group.create_task(start_runs(node, program))
         deadline = time.monotonic() + PATIENCE
         ended = {each["run"] for each in ledger.read() if each["event"] == "settled" and "output" in each["state"]}
-        await asyncio.gather(
-            *(settle(node.get_run(each["id"]), deadline) for each in listed if each["id"] not in ended)
-        )
+        unsettled = [each for each in listed if each["id"] not in ended]
+        await asyncio.gather(*(settle(node.get_run(each["id"]), programs[each["type"]], deadline) for each in unsettled))
         while ledger.unhandled() and time.monotonic() < deadline:
             await asyncio.sleep(0.1)
 

@@ -56,7 +56,10 @@ final class SimulatedBodyWorkers: Sendable {
             let id = "\(name)-\(simulation.world.random(below: .max))"
             while true {
                 var asking = TaskWorker(id: id, queue: "default", tasks: worker.tasks, slots: 10)
-                asking.labels = [LentBody.semanticsLabel.name: LentBody.semanticsLabel.value]
+                asking.labels = Dictionary(
+                    uniqueKeysWithValues: [LentBody.semanticsLabel, LentBody.fingerprintsLabel].map {
+                        ($0.name, $0.value)
+                    })
                 (asking.name, asking.resources) = (name, [LentBody.trial: lives.withLock { $0[name]?.trials ?? 0 }])
                 let tasks = try await request(simulation) { [asking] in
                     try await $0.forWorkers.tasks(for: asking, wait: .seconds(1))

@@ -103,6 +103,7 @@ extension RunExecution {
             noteOutcome(of: step, in: scope)
             return (step, value)
         case .outcome(.failure(let failed)):
+            try checkCancelled(failed, of: step)
             noteOutcome(of: step, in: scope)
             let error = error(of: failed, at: step, call, thrown)
             if isCancelled, isCancellation(error), !scope.isShielded { noteObservation() }

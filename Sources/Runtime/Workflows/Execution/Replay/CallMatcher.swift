@@ -107,7 +107,7 @@ struct CallMatcher {
             visit(RecordKey(.step, key), Record(fingerprint: fingerprint, time: time, isUnfinished: isUnfinished))
         }
         for (key, progress) in run.progress where progress.begunAt != 0 {
-            step(key, progress.fingerprint, progress.recordedAt, isUnfinished: true)
+            step(key, progress.fingerprint, max(progress.recordedAt, progress.begunAt), isUnfinished: true)
         }
         for (_, message) in run.relations?.outbox.elements ?? [] {
             if let key = message.step { step(key, message.fingerprint, message.createdAt) }

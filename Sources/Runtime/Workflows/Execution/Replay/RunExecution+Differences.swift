@@ -81,6 +81,17 @@ extension RunExecution {
             remedy: "deploy the code that compensates", accepting: "goes on although work was undone")
     }
 
+    /// Pauses the run if a step was cancelled with its branch, and this code has not cancelled that branch.
+    func checkCancelled(_ failed: StepAttempts, of step: StepKey) throws {
+        guard failed.failure == .cancelledStep || failed.failure == .interruptedStep, !Task.isCancelled,
+            recorded.attempts[step]?.nextAt == nil, recorded.attempts[step]?.failedAt ?? .min > recorded.replayBaseline,
+            followsRelease4
+        else { return }
+        throw pause(
+            "the recorded step \(step) was cancelled with its branch, and this code does not cancel that branch",
+            accepting: "gives the call that cancellation")
+    }
+
     /// Pauses the run if its function has failed before the end of the history.
     /// - Returns: whether it did.
     func pausesForEarlyFailure(_ error: any Error) -> Bool {

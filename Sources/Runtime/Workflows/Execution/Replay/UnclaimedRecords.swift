@@ -89,10 +89,11 @@ struct UnclaimedRecords {
 
     /// Returns the patch marker that a call has passed over, if the call was made at `position`.
     ///
-    /// A marker is not passed yet while a record before it is still to be claimed.
+    /// A marker is not passed yet while a record before it is still to be claimed. Receipts do not count, because they
+    /// have the time of their message.
     func passedPatch(at position: Int64) -> StepKey? {
         guard let (marker, time) = patches.filter({ $0.value > position }).min(by: { $0.value < $1.value }),
-            !times.values.contains(where: { position < $0 && $0 < time })
+            !times.contains(where: { $0.key.kind != .receipt && position < $0.value && $0.value < time })
         else { return nil }
         return marker.key
     }

@@ -148,6 +148,25 @@ import Testing
         #expect(world.effects.isEmpty)
     }
 
+    @Test("code that no longer cancels a step does not get that step's recorded cancellation")
+    func droppedCancellation() async throws {
+        @Sendable func code(hasTimeout: Bool) -> [any RegisterableWorkflow] {
+            [
+                Semantics.workflow { context in
+                    let ship: @Sendable () async throws -> Void = { try await world.step("ship", context, seconds: 60) }
+                    if hasTimeout { try? await context.withTimeout(.seconds(1), ship) } else { try? await ship() }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            ]
+        }
+        try await play(code(hasTimeout: true)) { simulation in
+            try await deploy(code(hasTimeout: true), simulation)
+            #expect(try await simulation.status() == .running)
+            try await deploy(code(hasTimeout: false), simulation)
+            #expect(try await pauseReason(simulation).contains("does not cancel that branch"))
+        }
+    }
+
     @Test("a condition that a run has passed stays passed after its predicate is edited")
     func editedCondition() async throws {
         @Sendable func code(needing count: Int) -> [any RegisterableWorkflow] {
