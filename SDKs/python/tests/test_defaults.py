@@ -1,6 +1,7 @@
 """The defaults of an input are drawn once."""
 
 import collections
+import tempfile
 from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID, uuid4
@@ -10,7 +11,7 @@ import pytest
 
 import flotilla
 from flotilla.testing import simulation
-from support import echo, node_with, redeploy
+from support import echo, node_with, redeploy, until, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -93,3 +94,49 @@ async def test_an_input_without_drawn_defaults_is_not_recorded_again(
 async def test_the_test_kit_accepts_drawn_defaults() -> None:
     async with simulation([watching(Line, [])]) as sim:
         await (await sim.start("buying", {}, signal=(proceed, None))).result()
+
+
+async def test_a_cancelled_run_finishes_its_cleanup_after_a_deploy_has_added_a_default() -> None:
+    effects = []
+
+    @dataclass
+    class Before:
+        pass
+
+    @flotilla.step
+    async def refund() -> None:
+        effects.append("refund")
+
+    async def body() -> None:
+        await echo("charge")
+        try:
+            await proceed.receive()
+        except flotilla.RunCancelled:
+            await flotilla.Signal("approved").receive()
+            await refund()
+            raise
+
+    @flotilla.workflow(name="order")
+    async def old(order: Before) -> None:
+        await body()
+
+    @flotilla.workflow(name="order")
+    async def new(order: Line) -> None:
+        await body()
+
+    with tempfile.TemporaryDirectory() as data:
+        async with flotilla.Node([old], data=data) as node:
+            run = await node.start(old, Before(), id="order")
+            await until_waiting(run)
+            await run.cancel()
+
+            async def is_cleaning_up() -> bool:
+                return any(wait["name"] == "approved" for wait in (await run.describe())["waits"])
+
+            await until(is_cleaning_up)
+        async with flotilla.Node([new], data=data) as node:
+            run = node.get_run("order")
+            await run.signal("approved", None)
+            with pytest.raises(flotilla.RunCancelled):
+                await run.result()
+    assert effects == ["refund"]

@@ -94,7 +94,7 @@ async def main(version: int, task: str, programs: dict[str, Program]) -> None:
         deadline = time.monotonic() + PATIENCE
         ended = {each["run"] for each in ledger.read() if each["event"] == "settled" and "output" in each["state"]}
         unsettled = [each for each in listed if each["id"] not in ended]
-        await asyncio.gather(*(settle(node.get_run(each["id"]), programs[each["type"]], deadline) for each in unsettled))
+        await asyncio.gather(*(settle(node.get_run(run["id"]), programs[run["type"]], deadline) for run in unsettled))
         while ledger.unhandled() and time.monotonic() < deadline:
             await asyncio.sleep(0.1)
 
