@@ -61,6 +61,8 @@ class Execution(WorkflowLoop):
         self._main: Branch | None = None
         self._leftovers: set[Branch] | None = None
         self._is_silent = False
+        #: The index of this turn's first `CANCEL` frame in the host's output.
+        self._first_cancel: int | None = None
         #: Whether a reply has told any task that the run is cancelled.
         self._has_heard = False
         #: The message of the first refusal at each place, or None once that is reported.
@@ -77,7 +79,7 @@ class Execution(WorkflowLoop):
         """Handles the events, and runs the function until all its tasks wait."""
         self.nanoseconds = int.from_bytes(payload, "little", signed=True)
         self.is_replaying = bool(flags & frames.REPLAYING)
-        self.is_in_turn = True
+        self.is_in_turn, self._first_cancel = True, None
         self.run(self._turn)
         self.is_in_turn = False
         if self._refused:
@@ -152,6 +154,8 @@ class Execution(WorkflowLoop):
     ) -> None:
         """Sends a frame of this turn."""
         if self.is_in_turn and not self._is_silent:
+            if kind == frames.CANCEL and self._first_cancel is None:
+                self._first_cancel = len(self.host.output)
             self.host.output.append(frames.pack(kind, number, scope, self.number, flags, name, options, payload))
             if self.trace is not None and kind != frames.CHECKED and kind != frames.THROW:
                 shown = options if kind in _UNCOMPARED else options + payload
@@ -206,8 +210,28 @@ class Execution(WorkflowLoop):
 
     def pause_if_strict(self, suspicion: str) -> None:
         """Reports a likely bug. The engine decides whether the run is strict."""
-        if not self.has_failed:
-            self.post(frames.MISMATCH, options=_IF_STRICT, payload=suspicion.encode(errors="replace"))
+        if self.has_failed or not self.is_in_turn or self._is_silent:
+            return
+        # Not through `post`: the test kit must not compare this frame, which a lenient run ignores.
+        text = suspicion.encode(errors="replace")
+        frame = frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", _IF_STRICT, text)
+        if self._first_cancel is None:
+            self.host.output.append(frame)
+        else:
+            # The error may have cancelled calls on its way out, as in a `finally` block.
+            self.host.output.insert(self._first_cancel, frame)
+            self._first_cancel += 1
+
+    def pause_if_bug(self, problem: BaseException | None, is_thrown_next: bool = False) -> None:
+        """Pauses a strict run, once, if an exception is a likely bug.
+
+        With `is_thrown_next`, the `THROW` frame does that if it can, because it carries the stack.
+        """
+        if is_thrown_next and self.continuation is None and self._first_cancel is None:
+            return
+        if (bug := _failures.bug(problem)) is not None:
+            self.pause_if_strict(f"the function has thrown {_failures.summary(bug)}")
+            _failures.mark_reported(problem)
 
     async def mismatch(self, what: str, error: Exception) -> NoReturn:
         """Pauses the run because a recorded value does not decode, and waits for the execution to end."""
@@ -245,6 +269,11 @@ class Execution(WorkflowLoop):
             self._refused[place] = None
             self.pause(f"at {place}: {message}")
 
+    def group_failed(self, problem: BaseException) -> None:
+        if not self.is_over:
+            self.pause_if_refused(problem)
+            self.pause_if_bug(problem)
+
     # Scopes
 
     def start_scope(
@@ -280,14 +309,15 @@ class Execution(WorkflowLoop):
         super().branch_ended(branch)
         if self.is_over:
             return
+        # Pauses come before other tasks are cancelled, because those would compensate.
         if branch is self._main:
-            # Before the other tasks are cancelled, because they would compensate.
             self.pause_if_refused(problem := outcome_of(branch))
-            if self.branches and self.continuation is None and (bug := _failures.bug(problem)):
-                self.pause_if_strict(f"the function has thrown {_failures.summary(bug)}")
-                _failures.mark_reported(problem)
-        elif self.continuation is not None and branch in self.continuation.callers and self._main is not None:
-            self._cancel(self._main)
+            self.pause_if_bug(problem, is_thrown_next=not self.branches)
+        else:
+            # After `exception()`, asyncio would not log an error that nothing retrieves.
+            self.pause_if_bug(branch._exception)
+            if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
+                self._cancel(self._main)
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 

@@ -246,10 +246,10 @@ def stack(problem: BaseException) -> str:
 
 
 def summary(problem: BaseException) -> str:
-    """Returns an exception and the innermost place of its traceback, in one line."""
+    """Returns an exception and the innermost place of its traceback. The first line is as the engine words it."""
     entries = [each for each in traceback.extract_tb(problem.__traceback__) if not each.filename.startswith(SDK_FOLDER)]
-    place = f" at {entries[-1].filename}:{entries[-1].lineno} in {entries[-1].name}" if entries else ""
-    return f"{type(problem).__name__}{place}: {_text(problem)}"
+    place = f"\nat {entries[-1].filename}:{entries[-1].lineno} in {entries[-1].name}" if entries else ""
+    return f"{type(problem).__name__}: {_text(problem)}{place}"
 
 
 def add_note(problem: BaseException, note: str) -> None:

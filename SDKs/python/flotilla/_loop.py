@@ -8,7 +8,7 @@ import types
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator
 from contextvars import Context
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 from . import _refusals
 from ._failures import is_interrupt
@@ -69,6 +69,24 @@ def _order_gathering(future: Any, *arguments: Any, **keywords: Any) -> None:
         future.number = loop.gathers = loop.gathers + 1
 
 
+def _failure_of_group(caller: types.FrameType | None, branch: "Branch") -> BaseException | None:
+    """Returns the exception for which a `TaskGroup` interrupts a task or its body, if `caller` is doing that.
+
+    A group has no hook for this, and the exception of its body comes out only after the tasks have ended.
+    """
+    if caller is None or caller.f_globals is not vars(asyncio.taskgroups):
+        return None
+    if caller.f_code.co_name == "_abort":
+        caller = caller.f_back
+    elif getattr(caller.f_locals.get("self"), "_exiting", False):
+        # The body has ended, so this only wakes its task.
+        return None
+    elif branch.scope.nearest().outer is None and getattr(branch, "_fut_waiter", 0) is caller.f_locals.get("task"):
+        # The body awaits the failed task, and has nothing to undo.
+        return None
+    return caller.f_locals.get("exc") if caller else None
+
+
 class Branch(asyncio.Task[Any]):
     """A task of a workflow function. It hashes by creation order, because asyncio keeps tasks in sets."""
 
@@ -94,6 +112,8 @@ class Branch(asyncio.Task[Any]):
         return self.number or id(self) >> 4
 
     def cancel(self, msg: Any = None) -> bool:
+        if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
+            cast(WorkflowLoop, self.get_loop()).group_failed(problem)
         self.was_cancelled = self.was_cancelled or not self.done()
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
@@ -209,6 +229,9 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def note_refusal(self, place: str, message: str) -> None:
         """Receives each refusal before it is raised."""
+
+    def group_failed(self, problem: BaseException) -> None:
+        """Receives the exception for which a `TaskGroup` is about to cancel a task."""
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         problem = context.get("exception")

@@ -53,6 +53,7 @@ class Compensation:
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False
         execution.pause_if_refused(problem)
+        execution.pause_if_bug(problem, is_thrown_next=True)
         execution.leave(scope, problem)
         _failures.mark_reported(problem)
         try:
@@ -70,6 +71,7 @@ class Compensation:
         execution = self._execution
         number = execution.last_number = execution.last_number + 1
         settings = options(key=step._key, retry=step._retry._json() if step._retry else None)
+        step._check_arguments(execution, args, kwargs)
         description = step._describer.describe(args, kwargs)
         execution.post(frames.UNDO, number, self._scope.number, name=step.name, options=settings, payload=description)
         step._bind(execution, number, args, kwargs)
@@ -81,8 +83,8 @@ def compensating() -> Compensation:
     return Compensation()
 
 
-async def _await(start: Callable[..., Awaitable[R]], *arguments: object) -> R:
-    return await start(*arguments)
+async def _await(awaitable: Awaitable[R]) -> R:
+    return await awaitable
 
 
 async def shield(cleanup: Awaitable[R]) -> R:
@@ -96,7 +98,7 @@ async def shield(cleanup: Awaitable[R]) -> R:
     call = execution.call(frames.SHIELD)
     caller.owed, call.is_cancellable = owed, False
     call.enter = lambda number: started.append(
-        execution.start_scope(number, call, _await(lambda: cleanup), context, caller.has_heard)
+        execution.start_scope(number, call, _await(cleanup), context, caller.has_heard)
     )
     try:
         await call.reply()
@@ -138,6 +140,13 @@ def _in_order(items: Iterable[Any]) -> list[Any]:
         return listed
 
 
+def _tolerance(count: int, tolerates: int | None, until: int | None) -> int:
+    """Returns the number of failures that the engine lets a map survive."""
+    if until is None:
+        return tolerates or 0
+    return max(0, min(count - until, count if tolerates is None else tolerates))
+
+
 async def map(
     function: Callable[[T], Awaitable[R]],
     items: Iterable[T],
@@ -169,12 +178,26 @@ async def map(
     execution.last_number += len(listed)
     branches: dict[int, Branch] = {}
     has_heard = call.branch.has_heard
+    problems: list[Exception] = []
+    unfinished = len(listed)
+
+    async def run(item: T) -> R:
+        nonlocal unfinished
+        try:
+            return await function(item)
+        except Exception as problem:
+            problems.append(problem)
+            # The engine cancels the other branches as soon as it learns of this failure.
+            if len(problems) == _tolerance(len(listed), tolerates, until) + 1 and unfinished > 1 and concurrency != 1:
+                for each in problems:
+                    execution.pause_if_refused(each)
+            raise
+        finally:
+            unfinished -= 1
 
     def enter(number: int) -> None:
         index = number - call.number - 1
-        branches[index] = execution.start_scope(
-            number, call, _await(function, listed[index]), context.copy(), has_heard
-        )
+        branches[index] = execution.start_scope(number, call, run(listed[index]), context.copy(), has_heard)
 
     call.enter = enter
     outcome = parse(await call.reply())

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
-from . import _cleanup
+from . import _cleanup, _refusals
 from . import _frames as frames
 from ._attempts import Invocation
 from ._decoding import Annotation
@@ -25,6 +25,7 @@ R = TypeVar("R")
 
 # Histories from before this patch lack the cleanup steps that a cancellation has hit.
 _CLEANUP_PATCH = "flotilla.cleanup-after-cancellation"
+_SHAPES_MAX = 64
 
 
 @dataclass(frozen=True)
@@ -93,6 +94,8 @@ class Step(Generic[P, R]):
         self._is_async = inspect.iscoroutinefunction(function)
         self._result = Annotation(inner, "return")
         self._describer = Describer(function)
+        #: The shapes of the calls that fit the function. Copies of this step share the set.
+        self._shapes: set[tuple[object, ...]] = set()
         self._configure(None, retry, at_most_once)
 
     def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
@@ -155,6 +158,17 @@ class Step(Generic[P, R]):
         value: R = await result if inspect.isawaitable(result) else result
         return value
 
+    def _check_arguments(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        """Pauses a strict run for arguments that do not fit, which would count as the step's own `TypeError`."""
+        shape = (type(self.function), len(args), *kwargs)
+        if shape in self._shapes:
+            return
+        if problem := _misfit(self.function, args, kwargs):
+            place = _refusals.place_of_call(Execution.run.__code__)
+            execution.pause_if_strict(f"the arguments of step '{self.name}' do not fit: {problem}\nat {place}")
+        elif len(self._shapes) < _SHAPES_MAX:
+            self._shapes.add(shape)
+
     def _bind(self, execution: Execution, number: int, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         """Keeps the arguments of a call for its attempts."""
         function = functools.partial(self.function, *args, **kwargs)
@@ -172,6 +186,7 @@ class Step(Generic[P, R]):
         if running() is not execution:
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
         decode = self._result.decode
+        self._check_arguments(execution, args, kwargs)
         call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
         branch, had_heard = call.branch, call.branch.has_heard
         self._bind(execution, call.number, args, kwargs)
@@ -197,6 +212,20 @@ class Step(Generic[P, R]):
         if self._retry is not None and self._retry.cancel_with_run:
             return False
         return _cleanup.is_running() and await patched(_CLEANUP_PATCH)
+
+
+def _misfit(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str | None:
+    """Returns why a function cannot take these arguments, if its signature shows that."""
+    try:
+        # A decorator may supply arguments of the function that it wraps.
+        signature = inspect.signature(function, follow_wrapped=False)
+    except Exception:
+        return None
+    try:
+        signature.bind(*args, **kwargs)
+    except TypeError as error:
+        return str(error)
+    return None
 
 
 def _show(argument: object) -> str:

@@ -2,18 +2,22 @@
 
 import asyncio
 import contextlib
+import functools
+import itertools
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 import flotilla
-from flotilla.testing import UnsafeDeploy, check_deploy
-from support import echo, node_with, redeploy, until_paused, until_waiting
+from flotilla.testing import UnsafeDeploy, check_deploy, simulation
+from support import echo, node_with, redeploy, result_of, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
 proceed = flotilla.Signal("proceed")
+finish = flotilla.Signal("finish")
 
 
 def recorder() -> tuple[list[str], Any]:
@@ -74,6 +78,235 @@ async def test_a_bug_pauses_a_strict_run_once_and_before_any_undo_step(kind: typ
         with pytest.raises(flotilla.RunFailed, match="ammount"):
             await run.result()
     assert effects == ([] if path == "plain" else ["undo"])
+
+
+SIBLINGS = ["group task", "group body", "body of the group", "map", "map with until", "running step"]
+
+
+def with_sibling(path: str, fault: Callable[[], object], effect: Any, strict: bool) -> flotilla.Workflow[None, None]:
+    """Returns a workflow in which `fault` runs after the signal `proceed`, beside a task that has work to undo."""
+
+    async def fail() -> None:
+        await proceed.receive()
+        fault()
+
+    async def hold() -> None:
+        async with flotilla.compensating() as saga:
+            saga.undo(effect, "undo")
+            if path == "running step":
+                await hold_on()
+            await finish.receive()
+
+    @flotilla.step
+    async def hold_on() -> None:
+        await asyncio.sleep(0.3)
+
+    @flotilla.workflow(strict=strict)
+    async def ordering() -> None:
+        if path.startswith("map"):
+            limits = {"until": 2, "tolerates": 2} if path == "map with until" else {}
+            (await flotilla.map(lambda index: fail() if index else hold(), [0, 1], **limits)).get()
+        elif path == "finally":
+            holder = asyncio.create_task(hold())
+            try:
+                await fail()
+            finally:
+                holder.cancel()
+        else:
+            first, second = (fail, hold) if path == "body of the group" else (hold, fail)
+            async with asyncio.TaskGroup() as group:
+                group.create_task(first())
+                await (second() if "body" in path else group.create_task(second()))
+
+    return ordering
+
+
+def typo() -> None:
+    raise AttributeError("ammount")
+
+
+def read_file() -> None:
+    Path(__file__).read_text()
+
+
+@pytest.mark.parametrize("fault", [typo, read_file])
+@pytest.mark.parametrize("path", SIBLINGS)
+async def test_a_fault_pauses_the_run_before_siblings_are_cancelled(path: str, fault: Callable[[], None]) -> None:
+    (effects, effect), faults = recorder(), [fault]
+    ordering = with_sibling(path, lambda: [each() for each in faults], effect, strict=fault is typo)
+    async with node_with(ordering) as node:
+        await until_waiting(run := await node.start(ordering), 1 if path == "running step" else 2)
+        await run.signal(proceed, None)
+        assert f"in {fault.__name__}" in await until_paused(run)
+        faults.clear()
+        await run.resume()
+        await run.signal(finish, None)
+        await run.result()
+    assert effects == []
+
+
+@pytest.mark.parametrize("strict", [True, False])
+@pytest.mark.parametrize("path", [*SIBLINGS, "finally"])
+async def test_a_bug_cancels_siblings_after_one_acceptance_or_in_a_lenient_run(path: str, strict: bool) -> None:
+    effects, effect = recorder()
+    async with node_with(ordering := with_sibling(path, typo, effect, strict)) as node:
+        await until_waiting(run := await node.start(ordering), 1 if path == "running step" else 2)
+        await run.signal(proceed, None)
+        if strict:
+            assert "the function has thrown AttributeError: ammount" in await until_paused(run)
+            assert effects == []
+            await run.resume(accept=True)
+        with pytest.raises(flotilla.RunFailed, match="ammount"):
+            await run.result()
+    assert effects == ["undo"]
+
+
+@pytest.mark.parametrize("path", ["map", "gather"])
+async def test_a_swallowed_bug_pauses_a_strict_run(path: str) -> None:
+    async def fail(item: int) -> None:
+        await echo(item)
+        typo()
+
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        await (
+            flotilla.map(fail, [1], tolerates=1) if path == "map" else asyncio.gather(fail(1), return_exceptions=True)
+        )
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        assert "in typo" in await until_paused(run)
+        await run.resume(accept=True)
+        await run.result()
+
+
+async def test_a_swallowed_bug_does_not_disturb_the_replay_of_a_lenient_run() -> None:
+    counter = itertools.count()
+
+    async def fail() -> None:
+        raise TypeError(next(counter))
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        await asyncio.gather(fail(), return_exceptions=True)
+
+    async with simulation([ordering]) as sim:
+        await (await sim.start(ordering)).result()
+
+
+@pytest.mark.parametrize("path", ["finally", "saga"])
+async def test_a_bug_in_the_cleanup_for_continue_as_new_pauses_a_strict_run(path: str) -> None:
+    (effects, effect), faults = recorder(), [typo]
+
+    async def hold() -> None:
+        async with flotilla.compensating() if path == "saga" else contextlib.nullcontext():
+            try:
+                await finish.receive()
+            finally:
+                for fault in faults:
+                    fault()
+                await effect("release")
+
+    @flotilla.workflow(strict=True)
+    async def ordering(is_last: bool) -> None:
+        if is_last:
+            return
+        _holder = asyncio.create_task(hold())  # noqa: RUF006
+        await echo(1)
+        await flotilla.continue_as_new(True)
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering, False)
+        assert "in typo" in await until_paused(run)
+        faults.clear()
+        await run.resume()
+        await run.result()
+    assert effects == ["release"]
+
+
+@pytest.mark.parametrize(
+    "path", ["task", "gather", "in group", "awaited", "tolerated", "lone item", "serial", "inside"]
+)
+async def test_a_refusal_that_cancels_no_sibling_can_be_caught(path: str) -> None:
+    async def read(item: int = 0) -> None:
+        await echo(item)
+        with contextlib.suppress(flotilla.WorkflowCodeError) if path == "inside" else contextlib.nullcontext():
+            read_file() if item == 0 else await echo(item)
+
+    @flotilla.workflow
+    async def reading() -> None:
+        try:
+            if path == "task":
+                await asyncio.create_task(read())
+            elif path == "gather":
+                await asyncio.gather(read(), read(1), return_exceptions=True)
+            elif path in ("in group", "awaited"):
+                async with asyncio.TaskGroup() as group:
+                    task = group.create_task(read())
+                    if path == "awaited":
+                        await task
+            else:
+                limits = {"tolerated": {"tolerates": 1}, "serial": {"concurrency": 1}}.get(path, {})
+                (await flotilla.map(read, [0] if path == "lone item" else [0, 1], **limits)).get()
+        except* flotilla.WorkflowCodeError:
+            pass
+
+    await result_of(reading)
+
+
+@pytest.mark.parametrize("strict", [True, False])
+@pytest.mark.parametrize("path", ["missing", "unknown", "surplus", "method", "undo"])
+async def test_arguments_that_do_not_fit_a_step_pause_a_strict_run_before_the_call(path: str, strict: bool) -> None:
+    effects, effect = recorder()
+
+    class Shop:
+        @flotilla.step
+        async def ship(self, what: str) -> None:
+            pass
+
+    @flotilla.workflow(strict=strict)
+    async def ordering() -> None:
+        async with flotilla.compensating() as saga:
+            saga.undo(effect, what="undo")
+            await Shop.ship(shop := Shop(), "fits")
+            if path == "undo":
+                saga.undo(effect, "never", amount=3)
+                return
+            calls = {
+                "missing": lambda: effect(),
+                "unknown": lambda: effect("never", amount=3),
+                "surplus": lambda: effect("never", 3),
+                "method": lambda: shop.ship("never", 3),
+            }
+            await calls[path]()
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        if strict:
+            reason = await until_paused(run)
+            assert "do not fit" in reason
+            assert "in ordering" in reason
+            assert effects == []
+            await run.resume(accept=True)
+        with contextlib.nullcontext() if path == "undo" else pytest.raises(flotilla.RunFailed, match="TypeError"):
+            await run.result()
+    assert effects == ([] if path == "undo" else ["undo"])
+
+
+async def test_a_decorator_may_supply_an_argument_of_a_step_in_a_strict_run() -> None:
+    async def look_up(connection: str, key: str) -> str:
+        return connection + key
+
+    @flotilla.step
+    @functools.wraps(look_up)
+    async def connected(key: str) -> str:
+        return await look_up("a", key)
+
+    @flotilla.workflow(strict=True)
+    async def reading() -> str:
+        return await connected("b") + await flotilla.step(functools.partial(look_up, "c"))(key="d")
+
+    assert await result_of(reading) == "abcd"
 
 
 @flotilla.error
