@@ -44,11 +44,9 @@ extension HostedExecution {
         if !execution.isOver { try? exit(CallTree.root, .threw(error)) }
     }
 
-    /// In strict mode, a bug neither fails the run nor starts an undo step. Other scopes may still catch it.
+    /// In strict mode, a bug neither fails the run nor starts an undo step. Nor does a `map` tolerate it.
     private func pausesForBug(_ item: Frame, _ error: any Error) -> Bool {
-        guard item.call == CallTree.root || state.withLock({ $0.tree.scopes[item.call]?.compensation != nil }),
-            ErrorJSON.isBug(item.payload), !execution.isContinuing
-        else { return false }
+        guard ErrorJSON.isBug(item.payload) else { return false }
         return execution.pausesIfStrict("the function has thrown \(WorkflowFailure(error))")
     }
 

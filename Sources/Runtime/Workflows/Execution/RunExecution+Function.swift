@@ -26,7 +26,7 @@ extension RunExecution {
         }
         guard !Task.isCancelled, !isOver else { return }
         do {
-            try checkTimers()
+            try checkMatches()
             if case .success = result { try checkCompensation("returns") }
             try await finish(with: result, retryPlan: plan)
             report(result)

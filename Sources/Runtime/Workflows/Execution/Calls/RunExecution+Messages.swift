@@ -22,6 +22,7 @@ extension RunExecution {
         if let known = recorded.messages?.asks[ask], let deadline = known.deadline, !isAhead(known.recordedAt) {
             limit?.keep(deadline)
         }
+        let position = positionBeforeTimeouts
         let reply = try await self.schedule(record, .wait) { [self] in
             let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
             if hasEnd { return waitForEnd(of: ask, within: left) }
@@ -29,6 +30,14 @@ extension RunExecution {
         }
         switch reply {
         case .outcome(.receipt(let receipt)):
+            if let position, recorded.messages?.receipt(of: ask) == nil {
+                try checkTimeouts(of: record, since: position, hasEnded: true)
+            }
+            if case .timedOut = receipt, limit == nil, !hasEnd, followsRelease4,
+                recorded.messages?.asks[ask]?.recordedAt ?? .min > recorded.replayBaseline
+            {
+                throw pause(reopening: record)
+            }
             let verdict = try await verdict(on: receipt)
             let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }

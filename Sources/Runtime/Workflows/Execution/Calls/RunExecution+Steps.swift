@@ -93,7 +93,7 @@ extension RunExecution {
                 throw CancellationError()
             }
             if let position { try admit(record, madeAt: position, undoing: call.undoCause) }
-            if call.arguments != nil { state.withLock { $0.matcher.noteStart(of: record) } }
+            if call.arguments != nil, state.withLock({ $0.matcher.noteStart(of: record) }) { try checkMatches() }
             (reply, thrown) = try await attempts(at: step, call, scope) { try await body($0, step) }
             if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
         }

@@ -163,7 +163,12 @@ struct CallMatcher {
     }
 
     /// The call's step is about to run.
-    mutating func noteStart(of key: RecordKey) { if continued[key] != nil { continued[key] = true } }
+    /// - Returns: whether it continues a record with another fingerprint.
+    mutating func noteStart(of key: RecordKey) -> Bool {
+        guard continued[key] != nil else { return false }
+        continued[key] = true
+        return true
+    }
 
     /// A step, a child or a signal that is not in the history is about to start.
     mutating func noteNewCall() { newCallCount += 1 }

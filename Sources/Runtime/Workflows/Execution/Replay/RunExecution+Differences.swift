@@ -33,16 +33,19 @@ extension RunExecution {
     ///   - cause: the error that an undo step compensates for.
     /// - Throws: `CancellationError` if the run is paused.
     func admit(_ call: RecordKey, madeAt position: Int64, undoing cause: (any Error)? = nil) throws {
-        try checkTimers()
+        try checkMatches()
         let later = laterRecord ?? state.withLock { $0.unclaimed.firstPassed(after: position) }
         if let cause, let later, !mutated(.failsDuringReplay) {
             throw pause(afterError: cause, before: later, "would start the undo step \(call.key)")
         }
-        try checkPatches(before: call, madeAt: position)
-        // A wait for a message or a condition has no effect that could happen twice.
-        guard call.kind != .receipt, ConditionKey(step: call.key) == nil else { return }
-        if cause == nil { try checkCompensation(after: position, "starts \(call.kind) \(call.key)") }
-        if call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
+        if let patch = state.withLock({ $0.unclaimed.passedPatch(at: position) }) {
+            try pause(passing: patch, at: call)
+        }
+        if cause == nil { try checkCompensation("starts \(call.kind) \(call.key)") }
+        // A wait for a message or a condition has no effect that could happen twice. But its outcome can change the path.
+        let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
+        guard hasEffect || isStrict else { return }
+        if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         guard let later else { return }
         guard !isStrict else {
             throw pause(
@@ -61,10 +64,9 @@ extension RunExecution {
                 + "it replaces a recorded call, its effect happens twice", metadata)
     }
 
-    /// Pauses the run if a call that differs from the history stands where the run took a patch.
-    func checkPatches(before call: RecordKey, madeAt position: Int64) throws {
-        guard let marker = state.withLock({ $0.unclaimed.passedPatch(at: position) }), !mutated(.ignoresPatchMarkers)
-        else { return }
+    /// Pauses the run because a call that differs from the history stands where the run took a patch.
+    func pause(passing marker: StepKey, at call: RecordKey) throws {
+        guard !mutated(.ignoresPatchMarkers) else { return }
         let patch = marker.name.text.dropFirst(StepKey.patchPrefix.count)
         throw pause(
             "the run took the patch '\(patch)', and this code starts \(call.kind) \(call.key) without asking for it",
@@ -72,13 +74,31 @@ extension RunExecution {
     }
 
     /// Pauses the run if the function goes on from where an earlier execution began to compensate.
-    /// - Parameter position: nil for the replay's current one.
-    func checkCompensation(after position: Int64? = nil, _ action: @autoclosure () -> String) throws {
-        let undo = state.withLock { $0.unclaimed.firstUndo(after: position ?? $0.scheduler.position.ofWaits) }
-        guard let undo else { return }
+    func checkCompensation(_ action: @autoclosure () -> String) throws {
+        guard let undo = state.withLock({ $0.unclaimed.firstUndo }) else { return }
         throw pause(
             "the run had begun to compensate with the undo step \(undo.key), and this code \(action()) instead",
             remedy: "deploy the code that compensates", accepting: "goes on although work was undone")
+    }
+
+    /// The replay's position, if the history has an expired timeout that no call has claimed.
+    var positionBeforeTimeouts: Int64? {
+        state.withLock { $0.unclaimed.hasTimeouts ? $0.scheduler.position.ofWaits : nil }
+    }
+
+    /// Pauses the run if a wait that began at `start` goes on past a timeout that this code no longer has.
+    /// - Parameter hasEnded: the wait has got its outcome; otherwise the replay is blocked on it.
+    func checkTimeouts(of wait: RecordKey, since start: Int64, hasEnded: Bool) throws {
+        let timeout = state.withLock {
+            $0.unclaimed.firstTimeout(after: start, until: hasEnded ? $0.scheduler.position.ofWaits : .max)
+        }
+        if timeout != nil { throw pause(reopening: wait) }
+    }
+
+    func pause(reopening wait: RecordKey) -> CancellationError {
+        pause(
+            "a recorded timeout has expired, and this code goes on with \(wait.kind) \(wait.key) without that timeout",
+            accepting: "drops the timeout")
     }
 
     /// Pauses the run if a step was cancelled with its branch, and this code has not cancelled that branch.
@@ -114,7 +134,7 @@ extension RunExecution {
     func forecast() {
         guard !isOver else { return }
         do {
-            try checkTimers()
+            try checkMatches()
             if case .failure(let failure)?? = notes?.end.value, failure.type == Self.undecodableInputType {
                 throw pause("the run's input does not decode: \(failure.message)", accepting: "fails the run")
             }
@@ -126,6 +146,7 @@ extension RunExecution {
             if case .success?? = notes?.end.value { try checkCompensation("returns") }
             for call in state.withLock({ $0.scheduler.unresolved }) {
                 if call.key.isContinuing { try checkContinuation() }
+                if let start = positionBeforeTimeouts { try checkTimeouts(of: call, since: start, hasEnded: false) }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
                 else { continue }
                 try admit(call, madeAt: position, undoing: traits.undoCause)

@@ -102,8 +102,7 @@ extension RunExecution {
         switch decision {
         case .take(let key, let marker, let match):
             if match == .byPosition {
-                try checkPatches(
-                    before: RecordKey(kind, key), madeAt: state.withLock { $0.scheduler.position.ofRecords })
+                state.withLock { $0.unclaimed.noteTaken(RecordKey(kind, key), at: $0.scheduler.position.ofRecords) }
             }
             if let marker { record(marker) }
             return key
@@ -160,8 +159,9 @@ extension RunExecution {
     }
 
     /// Call this before the function does something that is not in the history.
-    /// - Throws: `CancellationError` if a sleep took the timer of one that the code has dropped.
-    func checkTimers() throws {
+    /// - Throws: `CancellationError` if a call took the record of a patch, or the timer of a sleep that the code has dropped.
+    func checkMatches() throws {
+        if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) { try pause(passing: patch, at: call) }
         if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
     }
 

@@ -13,10 +13,16 @@ struct UnclaimedRecords {
     private var passedUntil = Int64.min
     /// The records of undo steps.
     private var undos: [RecordKey: Int64] = [:]
+    /// The timers of timeouts that have expired, with the times of that.
+    private var timeouts: [RecordKey: Int64] = [:]
     /// The markers of patches that the run has taken, with their times.
     private var patches: [RecordKey: Int64] = [:]
 
-    var isEmpty: Bool { times.isEmpty && patches.isEmpty && undos.isEmpty }
+    /// The calls that took a record by position right after such a marker, by that marker.
+    private var replacements: [StepKey: RecordKey] = [:]
+
+    var isEmpty: Bool { times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty }
+    var hasTimeouts: Bool { !timeouts.isEmpty }
 
     init() {}
 
@@ -40,7 +46,12 @@ struct UnclaimedRecords {
             add(.step, step, progress.begunAt, progress.fingerprint)
         }
         run.attempts.visit { add(.step, $0, $1.failedAt, $1.fingerprint) }
-        run.timers.visit { add(.sleep, $0, $1.startedAt) }
+        run.timers.visit { key, timer in
+            add(.sleep, key, timer.startedAt)
+            if let firedAt = timer.firedAt, firedAt > baseline, key.name.text.hasSuffix("timeout") {
+                timeouts[RecordKey(.sleep, key)] = firedAt
+            }
+        }
         run.checkpoints.visit { name, latest in
             guard CheckpointWriter(name, in: run).writtenBySteps.last?.upperBound != latest.count else { return }
             add(.checkpoint, StepKey(name.text, latest.count - 1), latest.recordedAt)
@@ -64,7 +75,8 @@ struct UnclaimedRecords {
 
     mutating func claim(_ record: RecordKey) {
         guard !isEmpty || !passed.isEmpty else { return }
-        (times[record], patches[record], passed[record], undos[record]) = (nil, nil, nil, nil)
+        (times[record], patches[record], passed[record]) = (nil, nil, nil)
+        (undos[record], timeouts[record]) = (nil, nil)
     }
 
     /// Returns the earliest record after `position`, which never decreases.
@@ -81,10 +93,29 @@ struct UnclaimedRecords {
         position < passedUntil ? Self.earliest(of: passed.filter { $0.value > position }) : nil
     }
 
-    func firstUndo(after position: Int64) -> RecordKey? { Self.earliest(of: undos.filter { $0.value > position }) }
+    /// The waits for messages after `position`.
+    func waits(after position: Int64) -> [StepKey] {
+        times.filter { $0.key.kind == .receipt && $0.value > position }.map(\.key.key)
+    }
+
+    var firstUndo: RecordKey? { Self.earliest(of: undos) }
+
+    func firstTimeout(after start: Int64, until end: Int64) -> RecordKey? {
+        Self.earliest(of: timeouts.filter { start < $0.value && $0.value <= end })
+    }
 
     private static func earliest(of records: [RecordKey: Int64]) -> RecordKey? {
         records.min { ($0.value, $0.key) < ($1.value, $1.key) }?.key
+    }
+
+    /// A call has taken a record with another fingerprint. Another branch may still claim a patch before it.
+    mutating func noteTaken(_ record: RecordKey, at position: Int64) {
+        if let patch = passedPatch(at: position), replacements[patch] == nil { replacements[patch] = record }
+    }
+
+    /// A patch that is still unclaimed, and the call that has taken the record after it.
+    var replacedPatch: (patch: StepKey, call: RecordKey)? {
+        replacements.filter { patches[RecordKey(.step, $0.key)] != nil }.min { $0.key < $1.key }.map { ($0, $1) }
     }
 
     /// Returns the patch marker that a call has passed over, if the call was made at `position`.

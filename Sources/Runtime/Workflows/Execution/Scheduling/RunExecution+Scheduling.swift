@@ -46,7 +46,15 @@ extension RunExecution {
         if let start = work, let position = positionIfNew(record) {
             if kind == .wait, !ChildKey.isEnd(record.key), !record.key.isContinuing { traits.madeAt = position }
             work = { [self, isChecked = traits.madeAt != nil] in
-                do { try isChecked ? admit(record, madeAt: position) : checkTimers() } catch {
+                do { try isChecked ? admit(record, madeAt: position) : checkMatches() } catch {
+                    return fail(record, error)
+                }
+                start()
+            }
+        }
+        if let start = work, kind == .wait, let position = positionBeforeTimeouts {
+            work = { [self] in
+                do { try checkTimeouts(of: record, since: position, hasEnded: false) } catch {
                     return fail(record, error)
                 }
                 start()

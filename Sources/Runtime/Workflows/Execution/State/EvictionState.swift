@@ -53,6 +53,9 @@ extension RunExecution {
     /// A shorter delay gains nothing. The longest one stands for never, and does not overflow a sum.
     package static let evictionDelays: ClosedRange<Duration> = .milliseconds(10) ... .seconds(365 * 86_400)
 
+    /// How often a run is replayed if a message has come for a recorded wait that its code does not reach.
+    private static let strandedMessageInterval: Duration = .seconds(20)
+
     /// Postpones the eviction, because an event is about to be delivered.
     package func touch() {
         let now = environment.loop.now
@@ -75,7 +78,12 @@ extension RunExecution {
             if let deadline, !isTooLarge, deadline < soon { return nil }
             state.lifecycle.evict()
             state.eviction.evict()
-            return .some(deadline)
+            // No event would tell the run of a rollback, after which it receives the message.
+            let waits = state.unclaimed.waits(after: state.scheduler.position.ofWaits)
+            guard waits.contains(where: { state.scheduler.inbox.nextValue(in: $0.name) != nil }) else {
+                return .some(deadline)
+            }
+            return .some(min(deadline ?? .max, wallNow + Self.strandedMessageInterval.clampedNanoseconds))
         }
     }
 

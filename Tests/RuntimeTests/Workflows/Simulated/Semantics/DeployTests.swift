@@ -128,14 +128,15 @@ import Testing
         #expect(world.effects == ["first", "second", "slow"])
     }
 
-    @Test("a rollback does not continue a run that has begun to compensate")
-    func rollbackWhileCompensating() async throws {
+    @Test("a rollback does not continue a run that has begun to compensate", arguments: [false, true])
+    func rollbackWhileCompensating(waitsFirst: Bool) async throws {
         @Sendable func code(hasBug: Bool) -> [any RegisterableWorkflow] {
             [
                 Semantics.workflow { context in
                     try await context.compensating { scope in
                         scope.undo("refund") { try await $0.clock.sleep(for: .seconds(60)) }
                         if hasBug { throw Semantics.Declined() }
+                        if waitsFirst { _ = try await context.receive(Semantics.proceed) }
                         try await world.step("ship", context)
                     }
                 }
@@ -164,6 +165,51 @@ import Testing
             #expect(try await simulation.status() == .running)
             try await deploy(code(hasTimeout: false), simulation)
             #expect(try await pauseReason(simulation).contains("does not cancel that branch"))
+        }
+    }
+
+    @Test(
+        "code without a timeout does not reopen a wait that had expired, even if its message has come since",
+        arguments: [false, true], [false, true])
+    func droppedTimeout(isScope: Bool, hasMessage: Bool) async throws {
+        let item = WorkflowSignal<Int>("item")
+        @Sendable func code(hasTimeout: Bool) -> [any RegisterableWorkflow] {
+            [
+                Semantics.workflow { context in
+                    let number: Int?
+                    if !hasTimeout {
+                        number = try await context.receive(item)
+                    } else if isScope {
+                        number = try? await context.withTimeout(.milliseconds(500)) { try await context.receive(item) }
+                    } else {
+                        number = try await context.receive(item, within: .milliseconds(500))
+                    }
+                    try await world.step(number == nil ? "refund" : "ship", context)
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            ]
+        }
+        try await play(code(hasTimeout: true)) { simulation in
+            if hasMessage { try await simulation.signal("run", item, 1) }
+            try await deploy(code(hasTimeout: false), simulation)
+            #expect(try await pauseReason(simulation).contains("without that timeout"))
+            try await deploy(code(hasTimeout: true), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["refund"])
+    }
+
+    @Test("a run receives, after a rollback, the signal that came while its code waited for another")
+    func strandedMessage() async throws {
+        let typo = Semantics.workflow { _ = try await $0.receive(WorkflowSignal<Int>("porceed")) }
+        let good = Semantics.workflow { _ = try await $0.receive(Semantics.proceed) }
+        try await play([good]) { simulation in
+            try await simulation.redeploy([typo])
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(75))
+            try await simulation.redeploy([good])
+            #expect(try await simulation.status(after: 30) == .completed)
         }
     }
 
