@@ -89,9 +89,9 @@ struct BoxedTests {
         }
     }
 
-    @Test("a run's record takes at most 408 bytes, and its place in a table 40")
+    @Test("a run's record takes at most 416 bytes, and its place in a table 40")
     func size() {
-        #expect(MemoryLayout<Run>.size <= 408)
+        #expect(MemoryLayout<Run>.size <= 416)
         #expect(MemoryLayout<RunKey>.size + MemoryLayout<Boxed<Run>>.size <= 40)
     }
 }

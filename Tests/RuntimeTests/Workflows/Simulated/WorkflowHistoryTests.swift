@@ -73,7 +73,9 @@ struct WorkflowHistoryTests {
                     let pages = try await pages(first.engine, "a.b", limit: limit, withValues: withValues)
                     #expect(pages.dropLast().allSatisfy { $0.events.count == limit })
                     var events = whole.events
-                    if !withValues { for number in events.indices { events[number].value = nil } }
+                    for number in events.indices where !withValues {
+                        (events[number].value, events[number].fingerprint) = (nil, nil)
+                    }
                     #expect(pages.flatMap(\.events) == events, "pages of \(limit)")
                 }
             }
