@@ -52,11 +52,14 @@ extension GroupScheduler {
     /// Whether a group that is hosted here has a member on that node.
     func hasReplica(on node: NodeID) -> Bool { groupsByNode.hasAny(on: node) }
 
-    /// Whether the management group here hears of no leader: then this node may not have heard who has joined.
-    var isWithoutManagement: Bool {
+    /// Whether the management group here has no leader, or follows that node. This node may not have heard that it joined.
+    func mayBeManaged(by node: NodeID) -> Bool {
         groups.values.contains { group in
-            group.identity.kind == .management
-                && group.assumeOnLoop { $0.stopReason == nil && $0.core.status.leader == nil }
+            guard group.identity.kind == .management else { return false }
+            return group.assumeOnLoop { group in
+                let leader = group.core.status.leader.flatMap { group.node(of: $0) }
+                return group.stopReason == nil && (leader == nil || leader == node)
+            }
         }
     }
 

@@ -404,12 +404,13 @@ public actor Transport: LoopConfined {
     /// False once the management group has spoken and did not name the node, and no group here has a replica on it.
     /// A node that none of the members it knows is connected to may be far behind: they can all have been replaced
     /// while it was away, and it can hear that from strangers only. So may one that hears of no leader of management:
-    /// one who joined since may lead, and would be refused for ever by those who are to hear of it from it.
+    /// one who joined since may lead, and would be refused for ever by those who are to hear of it from it. Such a
+    /// leader stays welcome until its own registration has arrived.
     func isWelcome(_ node: NodeID) -> Bool {
         registeredInstances.isEmpty || registeredInstances[node] != nil
             || scheduler?.assumeOnLoop { $0.hasReplica(on: node) } ?? false
             || !peers.values.contains { registeredInstances[$0.node] != nil && $0.link != nil }
-            || !mutated(.refusesUnknownLeaders) && scheduler?.assumeOnLoop { $0.isWithoutManagement } ?? false
+            || !mutated(.refusesUnknownLeaders) && scheduler?.assumeOnLoop { $0.mayBeManaged(by: node) } ?? false
     }
 }
 

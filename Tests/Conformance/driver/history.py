@@ -35,6 +35,9 @@ def _event(event: dict[str, Any]) -> str:
     # The value of a failure is the error in its language's own encoding.
     if "value" in event and not event["name"].startswith(_VARYING) and "failure" not in event:
         facts["value"] = event["value"]
+    # A second copy of a condition's value says that its predicate is checked again. Swift does that only for booleans.
+    if event["name"].startswith("$condition/") and "value" in facts:
+        facts["value"] = facts["value"][:1]
     if event["kind"] == "sleep":
         facts["fired"] = "firedAt" in event
         if event["name"] != "until":
@@ -52,7 +55,8 @@ def read(run: Run, scenario: Scenario) -> list[str]:
         history = run.stage.expect("GET", run.path(f"{suffix}/history?values=1&limit=1000"))
         if history["next"] is not None:
             raise Failure("the history has more than one page")
-        events = [_event(event) for event in history["events"]]
+        # Only a run that has lost its owner marks a step as in doubt.
+        events = [_event(event) for event in history["events"] if not event["name"].startswith("$inner/in-doubt ")]
         # These come from outside, so they race with the run's own records. A message's receipt has a fixed place.
         arrivals = sorted(event for event in events if event.startswith(("message ", "step $cancelled#")))
         end = {name: history["workflow"].get(name) for name in ("type", "version", "status", "attributes", "failure")}

@@ -162,6 +162,8 @@ private final class ProgramPlay: @unchecked Sendable {
                 let observed = ledger.observations(of: .init(workflowID: id, execution: Int(known.info.execution)))
                 throw ScenarioFailure("'\(id)' is \(known.info.status) and waits for \(known.waits). \(observed)")
             }
+            // A fork can win a race that its source lost, and then needs a child that the source has left behind.
+            if forks.contains(id), known.info.reason?.hasPrefix("the fork waits for the child") == true { return }
             if known.info.status == .paused { try await cluster.control(id, .resume) }
             try await run.world.sleep(for: .milliseconds(200))
         }

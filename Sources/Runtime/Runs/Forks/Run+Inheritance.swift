@@ -41,7 +41,8 @@ extension Run {
     private mutating func inherit(_ started: StepKey, of source: Run, _ context: ApplyContext) -> Bool {
         let child = source.relations?.children[started]
         guard let end = source.steps[ChildKey.end(of: started)]?.value ?? child?.end else {
-            return child == nil || child?.policy == .abandon
+            // A finished run has forgotten its children. If it was stopped, they were most likely stopped with it.
+            return child.map { $0.policy == .abandon } ?? ![.cancelled, .terminated].contains(source.status)
         }
         guard Self.isCompletion(end) else { return false }
         var ended = RunRelations.Child(

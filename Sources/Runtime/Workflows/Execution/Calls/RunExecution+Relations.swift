@@ -111,8 +111,8 @@ extension RunExecution {
             [self] in
             guard !isOrphan(child) else {
                 note(
-                    mismatch: "the fork waits for the abandoned child '\(id)', whose result only the source run gets; "
-                        + "fork again from a step before the child's start, or after the child has completed")
+                    mismatch: "the fork waits for the child '\(id)', whose result only the source run gets; "
+                        + "fork again from a step before the child's start")
                 return fail(record, halt(.mismatch))
             }
             wait(record, until: nil)
