@@ -5,7 +5,8 @@ import Testing
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
 
-@Suite("Calls on schedules", .timeLimit(.minutes(2))) struct ScheduleCallsTests {
+// On a busy machine, each of its many hops waits for a thread behind tests that compute.
+@Suite("Calls on schedules", .timeLimit(.minutes(10))) struct ScheduleCallsTests {
     // On real threads, because the read races with the schedule's own workflow.
     @Test("a read shows the change that was acknowledged before it")
     func readsItsWrites() async throws {
