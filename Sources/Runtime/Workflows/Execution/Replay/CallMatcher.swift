@@ -314,9 +314,10 @@ extension CallMatcher {
         let isAccepted = isAccepted(passing: key)
         while let record = unclaimed[key], record.fingerprint != 0 {
             let (differs, isStale) = (record.fingerprint != fingerprint, isStale(record, at: position))
+            // Equal timers stay in order, because a loop over a set has its steps in another order in each replay.
             let isDropped =
                 differs && (has(.dropped, key) || isAccepted && record.time < position)
-                || isStale && timer(fingerprint, after: key, since: position) != nil
+                || differs && isStale && timer(fingerprint, after: key, since: position) != nil
             guard isDropped else {
                 if differs, isStale { return .pause(key) }
                 if differs, isGuarded(key, record), timer(fingerprint, after: key, since: position) == nil {
