@@ -15,7 +15,7 @@ type condition struct {
 
 // Condition waits until holds returns true. The predicate reads variables that other branches change, and is
 // evaluated whenever all branches wait. It cannot make workflow calls. If another branch makes it false again before
-// the caller continues, the wait goes on. Options: Within.
+// the caller continues, the wait resumes. Options: Within.
 func Condition(w *Context, name string, holds func() bool, opts ...Option) error {
 	_, err := ConditionValue(w, name, func() (bool, bool) { return true, holds() }, opts...)
 	return err

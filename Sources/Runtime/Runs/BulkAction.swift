@@ -60,7 +60,7 @@ package struct BulkOrder: Codable, Sendable {
     package var filter: WorkflowFilter
     package var reason: String
     package var signal: Signal?
-    /// Of `resume`, from `FeatureLevel.release4` on.
+    /// Whether `resume` accepts differences, from `FeatureLevel.release4` on.
     package var accepts: Bool?
     /// The same for the whole operation, so that a run drops a repeated signal.
     package var sender = ""

@@ -1,6 +1,6 @@
 package import FlotillaValues
 
-/// What an execution has found out about a call that differs from the history. It is stored as an inner record, so that
+/// A finding of an execution about a call that differs from the history. It is stored as an inner record, so that
 /// every later replay treats the call in the same way.
 package struct ReplayMarker: Hashable, Sendable {
     package enum Kind: String, CaseIterable, Sendable {

@@ -3,7 +3,7 @@ import FlotillaValues
 extension Run {
     private static let warningsMax = 20
 
-    /// What an operator should know about the run, although its status does not show it.
+    /// The facts that an operator should know, and that the run's status does not show.
     var warnings: [String] {
         var markers: [(time: Int64, marker: ReplayMarker)] = []
         steps.visit { key, step in if let marker = ReplayMarker(key) { markers.append((step.recordedAt, marker)) } }

@@ -202,7 +202,7 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
     public var trace: TraceContext?
     /// The workflow ID and the step that this run was forked from.
     public var forkedFrom: String?
-    /// What the status does not show: differences between code and history that did not pause the run, and messages
+    /// The warnings of the run: differences between code and history that did not pause the run, and messages
     /// that a finished run never received. Nil if there is nothing.
     public var warnings: [String]?
 

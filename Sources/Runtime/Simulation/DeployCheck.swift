@@ -3,9 +3,9 @@ package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
-/// What a deploy of new code would do to a fleet's open runs.
+/// The predicted effect of a deploy on a fleet's open runs.
 public struct DeployCheck: Error, Hashable, Codable, Sendable, CustomStringConvertible {
-    /// What would happen to a run.
+    /// The predicted effect on one run.
     public enum Verdict: String, Codable, Sendable {
         /// The run would pause, because the code differs from its history.
         case pauses
@@ -27,7 +27,7 @@ public struct DeployCheck: Error, Hashable, Codable, Sendable, CustomStringConve
         public var type: String
         /// The version of the run's workflow.
         public var version: UInt32
-        /// What would happen.
+        /// The predicted effect.
         public var verdict: Verdict
         /// The call or the record that differs.
         public var reason: String

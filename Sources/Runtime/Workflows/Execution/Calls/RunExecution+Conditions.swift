@@ -6,7 +6,7 @@ import FlotillaValues
 extension RunExecution {
     /// Waits until `predicate` returns a value, and records that value.
     /// - Parameter holds: evaluates the predicate again when the function is about to continue. If another branch has
-    ///   made it false by then, the wait goes on.
+    ///   made it false by then, the wait resumes.
     /// - Returns: nil if the time is over.
     package func condition<Value: Codable & Sendable>(
         _ name: String, within limit: Duration?, holds: (() async throws -> Bool)? = nil,

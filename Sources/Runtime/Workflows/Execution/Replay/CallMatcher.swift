@@ -65,7 +65,7 @@ struct CallMatcher {
     private var markers: [ReplayMarker: Int64] = [:]
     private let baseline: Int64
 
-    /// By the record's fingerprint, with the replay's position and `newCallCount` at that moment.
+    /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
     private var newCallCount = 0
     /// The unfinished steps that went by position, and whether their new call has started.

@@ -73,7 +73,7 @@ extension RunExecution {
             remedy: "deploy the code that has the patch", accepting: "starts the call")
     }
 
-    /// Pauses the run if the function goes on from where an earlier execution began to compensate.
+    /// Pauses the run if the function continues where an earlier execution began to compensate.
     func checkCompensation(_ action: @autoclosure () -> String) throws {
         guard let undo = state.withLock({ $0.unclaimed.firstUndo }) else { return }
         throw pause(
@@ -86,7 +86,7 @@ extension RunExecution {
         state.withLock { $0.unclaimed.hasTimeouts ? $0.scheduler.position.ofWaits : nil }
     }
 
-    /// Pauses the run if a wait that began at `start` goes on past a timeout that this code no longer has.
+    /// Pauses the run if a wait that began at `start` outlasts a timeout that this code lacks.
     /// - Parameter hasEnded: the wait has got its outcome; otherwise the replay is blocked on it.
     func checkTimeouts(of wait: RecordKey, since start: Int64, hasEnded: Bool) throws {
         let timeout = state.withLock {

@@ -250,7 +250,7 @@ public final class WorkflowContext extends RunContext {
 
     /**
      * Waits until a predicate over the function's variables is true. It is evaluated whenever all branches wait, and
-     * again just before this call returns. If another branch has made it false by then, the wait goes on.
+     * again just before this call returns. If another branch has made it false by then, the wait resumes.
      */
     public void await(String name, BooleanSupplier condition) {
         await(name, Boolean.class, () -> condition.getAsBoolean() ? true : null);
