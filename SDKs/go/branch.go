@@ -22,7 +22,9 @@ type branch struct {
 	hasContinued, isLeaving bool
 	// failures counts its failed calls since then.
 	failures int
-	code     func(*branch)
+	// lastResume is the number of its latest resume, and lastWait that of the latest one that ended a wait.
+	lastResume, lastWait int
+	code                 func(*branch)
 	// wake is nil until the goroutine has started.
 	wake chan struct{}
 }
@@ -39,6 +41,7 @@ type scope struct {
 // call is a frame that waits for its reply.
 type call struct {
 	number uint32
+	kind   wire.Kind
 	name   string
 	scope  *scope
 	// branch is scheduled by the reply.
@@ -70,7 +73,10 @@ func (b *branch) schedule() {
 func (b *branch) resume() {
 	e := b.execution
 	b.isScheduled, e.current = false, b
-	e.hasRun = e.hasRun || b.scope != nil
+	if b.scope != nil {
+		e.hasRun = true
+		e.noteResume(b)
+	}
 	if b.wake != nil {
 		b.wake <- struct{}{}
 		return
@@ -114,12 +120,16 @@ func (e *execution) exitIfOver() {
 }
 
 // caller returns the branch that is making a workflow call.
-func (w *Context) caller() (*branch, error) {
+func (w *Context) caller() (*branch, error) { return w.callerOf("") }
+
+// callerOf takes the name of the call if that is a step.
+func (w *Context) callerOf(step string) (*branch, error) {
 	if w == nil || w.execution == nil {
 		return nil, newError(ErrWrongState, "this Context does not belong to a run")
 	}
 	e := w.execution
 	if e.holder.Load() == goroutine.ID() {
+		e.noteCall(step)
 		e.exitIfOver()
 		return e.current, nil
 	}
@@ -145,7 +155,7 @@ func (b *branch) start(f wire.Frame, o *options) (*call, error) {
 	}
 	e := b.execution
 	e.lastCall++
-	c := &call{number: e.lastCall, name: f.Name, scope: b.scope, branch: b}
+	c := &call{number: e.lastCall, kind: f.Kind, name: f.Name, scope: b.scope, branch: b}
 	e.calls[c.number] = c
 	if b.scope.number == 0 && f.Kind != wire.Shield && f.Kind != wire.Branch {
 		e.continuation.rootCall = c
@@ -163,6 +173,7 @@ func (b *branch) wait(c *call) ([]byte, error) {
 	for !c.isDone {
 		b.park()
 	}
+	b.noteWait(c.kind)
 	b.hasHeard = b.hasHeard || c.reply.Flags&wire.Heard != 0
 	b.execution.hasHeard = b.execution.hasHeard || b.hasHeard
 	if c.reply.Kind == wire.Value {

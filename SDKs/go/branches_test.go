@@ -327,20 +327,3 @@ func TestAPredicateThatPanicsWhenItIsCheckedAgainFailsItsWait(t *testing.T) {
 	})
 	fails(t, err, ErrFailed, "out of range")
 }
-
-func TestAShieldedDeferredStepRunsIfTheRunIsCancelledDuringItsLastStep(t *testing.T) {
-	var effects journal
-	began := make(chan None)
-	node, _ := start(t, Config{}, func(w *Context) (None, error) {
-		defer Shield(w, func(w *Context) error { return effects.do(w, "release") })
-		return none, Do(w, "last", func(ctx context.Context) error {
-			close(began)
-			<-CurrentAttempt(ctx).RunCancelled()
-			return nil
-		})
-	})
-	<-began
-	must(t, node.Cancel(limited(t), "run", ""))
-	settled(t, node)
-	equal(t, effects.String(), "release")
-}

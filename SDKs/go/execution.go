@@ -58,6 +58,9 @@ type execution struct {
 	conditions   []*condition
 	handlers     map[string]func([]byte) ([]byte, error)
 	continuation continuation
+	cleanup      cleanup
+	// probe is nil, except in a replay that looks for deferred calls.
+	probe *probe
 	// hasHeard says that a branch has been given the run's cancellation.
 	hasHeard bool
 	// origins holds the call that returned each error.
@@ -150,6 +153,8 @@ func (e *execution) pass() {
 			if e.out, e.isInTurn = e.out[:0], false; cap(e.out) > 4096 {
 				e.out = nil
 			}
+		case e.probe != nil:
+			e.takeRecordedTurn()
 		case !e.takeInput():
 			return
 		}
@@ -167,6 +172,7 @@ func (e *execution) takeInput() bool {
 		e.chore(e.answerQuery)
 	case e.hasTurn:
 		for i := range e.events {
+			e.cleanup.record(&e.events[i])
 			e.apply(e.events[i])
 			e.events[i] = wire.Frame{}
 		}
@@ -237,6 +243,9 @@ func (e *execution) unwindNext() {
 	e.mutex.Unlock()
 	for _, query := range queries {
 		e.session.refuseWork(query)
+	}
+	if e.probe != nil {
+		close(e.probe.done)
 	}
 	e.session.running.Done()
 }

@@ -192,6 +192,7 @@ func (b *branch) waitForAny(futures ...*future) {
 	b.scope.waiter = b
 	b.park()
 	b.scope.waiter = nil
+	b.noteWait(wire.Branch)
 	for _, f := range futures {
 		delete(f.waiters, b)
 	}

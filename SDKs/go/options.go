@@ -13,11 +13,12 @@ type Option interface {
 
 // options collects the members of a frame's options or of a request's body.
 type options struct {
-	members     object
-	name        string
-	hasName     bool
-	traceparent string
-	isRetryable func(error) bool
+	members        object
+	name           string
+	hasName        bool
+	traceparent    string
+	isRetryable    func(error) bool
+	cancelsWithRun bool
 }
 
 // collect applies the options of a call. allowed lists their names, separated by ", ".
@@ -189,7 +190,7 @@ func (r Retry) apply(o *options) string {
 	if r.Jitter < 0 {
 		policy["jitter"] = 0
 	}
-	o.isRetryable = r.If
+	o.isRetryable, o.cancelsWithRun = r.If, r.CancelWithRun
 	return "Retry"
 }
 

@@ -57,8 +57,8 @@ func Timeout[T any](w *Context, limit time.Duration, code func(w *Context) (T, e
 
 // Shield runs cleanup that no cancellation interrupts. The cancellation reaches the first call after it.
 //
-// Shield every deferred step. If the run is cancelled during its last step and that step still returns, the deferred
-// step is the next call. Without a shield, it gets ErrCancelled and does not run.
+// A deferred step needs no shield against the run's cancellation. It needs one in a branch or a Timeout that may be
+// cancelled, where it would get context.Canceled.
 //
 //	defer flotilla.Shield(w, func(w *flotilla.Context) error { return flotilla.Do(w, "release", release) })
 func Shield(w *Context, code func(w *Context) error) error {

@@ -26,9 +26,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	if err != nil {
 		return value, err
 	}
-	payload, err := w.perform(wire.Frame{Kind: wire.Step, Name: name}, &o, func(c *call) {
-		w.execution.addStep(c.number, step{func(ctx context.Context) (any, error) { return code(ctx) }, o.isRetryable})
-	})
+	payload, err := w.performStep(name, &o, step{func(ctx context.Context) (any, error) { return code(ctx) }, o.isRetryable})
 	return recorded[T](w, name, payload, err)
 }
 

@@ -12,6 +12,24 @@ record Step(String name, StepFunction<?> function, Retry retry) {
         };
     }
 
+    /** Makes the call, and returns its reply. */
+    Frame call(Fiber fiber, StepOptions options) {
+        Execution execution = fiber.execution;
+        int number = fiber.send(options.frame(Wire.STEP, name, execution.host.values));
+        execution.steps.put(number, this);
+        Frame reply = fiber.next();
+        execution.steps.remove(number);
+        return reply;
+    }
+
+    /** Returns whether the step got the run's cancellation before its start, and has not asked for that. */
+    boolean wasSkipped(Frame reply) {
+        if (reply.kind == Wire.VALUE || !reply.has(Wire.FLAG_HEARD)) return false;
+        Json error = Json.wrap(reply.payload);
+        return ErrorCode.parse(error.get("code").asText()) == ErrorCode.CANCELLED
+                && !error.get("hasAlreadyRun").isTrue() && (retry == null || !retry.json.get("cancelWithRun").isTrue());
+    }
+
     void attempt(Execution execution, Work work) {
         work.start(execution.stepThreads(), () -> work.run(
                 () -> execution.host.values.encode(function.run(new StepContext(execution, work))),

@@ -90,10 +90,14 @@ public final class WorkflowContext extends RunContext {
     public <T> T step(String name, TypeRef<T> type, StepOptions options, StepFunction<? extends T> code) {
         Objects.requireNonNull(code, "code");
         Fiber fiber = execution.fiber();
-        int number = fiber.send(options.frame(Wire.STEP, name, values));
-        execution.steps.put(number, new Step(name, code, options.retry));
-        Frame reply = fiber.next();
-        execution.steps.remove(number);
+        Step step = new Step(name, code, options.retry);
+        boolean hadHeard = fiber.hasHeard;
+        Frame reply = step.call(fiber, options);
+        if (!hadHeard && step.wasSkipped(reply) && Cleanup.isRunning() && patched(Cleanup.PATCH)) {
+            reply = step.call(fiber, options);
+            // The branch's own code has not seen the cancellation, so its next call gets it.
+            fiber.hasHeard = false;
+        }
         return fiber.decode(fiber.value(reply).payload, type, "step", name);
     }
 

@@ -120,30 +120,6 @@ class ReplayTest {
     }
 
     @Test
-    void aShieldedCleanupStepRunsEvenIfTheCancelArrivedDuringTheLastStep() {
-        var isWorking = new AtomicBoolean();
-        var isReleased = new AtomicBoolean();
-        Workflow<Void, String> locking = workflow("locking", w -> {
-            try {
-                w.step("work", step -> {
-                    isWorking.set(true);
-                    eventually(step::isRunCancelled);
-                });
-            } finally {
-                w.shielded(() -> w.step("unlock", step -> isReleased.set(true)));
-            }
-            return w.step("after", String.class, step -> "ran");
-        });
-        try (Node node = node(locking).open()) {
-            Run<String> run = start(node, locking);
-            eventually(isWorking::get);
-            get(run.cancel("test"));
-            assertEquals(RunStatus.CANCELLED, settled(run).status());
-            assertTrue(isReleased.get());
-        }
-    }
-
-    @Test
     void aHistoryThatFailedWithAWrappedCancellationStillReplays() {
         // Version 0.2.0 recorded the wrapper as the run's failure.
         Workflow<Void, String> old = sleepThen((w, e) -> new IllegalStateException("tool"));

@@ -1,0 +1,151 @@
+package flotilla;
+
+import java.io.DataInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.lang.StackWalker.Option;
+import java.lang.StackWalker.StackFrame;
+import java.util.ArrayList;
+import java.util.BitSet;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * Recognizes cleanup code: {@code finally} blocks and the {@code close} methods of resources.
+ *
+ * <p>The compiler copies a {@code finally} block for each way out of its {@code try}, and all copies have the same
+ * lines. The copy for exceptions can be found in the class file, as a handler without a type.
+ */
+final class Cleanup {
+    /** Histories from before this patch lack the cleanup steps that got a cancellation. */
+    static final String PATCH = "flotilla.cleanup-after-cancellation";
+
+    private static final int ALOAD = 0x19;
+    private static final int ALOAD_0 = 0x2a;
+    private static final int ASTORE = 0x3a;
+    private static final int ASTORE_0 = 0x4b;
+    private static final int ATHROW = 0xbf;
+
+    /** The lines of a {@code finally} block, and the code offsets of its {@code try} and {@code catch} blocks. */
+    private record Block(BitSet lines, BitSet guarded) {}
+
+    /** The blocks of each method, by its name and descriptor. */
+    private static final ClassValue<Map<String, List<Block>>> BLOCKS = new ClassValue<>() {
+        @Override
+        protected Map<String, List<Block>> computeValue(Class<?> type) {
+            try (InputStream file = type.getResourceAsStream("/" + type.getName().replace('.', '/') + ".class")) {
+                // Generated classes, such as those of lambdas, have no file and no such blocks.
+                return file == null ? Map.of() : readClass(new DataInputStream(file));
+            } catch (IOException | RuntimeException e) {
+                Log.failure("the finally blocks of " + type.getName() + " are unknown, so shield their steps", e);
+                return Map.of();
+            }
+        }
+    };
+
+    private Cleanup() {}
+
+    /** Returns whether the current branch is in cleanup code, or in a method that such code has called. */
+    static boolean isRunning() {
+        return StackWalker.getInstance(Set.of(Option.RETAIN_CLASS_REFERENCE, Option.SHOW_HIDDEN_FRAMES))
+                .walk(frames -> frames.takeWhile(frame -> !isStart(frame)).anyMatch(Cleanup::isCleanup));
+    }
+
+    private static boolean isStart(StackFrame frame) {
+        return frame.getDeclaringClass() == Fiber.class && frame.getMethodName().equals("run");
+    }
+
+    private static boolean isCleanup(StackFrame frame) {
+        Class<?> type = frame.getDeclaringClass();
+        String method = frame.getMethodName() + frame.getDescriptor();
+        if (method.equals("close()V") && AutoCloseable.class.isAssignableFrom(type)) return true;
+        return frame.getLineNumber() > 0 && BLOCKS.get(type).getOrDefault(method, List.of()).stream().anyMatch(
+                block -> block.lines.get(frame.getLineNumber()) && !block.guarded.get(frame.getByteCodeIndex()));
+    }
+
+    // The format is in chapter 4 of the JVM specification.
+
+    private static Map<String, List<Block>> readClass(DataInputStream in) throws IOException {
+        in.skipNBytes(8);
+        String[] texts = new String[in.readUnsignedShort()];
+        for (int index = 1; index < texts.length; index++) {
+            switch (in.readUnsignedByte()) {
+                case 1 -> texts[index] = in.readUTF();
+                case 7, 8, 16, 19, 20 -> in.skipNBytes(2);
+                case 15 -> in.skipNBytes(3);
+                case 3, 4, 9, 10, 11, 12, 17, 18 -> in.skipNBytes(4);
+                case 5, 6 -> {
+                    in.skipNBytes(8);
+                    index++;
+                }
+                default -> throw new IOException("the class file has an unknown kind of constant");
+            }
+        }
+        in.skipNBytes(6);
+        in.skipNBytes(2L * in.readUnsignedShort());
+        // Fields have the layout of methods.
+        readMembers(in, texts);
+        return readMembers(in, texts);
+    }
+
+    private static Map<String, List<Block>> readMembers(DataInputStream in, String[] texts) throws IOException {
+        Map<String, List<Block>> blocks = new HashMap<>();
+        for (int members = in.readUnsignedShort(); members > 0; members--) {
+            in.skipNBytes(2);
+            String member = texts[in.readUnsignedShort()] + texts[in.readUnsignedShort()];
+            for (int attributes = in.readUnsignedShort(); attributes > 0; attributes--) {
+                if (enters("Code", in, texts)) blocks.put(member, readCode(in, texts));
+            }
+        }
+        return blocks;
+    }
+
+    /** Reads the header of an attribute, and skips the attribute unless it has this name. */
+    private static boolean enters(String name, DataInputStream in, String[] texts) throws IOException {
+        boolean isWanted = name.equals(texts[in.readUnsignedShort()]);
+        int length = in.readInt();
+        if (!isWanted) in.skipNBytes(length);
+        return isWanted;
+    }
+
+    private static List<Block> readCode(DataInputStream in, String[] texts) throws IOException {
+        in.skipNBytes(4);
+        byte[] code = in.readNBytes(in.readInt());
+        Map<Integer, BitSet> guarded = new HashMap<>();
+        for (int handlers = in.readUnsignedShort(); handlers > 0; handlers--) {
+            int start = in.readUnsignedShort();
+            int end = in.readUnsignedShort();
+            int handler = in.readUnsignedShort();
+            if (in.readUnsignedShort() == 0) guarded.computeIfAbsent(handler, key -> new BitSet()).set(start, end);
+        }
+        int[] lines = new int[code.length];
+        for (int attributes = in.readUnsignedShort(); attributes > 0; attributes--) {
+            if (!enters("LineNumberTable", in, texts)) continue;
+            for (int count = in.readUnsignedShort(); count > 0; count--) {
+                lines[in.readUnsignedShort()] = in.readUnsignedShort();
+            }
+        }
+        List<Block> blocks = new ArrayList<>();
+        guarded.forEach((handler, offsets) -> {
+            var block = new Block(new BitSet(), offsets);
+            for (int offset = handler, end = rethrow(code, handler); offset < end; offset++) {
+                block.lines.set(lines[offset]);
+            }
+            blocks.add(block);
+        });
+        return blocks;
+    }
+
+    /** Returns where a handler throws the exception that it has stored, or the handler's start if it never does. */
+    private static int rethrow(byte[] code, int handler) {
+        int store = code[handler] & 0xff;
+        for (int end = handler + 2; end < code.length; end++) {
+            if ((code[end] & 0xff) != ATHROW) continue;
+            if (store == ASTORE && code[end - 2] == ALOAD && code[end - 1] == code[handler + 1]) return end - 2;
+            if (store != ASTORE && code[end - 1] == store - ASTORE_0 + ALOAD_0) return end - 1;
+        }
+        return handler;
+    }
+}
