@@ -70,7 +70,7 @@ func (b *branch) endRoot() {
 }
 
 // leaveIfInterrupted does for the root what a cancelled scope does for other branches. The library cannot cancel scope
-// 0, where a function that ignored an error would go on to its next step.
+// 0, where a function that ignored an error would continue to its next step.
 func (b *branch) leaveIfInterrupted() {
 	if b.execution.continuation.interruptsRoot && b.scope.number == 0 {
 		b.leave()

@@ -138,6 +138,24 @@ async def test_runs_can_be_listed_paused_forked_and_deleted() -> None:
         assert "flotilla_" in await node.request("GET", "/metrics")
 
 
+async def test_signals_that_a_finished_run_never_received_are_described_and_counted() -> None:
+    async with node_with(adding) as node:
+        run = await node.start(adding)
+        await run.pause("until all are sent")
+        for value in (0, 1, 2):
+            await run.signal(number, value)
+        await run.resume()
+        assert await run.result() == 0
+        assert (await run.describe())["warnings"] == [
+            "the run finished without receiving 2 of its messages to signal 'number'"
+        ]
+
+        async def is_counted() -> bool:
+            return "\nflotilla_unreceived_messages_total 2\n" in await node.request("GET", "/metrics")
+
+        await until(is_counted)
+
+
 async def test_an_operators_retry_starts_an_expired_timeout_again() -> None:
     @flotilla.workflow
     async def hurried() -> int:

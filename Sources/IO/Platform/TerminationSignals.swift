@@ -32,7 +32,7 @@ package enum TerminationSignals {
                 return nil
             }
             while let outcome = try await group.next() {
-                // A signal came first, or the body has ended: either way nothing else may go on.
+                // A signal came first, or the body has ended: either way nothing else may continue.
                 group.cancelAll()
                 if let result = outcome { return result }
             }

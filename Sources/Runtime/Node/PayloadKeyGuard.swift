@@ -32,11 +32,11 @@ extension NodeServices {
             try state.checkPayloadKeys(of: codec)
             if codec.keyChecks.keys.allSatisfy({ state.payloadKeys[ByteText($0)] != nil }) { return }
             if state.payloadKeys[ByteText(id)] == nil, state.featureLevel >= FeatureLevel.release4 {
-                // The next round repeats a request that has failed.
-                if (try? await manage([.bindPayloadKey(id, check: check)])) != nil,
-                    directory.read({ $0.payloadKeys[ByteText(id)] != nil })
-                {
-                    continue
+                do {
+                    _ = try await manage([.bindPayloadKey(id, check: check)])
+                    if directory.read({ $0.payloadKeys[ByteText(id)] != nil }) { continue }
+                } catch {
+                    logger.log(.debug, "the payload key's registration will be retried: \(error)")
                 }
             }
             do { try await core.loop.sleep(for: Self.payloadKeyInterval) } catch { return }

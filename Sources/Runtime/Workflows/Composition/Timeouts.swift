@@ -42,7 +42,7 @@ extension RunExecution {
         _ timeout: Duration, name: String, _ body: () async throws -> Result
     ) async throws -> Result {
         let setting = WorkflowOperation.TimerSetting.after(max(0, timeout.clampedNanoseconds))
-        let timer = enclosingStep == nil ? try timerKey(BranchScope.name(name), setting) : nil
+        let timer = enclosingStep == nil ? try timerKey(BranchScope.name(name), setting, isTimeout: true) : nil
         let expired: any Error = WorkflowError(.timedOut, "'\(name)' timed out after \(timeout)")
         var hasExpired = false
         do {

@@ -267,7 +267,7 @@ extension WorkflowEngine: WorkflowObserver {
         }
     }
 
-    /// Names the steps in the log that go on in spite of their cancellation. A timer, because every task here is
+    /// Names the steps in the log that continue in spite of their cancellation. A timer, because every task here is
     /// cancelled.
     private func watchGracePeriod(of execution: RunExecution) {
         let loop = environment.loop

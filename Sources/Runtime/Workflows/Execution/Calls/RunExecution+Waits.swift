@@ -64,7 +64,7 @@ extension RunExecution {
         let name = BranchScope.name(name)
         try begin("sleep", name, counter: .timers)
         defer { finish("sleep", name) }
-        try await sleep(setting, as: try timerKey(name, setting))
+        try await sleep(setting, as: try timerKey(name, setting, isTimeout: false))
     }
 
     /// - Parameter listens: whether the cancellation of the run ends the sleep.

@@ -22,11 +22,14 @@ enum Fingerprint {
         return hash & ~1 | 2 | (isUndo ? 1 : 0)
     }
 
-    static func of(_ name: String, _ setting: WorkflowOperation.TimerSetting) -> UInt64 {
-        switch setting {
-        case .after(let duration): of(name, arguments: Array("after \(duration)".utf8))
-        case .at(let moment): of(name, arguments: Array("at \(moment)".utf8))
-        }
+    /// A timer's lowest bit tells timeouts from sleeps.
+    static func of(_ name: String, _ setting: WorkflowOperation.TimerSetting, isTimeout: Bool) -> UInt64 {
+        let text =
+            switch setting {
+            case .after(let duration): "after \(duration)"
+            case .at(let moment): "at \(moment)"
+            }
+        return of(name, arguments: Array(text.utf8)) | (isTimeout ? 1 : 0)
     }
 
     /// Tells equal calls apart. It leaves the two lowest bits alone, and ordinal 0 changes nothing.
@@ -35,6 +38,11 @@ enum Fingerprint {
     }
 
     static func isUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 1 == 1 }
+
+    /// A timer without a fingerprint is known only by the default name of timeouts.
+    static func isTimeout(_ fingerprint: UInt64, name: ByteText) -> Bool {
+        fingerprint == 0 ? name.text.hasSuffix("timeout") : fingerprint & 1 == 1
+    }
 }
 
 extension WorkflowOperation {

@@ -78,7 +78,7 @@ extension RunExecution {
         guard let undo = state.withLock({ $0.unclaimed.firstUndo }) else { return }
         throw pause(
             "the run had begun to compensate with the undo step \(undo.key), and this code \(action()) instead",
-            remedy: "deploy the code that compensates", accepting: "goes on although work was undone")
+            remedy: "deploy the code that compensates", accepting: "continues although work was undone")
     }
 
     /// The replay's position, if the history has an expired timeout that no call has claimed.
@@ -97,7 +97,7 @@ extension RunExecution {
 
     func pause(reopening wait: RecordKey) -> CancellationError {
         pause(
-            "a recorded timeout has expired, and this code goes on with \(wait.kind) \(wait.key) without that timeout",
+            "a recorded timeout has expired, and this code continues with \(wait.kind) \(wait.key) without that timeout",
             accepting: "drops the timeout")
     }
 

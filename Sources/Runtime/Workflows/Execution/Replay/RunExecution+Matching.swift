@@ -65,9 +65,9 @@ extension RunExecution {
     }
 
     /// The same for a timer.
-    func timerKey(_ name: String, _ setting: WorkflowOperation.TimerSetting) throws -> StepKey {
+    func timerKey(_ name: String, _ setting: WorkflowOperation.TimerSetting, isTimeout: Bool) throws -> StepKey {
         guard usesFingerprints else { return count(name, counter: .timers) }
-        let fingerprint = Fingerprint.of(name, setting)
+        let fingerprint = Fingerprint.of(name, setting, isTimeout: isTimeout)
         return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2) }
     }
 

@@ -48,7 +48,7 @@ struct UnclaimedRecords {
         run.attempts.visit { add(.step, $0, $1.failedAt, $1.fingerprint) }
         run.timers.visit { key, timer in
             add(.sleep, key, timer.startedAt)
-            if let firedAt = timer.firedAt, firedAt > baseline, key.name.text.hasSuffix("timeout") {
+            if let firedAt = timer.firedAt, firedAt > baseline, Fingerprint.isTimeout(timer.fingerprint, name: key.name) {
                 timeouts[RecordKey(.sleep, key)] = firedAt
             }
         }

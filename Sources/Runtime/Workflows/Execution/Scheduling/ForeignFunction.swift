@@ -65,7 +65,7 @@ extension RunExecution {
     package func timer(_ timeout: Duration, name: String) async throws -> any Error {
         try checkName(name)
         let setting = WorkflowOperation.TimerSetting.after(max(0, timeout.clampedNanoseconds))
-        let timer = try timerKey(BranchScope.name(name), setting)
+        let timer = try timerKey(BranchScope.name(name), setting, isTimeout: true)
         do {
             try await sleep(setting, as: timer, listens: false)
         } catch {

@@ -180,7 +180,7 @@ import Testing
                     if !hasTimeout {
                         number = try await context.receive(item)
                     } else if isScope {
-                        number = try? await context.withTimeout(.milliseconds(500)) { try await context.receive(item) }
+                        number = try? await context.withTimeout(.milliseconds(500), name: "patience") { try await context.receive(item) }
                     } else {
                         number = try await context.receive(item, within: .milliseconds(500))
                     }
