@@ -327,3 +327,27 @@ func TestAPredicateThatPanicsWhenItIsCheckedAgainFailsItsWait(t *testing.T) {
 	})
 	fails(t, err, ErrFailed, "out of range")
 }
+
+func TestAFailedSagaEndsItsBranchesFirstAndUndoesTheirRunningSteps(t *testing.T) {
+	effects, isCharging := new(journal), make(chan None)
+	node, _ := start(t, Config{}, func(w *Context) (None, error) {
+		_, _ = Compensating(w, func(w *Context, saga *Saga) (None, error) {
+			branchOf(w, func() error {
+				err := Do(w, "charge", func(ctx context.Context) error {
+					close(isCharging)
+					<-ctx.Done()
+					return effects.step("charge")(ctx)
+				})
+				if err != nil {
+					return err
+				}
+				_ = saga.Undo("refund", effects.step("refund"))
+				return effects.do(w, "receipt")
+			})
+			return none, Do(w, "book", func(context.Context) error { <-isCharging; return errors.New("sold out") })
+		})
+		return none, effects.do(w, "apologize")
+	})
+	equal(t, settled(t, node).Status, "completed")
+	equal(t, effects.String(), "charge refund apologize")
+}

@@ -108,7 +108,7 @@ func (e *execution) endCaller() {
 		return
 	}
 	if c.interruptsRoot {
-		e.cancelOutermost()
+		e.cancelOutermost(0)
 		if c.rootCall != nil && !c.rootCall.isDone {
 			e.write(wire.Frame{Kind: wire.Cancel, Call: c.rootCall.number})
 		}

@@ -182,3 +182,34 @@ func TestTheCheckBeforeADeployListsTheRunsThatNewCodeWouldDisturb(t *testing.T) 
 	returns(t, "done")(old.Attach(node, "one").Result(ctx))
 	equal(t, effects.String(), "charge charge")
 }
+
+func quoting[T any](quote T) *Workflow[None, string] {
+	return simple(func(w *Context) (string, error) {
+		if _, err := Step(w, "quote", constant(quote)); err != nil {
+			return "", err
+		}
+		return word.Receive(w)
+	})
+}
+
+func TestARenamedFieldOfAResultPausesTheRun(t *testing.T) {
+	node := deploy(t, Config{}, quoting(struct{ Cents int }{42}), quoting(struct{ Amount int }{}))
+	isPaused(t, node, "ignores the member 'Cents' of the result of step 'quote'")
+}
+
+func TestAnObjectWhoseStateDoesNotDecodeIsPaused(t *testing.T) {
+	config, number, text := Config{Data: t.TempDir()}, NewObject("cell", 1, 7), NewObject("cell", 1, "")
+	read := NewMethod(number, "read", func(state *int, _ None) (int, error) { return *state, nil })
+	NewMethod(text, "read", func(*string, None) (int, error) { return 0, nil })
+	node := openNode(t, config, number)
+	returns(t, 7)(read.Call(limited(t), node, "key", none))
+	must(t, node.Close())
+	node = openNode(t, config, text)
+	ctx, cancel := context.WithCancel(limited(t))
+	defer cancel()
+	go func() { _, _ = read.Call(ctx, node, "key", none) }()
+	eventually(t, "the object is paused", func() bool {
+		run, _ := node.Describe(ctx, "object.cell/key")
+		return run.Status == "paused" && strings.Contains(run.Reason, "does not decode")
+	})
+}

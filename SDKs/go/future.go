@@ -198,15 +198,15 @@ func (b *branch) waitForAny(futures ...*future) {
 	}
 }
 
-// cancelOutermost cancels the branches of scope 0, and returns them. The library passes the cancellation on to nested
+// cancelOutermost cancels the branches of a scope, and returns them. The library passes the cancellation on to nested
 // branches, except through shields.
-func (e *execution) cancelOutermost() (outermost []*future) {
+func (e *execution) cancelOutermost(number uint32) (outermost []*future) {
 	for f := range e.futures {
 		s := f.call.scope
 		for s.isClosed {
 			s = s.parent
 		}
-		if s.number == 0 {
+		if s.number == number {
 			outermost = append(outermost, f)
 		}
 	}
@@ -217,22 +217,22 @@ func (e *execution) cancelOutermost() (outermost []*future) {
 	return outermost
 }
 
-// finishBranches cancels the branches that outlive the workflow function, and waits for them. It returns a panic that
-// nobody has seen.
-func (b *branch) finishBranches() error {
-	e := b.execution
-	for len(e.futures) > 0 {
-		outermost := e.cancelOutermost()
+// finishBranches cancels the branches that outlive the code of a scope, and waits for them.
+//
+// Only runtime.Goexit leaves an inner scope open. The library cancels what is inside it.
+func (b *branch) finishBranches(s *scope) {
+	for outermost := b.execution.cancelOutermost(s.number); len(outermost) > 0; {
 		for _, f := range outermost {
 			for f.order == 0 {
 				b.waitForAny(f)
 			}
 		}
-		if len(outermost) == 0 {
-			// Only runtime.Goexit leaves a scope open. The library cancels what is inside it.
-			break
-		}
+		outermost = b.execution.cancelOutermost(s.number)
 	}
+}
+
+// unseenPanic returns the panic of a branch whose result nobody has asked for.
+func (e *execution) unseenPanic() error {
 	for _, f := range e.panicked {
 		if !f.wasSeen {
 			return f.err

@@ -31,6 +31,7 @@ func (o *Object[S]) addTo(c *catalog) error {
 	sort.Strings(names)
 	description := o.json()
 	description["initial"], description["methods"] = o.initial, names
+	description["checksState"], methods[""] = true, reencode[S]
 	c.lists["objects"] = append(c.lists["objects"], description)
 	c.objects[o.typeKey] = methods
 	return nil
@@ -58,6 +59,15 @@ func NewMethod[S, I, O any](o *Object[S], name string, code func(state *S, input
 		o.methods[name] = func(payload []byte) ([]byte, error) { return invoke(payload, code) }
 	}
 	return Method[I, O]{o.typeKey, name}
+}
+
+// reencode returns a recorded state as this code's type sees it. The engine compares the two.
+func reencode[S any](payload []byte) ([]byte, error) {
+	state, err := decodeAs[S](payload, ErrUndecodableResult, "it")
+	if err != nil {
+		return nil, err
+	}
+	return encode(&state, "it")
 }
 
 func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, error) {

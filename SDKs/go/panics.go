@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"flotilla.example/flotilla/internal/wire"
 )
 
 // panicError is a recovered panic of user code.
@@ -41,6 +43,16 @@ func isBug(err error) bool {
 		panicked, ok := err.(*panicError)
 		return ok && panicked.isRuntime
 	})
+}
+
+// pauseIfBug is called before err cancels other branches. The library would learn of a bug only after they had run
+// their undo steps.
+func (e *execution) pauseIfBug(err error) {
+	if isBug(err) && len(e.futures) > 0 && !e.continuation.isAnnounced {
+		r := report(err, false)
+		text := "the function has thrown " + r.Type + ": " + r.Message + "\n" + stackOf(err)
+		e.write(wire.Frame{Kind: wire.Mismatch, Options: []byte(`{"ifStrict":true}`), Payload: []byte(text)})
+	}
 }
 
 // protect runs user code, and turns its panic into an error. The stack goes to the log.

@@ -31,6 +31,11 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 			}
 		}()
 		thrown = protect(b.execution.log, func() (err error) { value, err = code(inner); return err })
+		if f.Kind == wire.Compensating && thrown != nil {
+			// A running step may still register its undo step.
+			b.execution.pauseIfBug(thrown)
+			b.finishBranches(inner)
+		}
 		b.scope = c.scope
 		b.execution.exit(inner, nil, thrown)
 	}
@@ -76,7 +81,8 @@ type Saga struct {
 }
 
 // Compensating runs code. If that fails, panics or is cancelled, the undo steps that it has registered run in reverse
-// order, shielded from cancellation. It returns the error of code, or ErrCompensationFailed if an undo step failed.
+// order, shielded from cancellation. Before that, the branches that it has started are cancelled and waited for. It
+// returns the error of code, or ErrCompensationFailed if an undo step failed.
 func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error)) (T, error) {
 	saga := &Saga{w: w}
 	value, err := scoped(w, wire.Frame{Kind: wire.Compensating}, &options{}, func(s *scope) (T, error) {

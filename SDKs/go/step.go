@@ -3,6 +3,7 @@ package flotilla
 import (
 	"context"
 	"encoding/json"
+	"sync/atomic"
 	"time"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -26,8 +27,15 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	if err != nil {
 		return value, err
 	}
-	payload, err := w.performStep(name, &o, step{func(ctx context.Context) (any, error) { return code(ctx) }, o.isRetryable})
-	return recorded[T](w, name, payload, err)
+	var hasRun atomic.Bool
+	payload, err := w.performStep(name, &o, step{func(ctx context.Context) (any, error) {
+		hasRun.Store(true)
+		return code(ctx)
+	}, o.isRetryable})
+	if value, err = recorded[T](w, name, payload, err); err == nil && !hasRun.Load() {
+		compare(w.execution, "step", name, payload, value)
+	}
+	return value, err
 }
 
 // Do is Step for code without a result.

@@ -97,6 +97,22 @@ func decodeRecord[T any](data []byte) (T, error) {
 	return value, err
 }
 
+// compare has the engine look for members of a recorded input or result that its decoded value lacks.
+func compare[T any](e *execution, subject, name string, payload []byte, value T) {
+	defer func() { _ = recover() }()
+	if bytes.IndexByte(payload, '{') < 0 {
+		return
+	}
+	decoder := json.NewDecoder(bytes.NewReader(payload))
+	if decoder.DisallowUnknownFields(); decoder.Decode(new(T)) == nil {
+		return
+	}
+	if decoded, err := encode(&value, subject); err == nil {
+		both := bytes.Join([][]byte{{'['}, payload, {','}, decoded, {']'}}, nil)
+		e.write(wire.Frame{Kind: wire.Mismatch, Name: name, Options: []byte(`{"compare":"` + subject + `"}`), Payload: both})
+	}
+}
+
 func typeName[T any]() string { return reflect.TypeOf((*T)(nil)).Elem().String() }
 
 // durationText rounds up to milliseconds, and limits the duration to what the library takes.

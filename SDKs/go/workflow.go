@@ -96,6 +96,7 @@ func (wf *Workflow[I, O]) addTo(c *catalog) error {
 		if err != nil {
 			return nil, err
 		}
+		compare(w.execution, "input", "", payload, input)
 		output, err := wf.code(w, input)
 		if err != nil {
 			return nil, err
@@ -119,14 +120,9 @@ func runRoot(b *branch) {
 			return
 		}
 		b.endRoot()
-		// The library would learn of the bug only after the other branches had run their undo steps.
-		if isBug(err) && len(e.futures) > 0 && !e.continuation.isAnnounced {
-			r := report(err, false)
-			text := "the function has thrown " + r.Type + ": " + r.Message + "\n" + stackOf(err)
-			e.write(wire.Frame{Kind: wire.Mismatch, Options: []byte(`{"ifStrict":true}`), Payload: []byte(text)})
-		}
-		if unseen := b.finishBranches(); err == nil {
-			err = unseen
+		e.pauseIfBug(err)
+		if b.finishBranches(root); err == nil {
+			err = e.unseenPanic()
 		}
 		if e.continuation.isAnnounced {
 			output, err = []byte("null"), nil

@@ -47,6 +47,8 @@ class Attempt(Work):
         self.execution = execution
         self.call = call
         self.invocation = execution.invocations[call]
+        if isinstance(waiting := execution.calls.get(call), Call):
+            waiting.has_run = True
         self.flags = flags
         self.key = key
         self.facts = facts

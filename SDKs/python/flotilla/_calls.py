@@ -32,6 +32,8 @@ class Call(asyncio.Future[None]):
     look: Callable[[], bytes | None] | None = None
     #: Starts the code of a scope that this call has opened.
     enter: Callable[[int], None] | None = None
+    #: Whether an attempt of the step has started in this execution.
+    has_run = False
     #: The traceback of the step's last attempt, if that ran in this execution.
     traceback: str | None = None
 

@@ -222,6 +222,21 @@ class Execution(WorkflowLoop):
             self.host.output.insert(self._first_cancel, frame)
             self._first_cancel += 1
 
+    def compare(self, subject: str, name: str, payload: bytes, value: object) -> None:
+        """Has the engine look for members of a recorded input or result that its decoded value lacks."""
+        if type(value) is str or b"{" not in payload or not self.is_in_turn or self._is_silent:
+            return
+        try:
+            decoded = encode(value)
+        except FlotillaError:
+            return
+        if decoded != payload and parse(decoded) != parse(payload):
+            # Not through `post`: the test kit must not compare a frame that only a replay sends.
+            both = b"[%b,%b]" % (payload, decoded)
+            self.host.output.append(
+                frames.pack(frames.MISMATCH, 0, 0, self.number, 0, name, options(compare=subject), both)
+            )
+
     def pause_if_bug(self, problem: BaseException | None, is_thrown_next: bool = False) -> None:
         """Pauses a strict run, once, if an exception is a likely bug.
 
@@ -317,7 +332,7 @@ class Execution(WorkflowLoop):
             # After `exception()`, asyncio would not log an error that nothing retrieves.
             self.pause_if_bug(branch._exception)
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
-                self._cancel(self._main)
+                self.cancel_leftover(self._main)
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 
@@ -329,12 +344,12 @@ class Execution(WorkflowLoop):
             leftovers = [branch for branch in self.branches.values() if not branch.is_scope]
             self._leftovers = set(leftovers)
             for branch in leftovers:
-                self._cancel(branch)
+                self.cancel_leftover(branch)
         if not self.branches and self._main is not None and not self._is_silent:
             self._report(self._main)
             self._is_silent = True
 
-    def _cancel(self, branch: Branch) -> None:
+    def cancel_leftover(self, branch: Branch) -> None:
         if self.continuation is None or not self.continuation.is_unwinding(branch):
             branch.cancel()
 

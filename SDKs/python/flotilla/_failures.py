@@ -152,10 +152,16 @@ def decisive(problem: BaseException) -> BaseException:
 
 
 def bug(problem: BaseException | None) -> BaseException | None:
-    """Returns the unreported error of workflow code in an exception or a group that is nearly always a bug."""
+    """Returns an unreported error of workflow code that is nearly always a bug, also from a group or a cause."""
     for leaf in _leaves(problem) if problem is not None else ():
-        if isinstance(leaf, _BUGS) and type(leaf) not in _names and not vars(leaf).keys() & {_ORIGIN, _REPORTED}:
-            return leaf
+        link: BaseException | None = leaf
+        # The limit ends a cycle of causes.
+        for _ in range(100):
+            if link is None or vars(link).keys() & {_ORIGIN, _REPORTED}:
+                break
+            if isinstance(link, _BUGS) and type(link) not in _names:
+                return link
+            link = link.__cause__
     return None
 
 

@@ -40,6 +40,12 @@ class Scope:
             scope = scope.outer
         return scope
 
+    def contains(self, inner: "Scope | None") -> bool:
+        """Whether a scope is this one, or inside it."""
+        while inner is not None and inner is not self:
+            inner = inner.outer
+        return inner is self
+
 
 class OrderedFuture(asyncio.Future[Any]):
     """A future that hashes by creation order, so that sets of futures have the same order in every replay."""

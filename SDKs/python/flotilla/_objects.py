@@ -58,6 +58,9 @@ class Object(Generic[S]):
         return method
 
     def _invoke(self, name: str, payload: bytes) -> bytes:
+        if not name:
+            # The engine compares this with the recorded state.
+            return encode(convert(self._decode, parse(payload)))
         method, given = self._methods[name], parse(payload)
         state = State(convert(self._decode, given["state"]))
         output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))

@@ -12,7 +12,7 @@ from . import _frames as frames
 from ._calls import Call
 from ._decoding import parse
 from ._encoding import encode, options
-from ._execution import outcome_of, required, running
+from ._execution import Execution, outcome_of, required, running
 from ._loop import Branch, Scope
 from ._steps import Step
 from .errors import InvalidInput, Unencodable, WrongState
@@ -50,10 +50,12 @@ class Compensation:
         branch = execution.branch()
         if branch.scope is scope:
             branch.scope = scope.outer
+        execution.pause_if_refused(problem)
+        execution.pause_if_bug(problem, is_thrown_next=problem is None or not _tasks_in(scope, execution))
+        if problem is not None:
+            await _end_tasks_in(scope, execution, branch)
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False
-        execution.pause_if_refused(problem)
-        execution.pause_if_bug(problem, is_thrown_next=True)
         execution.leave(scope, problem)
         _failures.mark_reported(problem)
         try:
@@ -78,8 +80,39 @@ class Compensation:
         self._undos.append(number)
 
 
+def _tasks_in(scope: Scope, execution: Execution) -> list[Branch]:
+    own = execution.branch()
+    return [
+        task
+        for task in execution.branches.values()
+        if scope.contains(task.scope) and not task.is_scope and task is not own
+    ]
+
+
+async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch) -> None:
+    """Cancels the tasks of a failed block, and waits for them. A running step may still register its undo step."""
+    while tasks := _tasks_in(scope, execution):
+        # Like a call of the engine, this delays a cancellation of the waiting task.
+        ended = Call(execution, 0, branch)
+        ended.is_cancellable = False
+        left = set(tasks)
+
+        def note_end(task: Branch, left: set[Branch] = left, ended: Call = ended) -> None:
+            left.discard(task)
+            if not left:
+                ended.resolve(frames.VALUE, 0, b"", b"")
+
+        for task in tasks:
+            task.add_done_callback(note_end)
+            execution.cancel_leftover(task)
+        await ended
+
+
 def compensating() -> Compensation:
-    """Returns a block for `async with`. If it raises or is cancelled, its undo steps run in reverse order."""
+    """Returns a block for `async with`. If it raises or is cancelled, its undo steps run in reverse order.
+
+    Before that, the tasks that the block has started are cancelled, and their running steps finish.
+    """
     return Compensation()
 
 

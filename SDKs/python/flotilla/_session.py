@@ -98,7 +98,8 @@ class Session:
         for each in self._definitions:
             entry: Document = {"name": each.name, "version": each.version}
             if isinstance(each, Object):
-                lists["objects"].append(entry | {"initial": each._initial, "methods": list(each._methods)})
+                entry |= {"initial": each._initial, "methods": list(each._methods), "checksState": True}
+                lists["objects"].append(entry)
             elif isinstance(each, Service):
                 lists["services"].append(entry)
             else:

@@ -198,6 +198,8 @@ class Step(Generic[P, R]):
                 raise
         else:
             result: R = await execution.decode(decode, payload, f"the result of step '{self.name}'")
+            if not call.has_run:
+                execution.compare("step", self.name, payload, result)
             return result
         finally:
             execution.invocations.pop(call.number, None)

@@ -82,8 +82,10 @@ class Workflow(Generic[In, Out]):
     async def _run(self, payload: bytes) -> Out:
         given = parse(payload)
         arguments, decode = self._input.arguments(given, self.name), self._input.annotation.decode
+        execution = required("a workflow")
+        if arguments and arguments[0] is not given:
+            execution.compare("input", "", payload, arguments[0])
         if arguments and (completed := _defaults.completed(decode, arguments[0], given)):
-            execution = required("a workflow")
             fixed = await execution.call(frames.FIX_INPUT, payload=completed).reply()
             arguments = (await execution.decode(decode, fixed, "the input with its defaults"),)
         # The frame lives as long as the execution.

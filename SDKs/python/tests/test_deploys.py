@@ -80,6 +80,15 @@ async def test_a_bug_pauses_a_strict_run_once_and_before_any_undo_step(kind: typ
     assert effects == ([] if path == "plain" else ["undo"])
 
 
+async def test_a_bug_that_another_exception_wraps_pauses_a_strict_run() -> None:
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        raise RuntimeError("shipping has failed") from NameError("ammount")
+
+    async with node_with(ordering) as node:
+        assert "strict mode" in await until_paused(await node.start(ordering))
+
+
 SIBLINGS = ["group task", "group body", "body of the group", "map", "map with until", "running step"]
 
 

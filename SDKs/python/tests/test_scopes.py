@@ -1,6 +1,7 @@
 """Compensation, shields and maps, combined with asyncio's cancellation."""
 
 import asyncio
+import contextlib
 import time
 from typing import Any
 
@@ -145,3 +146,36 @@ async def test_a_cancellation_that_races_with_an_eviction_is_not_lost() -> None:
         for run in runs:
             with pytest.raises(flotilla.RunCancelled):
                 await run.result(timeout=5)
+
+
+@pytest.mark.parametrize("replay_always", [False, True])
+async def test_a_failed_saga_ends_its_tasks_first_and_undoes_their_running_steps(replay_always: bool) -> None:
+    effects, is_charging = [], asyncio.Event()
+
+    @flotilla.step
+    async def effect(what: str) -> None:
+        if what == "charge":
+            is_charging.set()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+        effects.append(what)
+
+    @flotilla.step
+    async def book() -> None:
+        await is_charging.wait()
+        raise ValueError("sold out")
+
+    async def pay(saga: flotilla.Compensation) -> None:
+        await effect("charge")
+        saga.undo(effect, "refund")
+        await effect("receipt")
+
+    @flotilla.workflow
+    async def travelling() -> None:
+        with contextlib.suppress(flotilla.StepFailed, ValueError):
+            async with flotilla.compensating() as saga:
+                await asyncio.gather(book(), pay(saga))
+        await effect("apologize")
+
+    await result_of(travelling, replay_always=replay_always)
+    assert effects == ["charge", "refund", "apologize"]

@@ -71,19 +71,26 @@ struct Hello: Sendable {
 
     /// The library keeps an object's state, and sends it along with each call.
     private static func object(_ value: JSONValue, _ link: HostLink) throws -> DurableObject<JSONText> {
-        let options = try FrameOptions(value, allowing: ["name", "version", "initial", "methods"])
+        let options = try FrameOptions(value, allowing: ["name", "version", "initial", "methods", "checksState"])
         let type = try type(options)
         if let problem = ObjectID.problem(withName: type.name) { throw WorkflowError(.invalidName, problem) }
         var object = DurableObject(
             type.name, version: Int(type.version), initial: JSONText(options["initial"] ?? .null))
         let facts = JSONValue.object(["object": .string(type.name), "version": .integer(Int64(type.version))])
         for method in try options.decoded("methods", "a list of names") as [String]? ?? [] {
+            link.objectMethods.withLock { _ = $0.insert([type.name, method]) }
             object.methods[method] = { state, input in
                 let payload = JSONText.object(["state": state, "input": JSONText(input)]).bytes
                 let frame = Frame(kind: .invoke, name: method, options: facts.canonicalBytes, payload: payload)
                 let answer = try await link.perform(frame, for: .handler).value.members
                 state = answer["state"] ?? state
                 return try (answer["output"] ?? .null).value
+            }
+        }
+        if try options.flag("checksState") == true {
+            object.reencode = { state in
+                let frame = Frame(kind: .invoke, options: facts.canonicalBytes, payload: state.bytes)
+                return try await link.perform(frame, for: .handler).value
             }
         }
         return object

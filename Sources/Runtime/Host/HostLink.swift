@@ -27,6 +27,8 @@ final class HostLink: Sendable {
     }
 
     let pipe: HostPipe
+    /// The methods that the host defines, each as its object's name and its own.
+    let objectMethods = Lock<Set<[String]>>([])
     private let state = Lock(State())
 
     init(_ pipe: HostPipe) { self.pipe = pipe }

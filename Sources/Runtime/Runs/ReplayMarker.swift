@@ -18,6 +18,14 @@ package struct ReplayMarker: Hashable, Sendable {
         case passed
         /// The step may have had its effect under an earlier owner, so a cancellation does not end its attempts.
         case inDoubt = "in-doubt"
+        /// The function has waited for the end of this child.
+        case awaited
+        /// Calls of `now`, `random` or `uuid` were added or removed among others of this name.
+        case shifted
+        /// The function has returned before this record.
+        case skipped
+        /// The code's type lacks a member of the value that the name describes.
+        case ignoredMember = "ignored-member"
     }
 
     package var kind: Kind
@@ -26,7 +34,7 @@ package struct ReplayMarker: Hashable, Sendable {
 
     package init(_ kind: Kind, _ call: RecordKey) {
         (self.kind, self.call) = (kind, call)
-        if kind == .edited || kind == .positional { self.call.key.occurrence = 0 }
+        if kind == .edited || kind == .positional || kind == .shifted { self.call.key.occurrence = 0 }
     }
 
     package var key: StepKey {
@@ -59,6 +67,8 @@ extension StepKey {
     package static let fingerprintSalt = StepKey(InnerKey.text("salt"), 0)
     /// The input with the defaults that the first execution drew.
     package static let fixedInput = StepKey(InnerKey.text("input"), 0)
+    /// Digests of the input's members that the first execution ignored.
+    package static let ignoredInput = StepKey(InnerKey.text("ignored input"), 0)
 
     /// Hands a checkpoint key or a stream from the function to its steps, or back. See `CheckpointWriter`.
     package static func writer(of name: ByteText, _ number: UInt64) -> StepKey {
@@ -75,7 +85,8 @@ extension StepKey {
     /// Whether the engine keeps this record for its replays. It is no step of the user's.
     package var isReplayState: Bool {
         guard InnerKey.isInner(self) else { return false }
-        return self == .fingerprintSalt || self == .fixedInput || self == Run.baselineKey
+        return self == .fingerprintSalt || self == .fixedInput || self == .ignoredInput
+            || self == Run.baselineKey || name == Run.droppedRecordsName
             || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
     }
 }

@@ -11,8 +11,23 @@ extension Run {
     /// Records up to this time do not count as differences.
     package var replayBaseline: Int64 { steps[Self.baselineKey]?.recordedAt ?? .min }
 
-    mutating func acceptHistory(_ context: ApplyContext) {
+    /// Whether an operator has accepted a difference in the code. A retry and a fork redo calls of unchanged code.
+    package var isBaselineOfOperator: Bool { steps[Self.baselineKey]?.value == Array("true".utf8) }
+
+    static let droppedRecordsName = ByteText(InnerKey.text("dropped records"))
+
+    /// Lists the records that the code left unclaimed under the current baseline.
+    package var droppedRecordsKey: StepKey { StepKey(Self.droppedRecordsName.text, UInt64(clamping: replayBaseline)) }
+
+    /// The start of the reason of each pause for a difference between code and history.
+    package static let differencePrefix = "nondeterminism: "
+
+    var isPausedForDifference: Bool {
+        status == .paused && intervention?.reason.hasPrefix(Self.differencePrefix) == true
+    }
+
+    mutating func acceptHistory(byOperator: Bool = false, _ context: ApplyContext) {
         guard context.featureLevel >= FeatureLevel.release4 else { return }
-        record(Array("true".utf8), as: Self.baselineKey, context)
+        record(Array("\(byOperator)".utf8), as: Self.baselineKey, context)
     }
 }

@@ -28,7 +28,7 @@ extension Run {
 }
 
 extension ReplayMarker {
-    fileprivate var warning: String? {
+    package var warning: String? {
         switch kind {
         case .added:
             "\(call.kind) \(call.key) was new before the end of the history; if it replaces a recorded call, the "
@@ -36,7 +36,12 @@ extension ReplayMarker {
         case .edited, .positional:
             "a call of \(call.kind) '\(call.key.name)' took the record at its position, although its "
                 + (call.kind == .sleep ? "duration differs" : "function or arguments differ")
-        case .reserved, .dropped, .passed, .inDoubt: nil
+        case .shifted:
+            "calls of '\(call.key.name)' were added or removed, so one may have got the value of another; give each a name"
+        case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
+        case .ignoredMember:
+            "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
+        case .reserved, .dropped, .passed, .inDoubt, .awaited: nil
         }
     }
 }

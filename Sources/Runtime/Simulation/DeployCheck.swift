@@ -137,9 +137,16 @@ package struct DeployChecker {
         var (type, found) = (type, (verdict: DeployCheck.Verdict, reason: String)?.none)
         // An object has a state instead of a history, and moves to a newer version.
         if id.hasPrefix(type.name + "/"), type.name.hasPrefix(ObjectNames.typePrefix) {
-            if !definitions.contains(where: { $0.name == type.name && $0.version >= type.version }) {
-                found = lack(of: type)
+            let newest = definitions.filter { $0.name == type.name && $0.version >= type.version }
+                .max { $0.version < $1.version }
+            guard let newest else { return note(lack(of: type), id, type) }
+            let whole: WorkflowHistory
+            do { whole = try await history() } catch let error as WorkflowError where error.code == .notFound { return }
+            guard isSampled(whole, type) else {
+                result.skipped += 1
+                return
             }
+            found = try await Self.replay(whole, against: newest).flatMap { $0.verdict == .pauses ? $0 : nil }
         } else {
             let whole: WorkflowHistory
             do { whole = try await history() } catch let error as WorkflowError where error.code == .notFound { return }
@@ -156,6 +163,12 @@ package struct DeployChecker {
                 found = lack(of: type)
             }
         }
+        note(found, id, type)
+    }
+
+    private mutating func note(
+        _ found: (verdict: DeployCheck.Verdict, reason: String)?, _ id: String, _ type: WorkflowType
+    ) {
         result.checked += 1
         guard let (verdict, reason) = found else { return }
         result.findings.append(
@@ -197,6 +210,7 @@ package struct DeployChecker {
         guard let difference else { return nil }
         if let pause = difference.pause { return (.pauses, pause) }
         if let call = difference.newCall { return (.startsNewCall, call) }
+        if let loss = difference.loss { return (.dropsRecord, loss) }
         // Code may drop a `patched` call while runs with its marker are open.
         let dropped = difference.lines.filter { $0.hasPrefix("- ") && !$0.hasPrefix("- step \(StepKey.patchPrefix)") }
             .map { $0.dropFirst(2) }

@@ -51,6 +51,9 @@ public struct Workflow<Input: Codable & Sendable, Output: Codable & Sendable>: R
                     .undecodableInput,
                     "the input of \(type) cannot be decoded as \(Input.self): \(error)")
             }
+            if LostMembers.arePossible(in: bytes), let decoded = try? JSONCoding.encode(input) {
+                try context.execution.checkInput(recorded: bytes, decoded: decoded)
+            }
             return try encodeValue(try await body(input, context), "the output of \(type)")
         }
     }

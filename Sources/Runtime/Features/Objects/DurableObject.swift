@@ -28,6 +28,8 @@ public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
     package let type: WorkflowType
     let initial: State
     package var methods: [String: Method] = [:]
+    /// Decodes a state and encodes it again, if its type is in another language.
+    package var reencode: (@Sendable (JSONText) async throws -> JSONText)?
     /// After so many calls the state begins a new execution, with nothing recorded.
     package var callsPerExecution = 500
 

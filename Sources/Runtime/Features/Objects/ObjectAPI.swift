@@ -53,7 +53,7 @@ enum ObjectRoutes {
                 wait: call.wait(default: .seconds(10)))
             guard let answer else { return .json(.object(["id": .string(id)]), status: 202) }
             if let failure = answer.failure {
-                throw failure.type == "WorkflowError.unknownMethod"
+                throw answer.lacksMethod
                     ? WorkflowError(.unknownMethod, failure.message)
                     : WorkflowError(.rejected, "method '\(call[2])' threw: \(failure)", failure: failure)
             }

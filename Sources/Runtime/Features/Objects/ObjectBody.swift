@@ -23,6 +23,7 @@ struct ObjectBody<State: Codable & Sendable> {
         if recorded != nil { execution.claim(RecordKey(.step, .objectState)) }
         var json = try recorded ?? firstState(in: input)
         var state = try decodeRecorded(json)
+        let kept = try await checkState(json, state)
         // The engine answers this query itself once a state is recorded.
         execution.setQuery(ObjectNames.stateQuery) { [json] _ in json }
         var callsLeft = object.callsPerExecution
@@ -36,7 +37,7 @@ struct ObjectBody<State: Codable & Sendable> {
                     continue
                 }
                 guard !execution.isDryRun else { continue }
-                let answer = try await perform(request.input, on: &state, &json)
+                let answer = try await perform(request.input, on: &state, &json, kept)
                 let reply = try execution.environment.codec.encode(answer)
                 replies.append(.init(message: request.message, value: reply))
                 replyBytes += reply.count
@@ -49,6 +50,34 @@ struct ObjectBody<State: Codable & Sendable> {
         try await execution.continueAsNew(Self.input(with: json), version: nil, keeping: [])
     }
 
+    /// Pauses the object if this code cannot read its state, or would lose a part of it.
+    /// - Returns: the members to add to each new state, if there are any.
+    private func checkState(_ json: [UInt8], _ state: State) async throws -> KeptMembers? {
+        let (recorded, subject) = (try JSONText(parsing: json), "the state of object '\(object.name)'")
+        let decoded: JSONText
+        if let reencode = object.reencode {
+            do {
+                decoded = try await execution.withoutDeliveries { try await reencode(recorded) }
+            } catch {
+                try Task.checkCancellation()
+                throw execution.mismatch("\(subject) does not decode: \(WorkflowFailure(error).message.cut(1_000))")
+            }
+        } else {
+            decoded = (try? JSONText(parsing: encodeValue(state, subject))) ?? recorded
+        }
+        guard let lost = LostMembers(recorded: recorded.bytes, decoded: decoded.bytes) else { return nil }
+        let kept = KeptMembers(recorded: recorded, decoded: decoded)
+        guard lost.renamed != nil || kept.list != nil else { return kept }
+        let run = execution.recorded
+        guard run.replayBaseline < run.steps[.objectState]?.recordedAt ?? run.startedAt,
+            execution.environment.context.featureLevel.agreed >= FeatureLevel.release4
+        else { return nil }
+        if let (from, to) = lost.renamed { throw execution.pause(renaming: from, to: to, in: subject) }
+        throw execution.pause(
+            "this code would erase members from the elements of '\(kept.list?.cut(200) ?? "")' in \(subject)",
+            remedy: "deploy code that has them", accepting: "erases them")
+    }
+
     /// A message that is no call is rejected and the wait goes on, so such a message must end the batch.
     private var hasWaitingCall: Bool {
         guard let payload = execution.nextPayload(in: Mailbox(.update, ObjectCall.update.name)),
@@ -58,11 +87,14 @@ struct ObjectBody<State: Codable & Sendable> {
     }
 
     /// Runs one call, and returns its reply. The state changes only if the call succeeds and the state can be recorded.
-    private func perform(_ call: ObjectCall, on state: inout State, _ json: inout [UInt8]) async throws -> [UInt8] {
+    private func perform(
+        _ call: ObjectCall, on state: inout State, _ json: inout [UInt8], _ kept: KeptMembers?
+    ) async throws -> [UInt8] {
         do {
             let output = try await method(call.method)(&state, call.input)
             let reply = try encodeMessage(ObjectCall.Answer(output: output), "the answer of method '\(call.method)'")
-            let changed = try encodeValue(state, "the state of object '\(object.name)'")
+            var changed = try encodeValue(state, "the state of object '\(object.name)'")
+            if let kept { changed = kept.added(to: try JSONText(parsing: changed)).bytes }
             let limits = execution.environment.limits
             let limit = min(
                 limits.resultBytesMax, limits.inputBytesMax - Self.input(with: []).count, Self.stateBytesMax)

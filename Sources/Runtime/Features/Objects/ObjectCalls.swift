@@ -45,6 +45,8 @@ extension ObjectCall.Answer {
         }
     }
 
+    var lacksMethod: Bool { failure?.type == "WorkflowError.unknownMethod" }
+
     fileprivate func rejection(of method: String) -> WorkflowError? {
         failure.map { WorkflowError(.rejected, "method '\(method)' threw: \($0)", failure: $0) }
     }
@@ -68,13 +70,17 @@ extension WorkflowContext {
         _ object: DurableObject<State>, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
         name: String? = nil
     ) async throws -> Output {
-        try await call(object: object.name, version: object.type.version, key, method, input, name: name)
+        try await call(
+            object: object.name, version: object.type.version, key, method, input, name: name,
+            isDefinedHere: object.methods[method.name] != nil)
     }
 
-    /// - Parameter version: of an instance that this call creates; nil for the newest.
+    /// - Parameters:
+    ///   - version: of an instance that this call creates; nil for the newest.
+    ///   - isDefinedHere: the caller's program has the method, so an object that lacks it runs other code.
     package func call<Input, Output>(
         object: String, version: UInt32?, _ key: String, _ method: ObjectMethod<Input, Output>, _ input: Input,
-        name: String?
+        name: String?, isDefinedHere: Bool
     ) async throws -> Output {
         try execution.checkOutsideStep("a call to object '\(object)'")
         let call = ObjectCall(
@@ -84,7 +90,10 @@ extension WorkflowContext {
         // What passes by itself is waited for; all else is the call's outcome.
         var policy = RetryPolicy(attempts: nil)
         (policy.hasGracePeriod, policy.wrapsLastError) = (false, false)
-        let answer = try await step(name ?? "\(object).\(method.name)", retry: policy) { step in
+        let stepCall = StepCall(
+            remote: name ?? "\(object).\(method.name)", policy: policy, arguments: Array("\(shared.id) ".utf8) + input)
+        let awaitsMethod = isDefinedHere || execution.isStrict
+        let answer = try await step(stepCall) { step in
             // An operator's retry of a rejected call needs a new ID, or the object would repeat its answer.
             let rejections = try step.lastProgress(as: Int.self) ?? 0
             let id = step.idempotencyKey + (rejections == 0 ? "" : "/\(rejections)")
@@ -97,7 +106,8 @@ extension WorkflowContext {
             }
             guard execution.semantics == .v2, let rejection = answer.rejection(of: method.name) else { return answer }
             try step.noteProgress(rejections + 1)
-            throw rejection.permanent
+            // During a rolling deploy, the object may still be on a node with the old code.
+            throw awaitsMethod && answer.lacksMethod ? rejection : rejection.permanent
         }
         do {
             return try answer.value(of: method.name, as: Output.self)

@@ -126,7 +126,8 @@ extension HostedExecution {
         try execution.checkName(call.name)
         return try await context.call(
             object: object, version: try options.version("version"), try options.required("key", options.text),
-            ObjectMethod<JSONText, JSONText>(call.name), try call.value, name: try options.text("step"))
+            ObjectMethod<JSONText, JSONText>(call.name), try call.value, name: try options.text("step"),
+            isDefinedHere: link.objectMethods.withLock { $0.contains([object, call.name]) })
     }
 
     // MARK: Children and maps

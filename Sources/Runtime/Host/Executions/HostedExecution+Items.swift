@@ -16,9 +16,7 @@ extension HostedExecution {
                 let error = thrown(item)
                 if !pausesForBug(item, error) { try exit(item.call, .threw(error)) }
             case .mismatch:
-                let reason = String(decoding: item.payload, as: UTF8.self)
-                guard try item.options("ifStrict").flag("ifStrict") == true else { return pause(reason) }
-                _ = execution.pausesIfStrict(reason)
+                try mismatch(item)
             case .found: try find(item)
             case .checked:
                 let problem = item.payload.isEmpty ? nil : String(decoding: item.payload, as: UTF8.self).cut(1_000)
@@ -36,6 +34,23 @@ extension HostedExecution {
             // These frames have no reply that could carry the error. A pause loses nothing.
             pause("its \(item.kind) frame is invalid: \(error)")
         }
+    }
+
+    private func mismatch(_ item: Frame) throws {
+        let options = try item.options("ifStrict", "compare")
+        if let subject = try options.text("compare") {
+            let values = try item.value.elements.map(\.bytes)
+            guard values.count == 2, subject == "input" || subject == "step" else {
+                throw ProtocolError("it must compare two values of the input or of a step")
+            }
+            // An error means that the run is paused.
+            try? subject == "input"
+                ? execution.checkInput(recorded: values[0], decoded: values[1])
+                : execution.checkResult(of: item.name.cut(300), recorded: values[0], decoded: values[1])
+            return
+        }
+        let reason = String(decoding: item.payload, as: UTF8.self)
+        if try options.flag("ifStrict") == true { _ = execution.pausesIfStrict(reason) } else { pause(reason) }
     }
 
     private func pause(_ reason: String) {

@@ -58,8 +58,8 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
                 .staleOwner, "run \(run.runID) is in epoch \(run.epoch), the command came from \(context.ownerEpoch)")
         }
         let key = RunKey(context.namespace, workflowID)
-        if accepts, action == .resume, state.runs.read(key, { $0.status }) == .paused {
-            state.update(key) { $0.acceptHistory(context) }
+        if accepts, action == .resume, state.runs.read(key, { $0.isPausedForDifference }) == true {
+            state.update(key) { $0.acceptHistory(byOperator: true, context) }
         }
         return try state.control(workflowID, action, reason: reason, context)
     }

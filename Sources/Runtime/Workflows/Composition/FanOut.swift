@@ -28,9 +28,14 @@ struct FanOut {
         guard execution.semantics == .v2, !isInStep, let bytes = try? JSONCoding.encodeOrdered(items) else { return }
         let (step, digest) = (StepKey("$items/\(key.name)", key.occurrence), BranchScope.digest(bytes))
         guard try await execution.value(at: step, { _ in digest }) != digest else { return }
-        throw execution.mismatch(
-            "map \(key) got other items, or another order, than it recorded; pass a set or a dictionary as it is, not "
-                + "as an array", at: RecordKey(.step, step))
+        let difference = "map \(key) got other items, or another order, than it recorded"
+        let remedy = "pass a set or a dictionary as it is, not as an array"
+        guard execution.followsRelease4 else {
+            throw execution.mismatch("\(difference); \(remedy)", at: RecordKey(.step, step))
+        }
+        guard execution.recorded.steps[step]?.recordedAt ?? .max > execution.recorded.replayBaseline else { return }
+        throw execution.pause(
+            difference, remedy: "roll back or \(remedy)", accepting: "gives each item the records of its index")
     }
 
     /// Labels the elements of an unordered collection by their keys, in an order that every replay agrees on.
@@ -50,6 +55,11 @@ struct FanOut {
         _ items: [(label: String, item: Item)], _ body: @escaping @Sendable (Item) async throws -> Value
     ) async throws -> BranchResults<Value> {
         var results = [Result<Value, any Error>?](repeating: nil, count: items.count)
+        if !isInStep {
+            execution.state.withLock {
+                if !$0.unclaimed.isEmpty { $0.movedBranches.add(key, labels: items.map(\.label)) }
+            }
+        }
         let observation = execution.executor.observation
         let listens =
             execution.semantics == .v2 && !isInStep && !BranchScope.current.isShielded

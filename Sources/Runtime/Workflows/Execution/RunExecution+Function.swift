@@ -27,7 +27,7 @@ extension RunExecution {
         guard !Task.isCancelled, !isOver else { return }
         do {
             try checkMatches()
-            if case .success = result { try checkCompensation("returns") }
+            if case .success = result { try checkReturn() }
             try await finish(with: result, retryPlan: plan)
             report(result)
         } catch is CancellationError {

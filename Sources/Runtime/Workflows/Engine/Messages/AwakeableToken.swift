@@ -13,7 +13,7 @@ package struct AwakeableToken: Hashable, Sendable {
     /// 128 random bits.
     package var secret: [UInt8]
 
-    private static let prefix = "awk_"
+    static let prefix = "awk_"
 
     /// Letters, digits, '-' and '_' only: it may stand in a path.
     package var text: String {

@@ -170,6 +170,7 @@ extension RunExecution {
         }
         guard case .outcome(.value(let secret)) = reply else { throw unexpected(record) }
         let token = AwakeableToken(group: environment.group, run: address, awakeable: awakeable, secret: secret)
+        state.withLock { $0.tokens.add(token.text, of: awakeable) }
         return (awakeable, token.text)
     }
 }

@@ -107,6 +107,7 @@ extension RunExecution {
         let look: @Sendable (Run) -> Void = { [self] run in
             if run.relations?.children[child]?.end != nil { submit(.relation(.takeEnd(address, child: child))) }
         }
+        let position = state.withLock { $0.scheduler.position.ofRecords }
         let reply = try await schedule(record, .wait, watcher: PendingCall.Watcher(child: child, check: look)) {
             [self] in
             guard !isOrphan(child) else {
@@ -115,7 +116,7 @@ extension RunExecution {
                         + "fork again from a step before the child's start")
                 return fail(record, halt(.mismatch))
             }
-            wait(record, until: nil)
+            waitForChild(record, since: position)
             inspect(about: child, look)
         }
         switch reply {
@@ -125,6 +126,20 @@ extension RunExecution {
             return try readable(try decode(end, "the end of child '\(id)'") as WorkflowOutcome)
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
+        }
+    }
+
+    /// Records a long wait, which proves to a replay that the function got this far. One record serves all waits that had
+    /// begun by then.
+    private func waitForChild(_ end: RecordKey, since position: Int64) {
+        let isCovered: @Sendable () -> Bool = { [self] in state.withLock { position <= $0.awaitedChildAt } }
+        guard followsRelease4, !isCovered() else { return wait(end, until: nil) }
+        wait(end, until: announcementTime, isToBeAnnounced: true) { [self] in
+            guard !isCovered() else { return wait(end, until: nil) }
+            state.withLock { $0.awaitedChildAt = $0.scheduler.position.ofRecords }
+            submit(
+                .recordStep(address, ReplayMarker(.awaited, end).key, value: Array("true".utf8)),
+                refused: { _ in self.wait(end, until: nil) }, done: { _ in self.wait(end, until: nil) })
         }
     }
 

@@ -31,8 +31,8 @@ package struct StepCall {
 }
 
 extension StepCall {
-    /// A step that runs a task on a worker.
-    package init(task name: String, policy: RetryPolicy, arguments: [UInt8]) {
+    /// A step that runs a task on a worker, or calls an object.
+    package init(remote name: String, policy: RetryPolicy, arguments: [UInt8]) {
         self.init(name: name, policy: policy, arguments: arguments)
     }
 
@@ -66,7 +66,13 @@ extension RunExecution {
             }
         }
         if let made { return made }
-        return try recordedValue(value, of: RecordKey(.step, step), "step \(step)")
+        let result: Result = try recordedValue(value, of: RecordKey(.step, step), "step \(step)")
+        if Result.self != JSONText.self, case let json = try readable(value), LostMembers.arePossible(in: json),
+            let decoded = try? JSONCoding.encode(result)
+        {
+            try checkResult(of: call.name, recorded: json, decoded: decoded)
+        }
+        return result
     }
 
     /// A step whose result is bytes: nothing here depends on its type, so that there is one copy of it.
@@ -160,6 +166,7 @@ extension RunExecution {
         let step = count(name.isEmpty ? kind : "\(kind)/\(name)", counter: .steps)
         let record = RecordKey(.step, step)
         guard mayWriteBehind(record) else { return try await value(at: step, compute) }
+        try admit(value: step)
         let bytes = try encode(compute(environment), "the result of step \(step)")
         writeBehind(.recordStep(address, step, value: bytes, keeping: UInt64(max(1, environment.limits.stepsInMemory))))
         return try recordedValue(bytes, of: record, "\(step)")

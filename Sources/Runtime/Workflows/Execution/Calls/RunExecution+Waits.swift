@@ -114,6 +114,13 @@ extension RunExecution {
 
     // MARK: Waits that are told of
 
+    /// When a wait that begins now is recorded. Most are over before they are worth an entry.
+    var announcementTime: Int64 {
+        environment.loop.wallNow.nanoseconds.addingReportingOverflow(
+            WorkflowLimits.waitAnnouncedAfter.clampedNanoseconds
+        ).partialValue
+    }
+
     /// Waits for something that others do, within a time that goes on across changes of the owner.
     /// - Parameters:
     ///   - ask: under what the wait is recorded, so that every node can tell of it.
@@ -127,11 +134,7 @@ extension RunExecution {
         }
         guard let limit else {
             guard known == nil else { return wait(record, until: nil) }
-            // Most are over before they are worth an entry.
-            let time = environment.loop.wallNow.nanoseconds.addingReportingOverflow(
-                WorkflowLimits.waitAnnouncedAfter.clampedNanoseconds
-            ).partialValue
-            return wait(record, until: time, isToBeAnnounced: true) { [self] in
+            return wait(record, until: announcementTime, isToBeAnnounced: true) { [self] in
                 submit(.message(.announce(address, ask: ask)), done: { _ in self.wait(record, until: nil) })
             }
         }

@@ -45,6 +45,36 @@ enum Fingerprint {
     }
 }
 
+/// Replaces the tokens of a run's awakeables in the arguments of its calls. A token names the run's group, which changes
+/// when the run moves, and an exported history lacks its secret.
+struct TokenMask {
+    private var names: [ArraySlice<UInt8>: StepKey] = [:]
+    private var lengths: Set<Int> = []
+
+    mutating func add(_ token: String, of awakeable: StepKey) {
+        names[ArraySlice(token.utf8)] = awakeable
+        lengths.insert(token.utf8.count)
+    }
+
+    func masking(_ arguments: [UInt8]) -> [UInt8] {
+        guard !names.isEmpty else { return arguments }
+        var (masked, rest) = ([UInt8](), arguments[...])
+        while let first = rest.first {
+            if rest.starts(with: AwakeableToken.prefix.utf8),
+                let length = lengths.first(where: { $0 <= rest.count && names[rest.prefix($0)] != nil }),
+                let name = names[rest.prefix(length)]
+            {
+                masked += "\(AwakeableToken.prefix)\(name)".utf8
+                rest = rest.dropFirst(length)
+            } else {
+                masked.append(first)
+                rest = rest.dropFirst()
+            }
+        }
+        return masked
+    }
+}
+
 extension WorkflowOperation {
     /// Adds the fingerprint of the call that the operation records, if it records one.
     mutating func addFingerprint(_ fingerprint: (RecordKey) -> UInt64) {

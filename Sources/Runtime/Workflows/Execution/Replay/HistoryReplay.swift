@@ -17,6 +17,8 @@ package struct HistoryReplay {
         package var pause: String?
         /// The call that an open run would start before the end of its history.
         package var newCall: String?
+        /// Recorded data that an open run would lose.
+        package var loss: String?
     }
 
     private let history: WorkflowHistory
@@ -60,12 +62,13 @@ package struct HistoryReplay {
                 continue
             }
             var difference = compare(notes, end, run)
-            guard !history.info.status.isFinished, execution.mismatch != nil || notes.newCall != nil else {
+            guard !history.info.status.isFinished, execution.mismatch ?? notes.newCall ?? notes.loss != nil else {
                 return difference
             }
             difference = difference ?? Difference(lines: [])
             difference?.pause = execution.mismatch
             difference?.newCall = notes.newCall
+            difference?.loss = notes.loss
             return difference
         }
     }
@@ -187,7 +190,7 @@ package struct HistoryReplay {
 
     private static let continued = "continued as a new execution"
 
-    private static func text(_ record: RecordKey) -> String { "\(record.kind) \(record.key)" }
+    private static func text(_ record: RecordKey) -> String { UnclaimedRecords.text(record) }
 
     private static func text(_ result: RunResult) -> String {
         switch result {

@@ -35,6 +35,12 @@ package final class ReplayNotes: Sendable {
         addition.withLock { $0 = $0 ?? text }
     }
 
+    /// The first recorded data that the code would ignore.
+    var loss: String? { firstLoss.withLock { $0 } }
+    private let firstLoss = Lock<String?>(nil)
+
+    func note(loss: String) { firstLoss.withLock { $0 = $0 ?? loss } }
+
     func claim(_ record: RecordKey) { met.withLock { $0.append(record) } }
 }
 

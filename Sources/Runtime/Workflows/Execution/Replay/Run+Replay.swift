@@ -22,9 +22,22 @@ extension Run {
         messages?.asks.visit { ask, _ in
             add(ConditionKey(ask: ask).map { RecordKey(.step, $0.step) } ?? RecordKey(.receipt, ask))
         }
+        for (end, _) in awaitedChildren { calls.insert(end) }
         for (_, message) in relations?.outbox.elements ?? [] {
             if let step = message.step { add(RecordKey(.step, step)) }
         }
         return calls
+    }
+
+    /// The children whose ends the function has waited for and not got, with the times of that.
+    var awaitedChildren: [(end: RecordKey, since: Int64)] {
+        var found: [(end: RecordKey, since: Int64)] = []
+        steps.visit { key, step in
+            guard let marker = ReplayMarker(key), marker.kind == .awaited, steps[marker.call.key] == nil,
+                !isArchived(marker.call.key)
+            else { return }
+            found.append((marker.call, step.recordedAt))
+        }
+        return found
     }
 }

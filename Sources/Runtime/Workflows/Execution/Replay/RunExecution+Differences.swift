@@ -10,15 +10,6 @@ extension RunExecution {
     /// The number of added calls that a run marks. Past it, the rest of the old history counts as dropped.
     private static let addedCallsMax = 100
 
-    /// Returns the records that a replay is checked against.
-    static func recordsToCheck(of run: Run, _ key: RunKey, in environment: EngineEnvironment) -> UnclaimedRecords {
-        // Below that level, a pause could not be accepted.
-        guard run.lastPlace != 0, followsRelease4(run, key, in: environment) else { return UnclaimedRecords() }
-        return UnclaimedRecords(run, after: run.replayBaseline) { value in
-            (try? environment.codec.decode(value)) == Array("true".utf8)
-        }
-    }
-
     /// The earliest record that proves that an earlier execution got further than this one.
     var laterRecord: RecordKey? {
         state.withLock { state in
@@ -46,7 +37,14 @@ extension RunExecution {
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
         guard hasEffect || isStrict else { return }
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
-        guard let later else { return }
+        guard let later else { return hasEffect ? markIfAccepted(call) : () }
+        if call.kind == .step,
+            let moved = state.withLock({ $0.movedBranches.record(repeatedBy: call.key, among: $0.unclaimed) })
+        {
+            throw pause(
+                "this code starts step \(call.key), which is recorded as \(moved.key): a map of that name was added or "
+                    + "removed, or its keys have changed", accepting: "runs the step again")
+        }
         guard !isStrict else {
             throw pause(
                 "in strict mode, this code starts \(call.kind) \(call.key), which is new before the recorded "
@@ -54,14 +52,54 @@ extension RunExecution {
                 accepting: "starts the call")
         }
         notes?.note(newCall: call, before: later)
-        guard !isDryRun, state.withLock({ $0.scheduler.position.markAdded(call, limit: Self.addedCallsMax) }) else {
-            return
-        }
-        record(ReplayMarker(.added, call))
+        guard markAdded(call) else { return }
         environment.logger.log(
             .warning,
             "run \(key) starts \(call.kind) \(call.key), which is new before the recorded \(later.kind) \(later.key); if "
                 + "it replaces a recorded call, its effect happens twice", metadata)
+    }
+
+    /// - Returns: false if the call is not marked now.
+    func markAdded(_ call: RecordKey) -> Bool {
+        guard !isDryRun, state.withLock({ $0.scheduler.position.markAdded(call, limit: Self.addedCallsMax) }) else {
+            return false
+        }
+        record(ReplayMarker(.added, call))
+        return true
+    }
+
+    /// Logs a marker's warning and records it for `describe`, once for the run.
+    func warn(_ marker: ReplayMarker) {
+        guard !isDryRun, recorded.steps[marker.key] == nil, state.withLock({ $0.warnings.insert(marker).inserted })
+        else { return }
+        record(marker)
+        environment.logger.log(.warning, "run \(key): \(marker.warning ?? "")", metadata)
+    }
+
+    /// Decides whether a value of `now`, `random` or `uuid` that is not in the history may be drawn. Such calls are matched
+    /// by position. If no outcome has followed the previous one, this may be that call, whose record an added one has taken.
+    func admit(value: StepKey) throws {
+        guard value.occurrence > 0, let previous = recorded.steps[StepKey(value.name.text, value.occurrence - 1)],
+            state.withLock({ $0.scheduler.position.ofWaits < previous.recordedAt }), let later = laterRecord
+        else { return }
+        notes?.note(newCall: RecordKey(.step, value), before: later)
+        try noteShift(of: value)
+    }
+
+    func noteShift(of value: StepKey) throws {
+        let marker = ReplayMarker(.shifted, RecordKey(.step, value))
+        guard isStrict, recorded.steps[marker.key] == nil else { return warn(marker) }
+        throw pause("in strict mode, \(marker.warning ?? "")", accepting: "matches the calls by position")
+    }
+
+    /// Decides whether the function may return.
+    func checkReturn() throws {
+        try checkCompensation("returns")
+        guard let later = laterRecord else { return }
+        guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
+        throw pause(
+            "in strict mode, this code returns before the recorded \(later.kind) \(later.key)",
+            remedy: "roll back, or guard the change with 'patched'", accepting: "drops the rest of the history")
     }
 
     /// Pauses the run because a call that differs from the history stands where the run took a patch.
@@ -143,9 +181,10 @@ extension RunExecution {
                     "the run would fail during replay, before the recorded \(later.kind) \(later.key): \(failure)",
                     accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
             }
-            if case .success?? = notes?.end.value { try checkCompensation("returns") }
+            if case .success?? = notes?.end.value { try checkReturn() }
             for call in state.withLock({ $0.scheduler.unresolved }) {
                 if call.key.isContinuing { try checkContinuation() }
+                if call.key.isValue { try admit(value: call.key) }
                 if let start = positionBeforeTimeouts { try checkTimeouts(of: call, since: start, hasEnded: false) }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
                 else { continue }
@@ -169,7 +208,7 @@ extension RunExecution {
             accepting: "keeps the recorded answer and follows this code")
     }
 
-    var isStrict: Bool { state.withLock { $0.matcher.isStrict } }
+    package var isStrict: Bool { state.withLock { $0.matcher.isStrict } }
 
     /// Pauses a strict run because of something that is nearly always a bug, unless that was accepted at this position.
     /// - Returns: whether it did.
@@ -185,9 +224,6 @@ extension RunExecution {
         return true
     }
 
-    /// Whether an operator has accepted the history after the latest delivered outcome.
-    private var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
-
     /// Keeps the stack of an error in another language, in case that error pauses the run.
     package func note(stack: String) { state.withLock { $0.lifecycle.errorStack = stack } }
 
@@ -198,11 +234,11 @@ extension RunExecution {
             accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
     }
 
-    func pause(
+    package func pause(
         _ difference: String, remedy: String = "roll back or fix the code", accepting: String, stack: String? = nil
     ) -> CancellationError {
         let text =
-            "nondeterminism: \(difference); \(remedy), then resume the run. If the change is intended, "
+            Run.differencePrefix + "\(difference); \(remedy), then resume the run. If the change is intended, "
             + "'workflow resume --accept' \(accepting)"
         note(mismatch: (text + (stack.map { "\n" + $0 } ?? "")).cut(WorkflowLimits.reasonBytesMax - 64))
         notes?.end.fulfill(.failure(WorkflowFailure(WorkflowError(.undecodableResult, difference))))

@@ -56,10 +56,11 @@ extension RunExecution {
                 return step
             }
         }
-        var call = Fingerprint.of(name, arguments: arguments, isUndo: isUndo)
+        let masked = state.withLock { $0.tokens.masking(arguments) }
+        var call = Fingerprint.of(name, arguments: masked, isUndo: isUndo)
         // Records from before the node encrypted have no salt.
         if let salt = try fingerprintSalt(), !state.withLock({ $0.matcher.hasUnclaimedRecord(of: call) }) {
-            call = Fingerprint.of(name, arguments: arguments, salt: salt, isUndo: isUndo)
+            call = Fingerprint.of(name, arguments: masked, salt: salt, isUndo: isUndo)
         }
         return try match(name, .step) { $0.matchStep(call, cursor: &$1, at: $2) }
     }
@@ -163,6 +164,8 @@ extension RunExecution {
     func checkMatches() throws {
         if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) { try pause(passing: patch, at: call) }
         if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
+        let shifted = state.withLock { $0.unclaimed.takeShiftedValue(at: $0.scheduler.position.ofWaits, $0.names) }
+        if let shifted { try noteShift(of: shifted.key) }
     }
 
     // MARK: The input
@@ -172,13 +175,10 @@ extension RunExecution {
         if let fixed = recorded.steps[.fixedInput] { return try readable(fixed.value) }
         guard !isDryRun, (try? checkSize(input, "the input with its defaults")) != nil else { return input }
         // Keeps a recorded cancellation from being delivered before the function has started.
-        state.withLock { $0.scheduler.beginRead() }
-        defer {
-            state.withLock { $0.scheduler.endRead() }
-            executor.wake()
+        let result = try await withoutDeliveries {
+            try await proposeUncancellably(
+                .recordStep(address, .fixedInput, value: try environment.codec.encode(input)))
         }
-        let result = try await proposeUncancellably(
-            .recordStep(address, .fixedInput, value: try environment.codec.encode(input)))
         return try result.recordedValue.map(readable) ?? input
     }
 }

@@ -61,6 +61,8 @@ extension RunExecution {
             let hasRun =
                 claims.recordCount > 0 || claims.hadStartedCalls || recorded.interruptedAt != 0
                 || recorded.execution > 1
+                // Nobody waits for the error, and a parent would compensate.
+                || state.matcher.isStrict && (recorded.relations?.parent != nil || recorded.gate != nil)
             return hasRun && claims.claimedCount == 0 && state.names.counts.isEmpty
         }
     }
@@ -90,8 +92,8 @@ extension RunExecution {
         lines += Self.list(unrecorded.map { "+ \($0.kind) \($0.key)" })
         let difference = lines.isEmpty ? "" : "\n" + lines.joined(separator: "\n")
         let text =
-            "nondeterminism: this code of \(recorded.type) does not fit what the run recorded: \(error.message); "
-            + "deploy code that does, then resume the run (! recorded as something else, - recorded and not "
+            Run.differencePrefix + "this code of \(recorded.type) does not fit what the run recorded: "
+            + "\(error.message); deploy code that does, then resume the run (! recorded as something else, - recorded and not "
             + "asked for so far, + asked for and not recorded before)"
         return text.cut(Self.textMax) + difference.cut(WorkflowLimits.reasonBytesMax - Self.textMax - 64)
     }

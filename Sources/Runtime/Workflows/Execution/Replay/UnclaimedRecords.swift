@@ -1,3 +1,4 @@
+import FlotillaIO
 import FlotillaRuns
 package import FlotillaValues
 
@@ -18,37 +19,60 @@ struct UnclaimedRecords {
     /// The markers of patches that the run has taken, with their times.
     private var patches: [RecordKey: Int64] = [:]
 
+    /// The records of `now`, `random` and `uuid` that follow another of their name.
+    private var values: [RecordKey: Int64] = [:]
+    /// The records before the baseline, while it is not known which of them the code has dropped.
+    private var exempt: [RecordKey: Int64] = [:]
+    private(set) var isUnderBaseline = false
+
     /// The calls that took a record by position right after such a marker, by that marker.
     private var replacements: [StepKey: RecordKey] = [:]
 
-    var isEmpty: Bool { times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty }
+    var isEmpty: Bool {
+        times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
+    }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
     init() {}
 
     /// - Parameters:
-    ///   - baseline: records up to this time are left out, because an operator has accepted or redirected the run.
+    ///   - dropped: the records that are left out because an operator has accepted or redirected the run. If nil, all
+    ///     records up to the baseline are.
     ///   - isTaken: whether the value of a patch marker says that the run took the patch.
-    init(_ run: Run, after baseline: Int64, isTaken: ([UInt8]) -> Bool) {
-        func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64, _ fingerprint: UInt64 = 0) {
-            guard time > baseline else { return }
-            times[RecordKey(kind, key)] = time
-            if Fingerprint.isUndo(fingerprint) { undos[RecordKey(kind, key)] = time }
+    init(_ run: Run, dropped: Set<String>?, isTaken: ([UInt8]) -> Bool) {
+        let baseline = dropped == nil ? run.replayBaseline : .min
+        isUnderBaseline = baseline > .min
+        /// - Returns: whether the record counts.
+        @discardableResult
+        func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64, _ fingerprint: UInt64 = 0) -> Bool {
+            let record = RecordKey(kind, key)
+            guard dropped?.contains(Self.text(record)) != true else { return false }
+            guard time > baseline else {
+                exempt[record] = time
+                return false
+            }
+            times[record] = time
+            if Fingerprint.isUndo(fingerprint) { undos[record] = time }
+            return true
         }
         run.steps.visit { key, step in
             guard key != .endRequest, !InnerKey.isInner(key) else { return }
             // A replay records that the run has not taken a patch, so that marker says nothing about progress.
             guard !key.isPatchMarker || isTaken(step.value) else { return }
-            add(.step, key, step.recordedAt, step.fingerprint)
-            if step.recordedAt > baseline, key.isPatchMarker { patches[RecordKey(.step, key)] = step.recordedAt }
+            guard add(.step, key, step.recordedAt, step.fingerprint) else { return }
+            if key.isPatchMarker { patches[RecordKey(.step, key)] = step.recordedAt }
+            if key.occurrence > 0, key.isValue { values[RecordKey(.step, key)] = step.recordedAt }
         }
+        for (end, time) in run.awaitedChildren { add(.step, end.key, time) }
         for (step, progress) in run.progress where progress.begunAt != 0 {
             add(.step, step, progress.begunAt, progress.fingerprint)
         }
         run.attempts.visit { add(.step, $0, $1.failedAt, $1.fingerprint) }
         run.timers.visit { key, timer in
-            add(.sleep, key, timer.startedAt)
-            if let firedAt = timer.firedAt, firedAt > baseline, Fingerprint.isTimeout(timer.fingerprint, name: key.name) {
+            let counts = add(.sleep, key, timer.startedAt) || isUnderBaseline
+            if counts, let firedAt = timer.firedAt, firedAt > baseline,
+                Fingerprint.isTimeout(timer.fingerprint, name: key.name)
+            {
                 timeouts[RecordKey(.sleep, key)] = firedAt
             }
         }
@@ -57,7 +81,10 @@ struct UnclaimedRecords {
             add(.checkpoint, StepKey(name.text, latest.count - 1), latest.recordedAt)
         }
         run.messages?.asks.visit { key, wait in
-            guard let condition = ConditionKey(ask: key) else { return add(.receipt, key, wait.recordedAt) }
+            guard let condition = ConditionKey(ask: key) else {
+                add(.receipt, key, wait.recordedAt)
+                return
+            }
             if run.steps[condition.step] == nil, !run.isArchived(condition.step) {
                 add(.step, condition.step, wait.recordedAt)
             }
@@ -76,8 +103,32 @@ struct UnclaimedRecords {
     mutating func claim(_ record: RecordKey) {
         guard !isEmpty || !passed.isEmpty else { return }
         (times[record], patches[record], passed[record]) = (nil, nil, nil)
-        (undos[record], timeouts[record]) = (nil, nil)
+        (undos[record], timeouts[record], values[record], exempt[record]) = (nil, nil, nil, nil)
     }
+
+    /// Whether a record is unclaimed, even if the position has passed it.
+    func has(_ record: RecordKey) -> Bool { times[record] != nil || passed[record] != nil }
+
+    func steps(startingWith prefix: String) -> [RecordKey] {
+        [times, passed].flatMap { $0.keys.filter { $0.kind == .step && $0.key.name.text.hasPrefix(prefix) } }.sorted()
+    }
+
+    /// Removes and returns a value that the position has passed, although a call has taken an earlier one of its name.
+    mutating func takeShiftedValue(at position: Int64, _ names: CallNames) -> RecordKey? {
+        guard !values.isEmpty else { return nil }
+        let left = values.filter { $0.value <= position }
+        for record in left.keys { values[record] = nil }
+        return Self.earliest(of: left.filter { names.cursor($0.key.key.name.text, .steps).occurrence > 0 })
+    }
+
+    func hasExempt(after position: Int64) -> Bool { exempt.contains { $0.value > position } }
+
+    mutating func takeExempt() -> [RecordKey] {
+        isUnderBaseline = false
+        return Array(exchange(&exempt, with: [:]).keys)
+    }
+
+    static func text(_ record: RecordKey) -> String { "\(record.kind) \(record.key)" }
 
     /// Returns the earliest record after `position`, which never decreases.
     mutating func first(after position: Int64) -> RecordKey? {
@@ -134,4 +185,6 @@ extension StepKey {
     package static let patchPrefix = "$patched/"
 
     fileprivate var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
+
+    var isValue: Bool { ["$now", "$random", "$uuid"].contains { name.text.utf8.starts(with: $0.utf8) } }
 }

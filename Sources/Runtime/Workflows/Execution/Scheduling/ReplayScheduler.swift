@@ -274,6 +274,13 @@ extension ReplayScheduler {
         calls.members.filter { $0.value.outcome == nil }.sorted { $0.value.number < $1.value.number }.map(\.key)
     }
 
+    /// Whether the function has calls, and all of them wait for an event or a deadline.
+    var isWaiting: Bool {
+        var isWaiting = calls.count > 0 && openReads == 0
+        calls.visit { _, call in if case .waiting = call.phase {} else { isWaiting = false } }
+        return isWaiting
+    }
+
     /// Whether all calls only wait, and the earliest of their deadlines.
     var waiting: (onlyWaits: Bool, until: Int64?) {
         guard calls.count > 0, openReads == 0 else { return (false, nil) }

@@ -46,7 +46,10 @@ extension RunExecution {
         if let start = work, let position = positionIfNew(record) {
             if kind == .wait, !ChildKey.isEnd(record.key), !record.key.isContinuing { traits.madeAt = position }
             work = { [self, isChecked = traits.madeAt != nil] in
-                do { try isChecked ? admit(record, madeAt: position) : checkMatches() } catch {
+                do {
+                    try isChecked ? admit(record, madeAt: position) : checkMatches()
+                    if record.key.isValue { try admit(value: record.key) }
+                } catch {
                     return fail(record, error)
                 }
                 start()
@@ -103,6 +106,16 @@ extension RunExecution {
 
     private func cancel(_ record: RecordKey, waiter id: UInt64) {
         state.withLock { $0.scheduler.cancel(record, waiter: id) }?.resume(throwing: CancellationError())
+    }
+
+    /// Waits for something outside the scheduler. Meanwhile nothing is delivered, and a dry run does not end.
+    package func withoutDeliveries<Value>(_ body: () async throws -> Value) async rethrows -> Value {
+        state.withLock { $0.scheduler.beginRead() }
+        defer {
+            state.withLock { $0.scheduler.endRead() }
+            executor.wake()
+        }
+        return try await body()
     }
 
     /// Gives a pending call an outcome that is not recorded.
@@ -209,7 +222,9 @@ extension RunExecution: RunExecutorHost {
         case .drained:
             _ = halt(.drained)
             return false
-        case .none: return false
+        case .none:
+            if recorded.replayBaseline > .min { narrowBaseline() }
+            return false
         case .settled:
             notes?.end.fulfill(nil)
             return false

@@ -26,6 +26,12 @@ struct ExecutionState {
     var patches: [ByteText: Bool] = [:]
     /// How children ended, because the function may ask again.
     var childEnds: [StepKey: [UInt8]] = [:]
+    /// The waits for children that began up to this position are on record.
+    var awaitedChildAt = Int64.min
+    var movedBranches = MovedBranches()
+    var tokens = TokenMask()
+    /// The markers that this execution has warned of.
+    var warnings: Set<ReplayMarker> = []
     /// The attributes that this execution has set.
     var attributeNames: Set<ByteText> = []
     /// Whether `SlowSteps` is watching the execution.

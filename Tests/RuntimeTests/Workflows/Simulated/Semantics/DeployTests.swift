@@ -6,7 +6,7 @@ import Testing
 @testable import FlotillaNode
 @testable import RuntimeTestSupport
 
-@Suite struct DeployTests {
+@Suite struct DeployTests: Deploying {
     private let world = Semantics.World()
 
     enum Line: Sendable, Equatable {
@@ -34,31 +34,6 @@ import Testing
                 }
             }
         ]
-    }
-
-    private func play(
-        _ code: [any RegisterableWorkflow], _ body: @escaping @Sendable (SimulatedCluster) async throws -> Void
-    )
-        async throws
-    {
-        try await withSimulation(seed: 1, nodes: 1, workflows: code) { simulation in
-            try await simulation.submit(Semantics.workflow { _ in }, id: "run")
-            await simulation.advance(by: .seconds(2))
-            try await body(simulation)
-        }
-    }
-
-    /// Deploys, and has the run replayed even if it is dormant.
-    private func deploy(_ code: [any RegisterableWorkflow], _ simulation: SimulatedCluster) async throws {
-        try await simulation.control("run", .pause)
-        try await simulation.redeploy(code)
-        try await simulation.control("run", .resume)
-        await simulation.advance(by: .seconds(2))
-    }
-
-    private func pauseReason(_ simulation: SimulatedCluster) async throws -> String {
-        let info = try await simulation.ask { try await $0.describe("run").info }
-        return info.status == .paused ? info.reason ?? "" : "\(info.status)"
     }
 
     @Test(
@@ -180,7 +155,9 @@ import Testing
                     if !hasTimeout {
                         number = try await context.receive(item)
                     } else if isScope {
-                        number = try? await context.withTimeout(.milliseconds(500), name: "patience") { try await context.receive(item) }
+                        number = try? await context.withTimeout(.milliseconds(500), name: "patience") {
+                            try await context.receive(item)
+                        }
                     } else {
                         number = try await context.receive(item, within: .milliseconds(500))
                     }

@@ -18,7 +18,6 @@ public final class Compensation {
         try {
             return fiber.callScope(new Frame(Wire.COMPENSATING), () -> {
                 compensation.scope = fiber.scope.number;
-                fiber.scope.isCompensating = true;
                 return part.run(compensation);
             });
         } finally {

@@ -94,11 +94,13 @@ public final class DurableObject<S> implements Definition {
     }
 
     Json describe(Values values) {
-        return Json.object(
-                "name", name, "version", version, "initial", values.json(initial), "methods", methods.keySet());
+        return Json.object("name", name, "version", version, "initial", values.json(initial), "methods",
+                methods.keySet(), "checksState", true);
     }
 
     Json invoke(String method, Json call, Values values) throws Exception {
+        // The engine compares this with the recorded state.
+        if (method.isEmpty()) return values.json(values.result(call, type));
         var state = new State<>(values.result(call.get("state"), type));
         Object output = methods.get(method).run(state, call.get("input"), values);
         return Json.object("state", values.json(state.get()), "output", values.json(output));

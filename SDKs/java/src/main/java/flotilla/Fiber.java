@@ -1,6 +1,7 @@
 package flotilla;
 
 import java.util.ArrayDeque;
+import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.locks.LockSupport;
@@ -191,6 +192,19 @@ final class Fiber implements Runnable {
         return recorded(kind + " '" + name + "'", () -> values.decode(json, type, ErrorCode.UNDECODABLE_RESULT));
     }
 
+    /** Has the engine look for members of a recorded input or result that its decoded value lacks. */
+    void compare(String subject, String name, byte[] json, Object value) {
+        if (value == null || value instanceof Json || json.length == 0 || json[0] != '{' && json[0] != '[') return;
+        try {
+            Json decoded = execution.host.values.json(value);
+            if (decoded.equals(Json.wrap(json))) return;
+            execution.send(new Frame(Wire.MISMATCH, name).options("compare", subject)
+                    .payload(Json.of(List.of(Json.wrap(json), decoded)).bytes()));
+        } catch (Values.Unencodable e) {
+            // An input class need not be encodable.
+        }
+    }
+
     /** Decodes every recorded value and exception. If that fails, the run is paused until its code is corrected. */
     private <T> T recorded(String subject, Supplier<T> decoder) {
         try {
@@ -257,7 +271,7 @@ final class Fiber implements Runnable {
         scope = inner;
         Outcome<T> outcome = Outcome.of(part);
         if (execution.isOver) throw new ExecutionOver();
-        if ((number == 0 || inner.isCompensating) && !inner.branches.isEmpty() && isBug(outcome.error())) {
+        if (!inner.branches.isEmpty() && isBug(outcome.error())) {
             // A strict run must pause before its other branches are cancelled and start their undo steps.
             execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true)
                     .text(execution.host.errors.suspicion(outcome.error())));
@@ -280,8 +294,9 @@ final class Fiber implements Runnable {
     }
 
     private boolean isBug(Throwable error) {
-        return (error instanceof NullPointerException || error instanceof LinkageError)
-                && !execution.restored.contains(error) && !execution.isContinuing;
+        return !execution.isContinuing && Errors.chain(error).stream()
+                .takeWhile(cause -> !execution.restored.contains(cause))
+                .anyMatch(cause -> cause instanceof NullPointerException || cause instanceof LinkageError);
     }
 
     private Frame thrown(Throwable error, boolean isFinal) {

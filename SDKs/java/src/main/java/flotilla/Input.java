@@ -16,6 +16,7 @@ final class Input {
     static <I> I decode(Fiber fiber, byte[] json, TypeRef<I> type) {
         Values values = fiber.execution.host.values;
         I input = values.decode(json, type, ErrorCode.UNDECODABLE_INPUT);
+        fiber.compare("input", "", json, input);
         Json completed = completed(Json.wrap(json), input, type, values);
         if (completed == null) return input;
         fiber.send(new Frame(Wire.FIX_INPUT).payload(completed.bytes()));

@@ -66,7 +66,7 @@ public final class JacksonCodec implements JsonCodec {
      *
      * <p>It writes {@code java.time} values as ISO 8601 text, and supports {@code Optional} and {@link Json}. It
      * ignores unknown fields, but does not convert between strings, numbers and booleans. Decoded sets keep their
-     * order.
+     * order. Sets whose order differs between processes are written sorted.
      */
     public static ObjectMapper defaultMapper() {
         var module = new SimpleModule("flotilla");
@@ -95,12 +95,15 @@ public final class JacksonCodec implements JsonCodec {
         module.addDeserializer(Optional.class, new OptionalReader(null));
         // The order of a HashSet of enums differs between processes, and so between replays.
         module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
+        var sets = new SortedSets();
+        module.setSerializerModifier(sets);
         ObjectMapper mapper = JsonMapper.builder().addModule(module)
                 .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
                 .disable(MapperFeature.ALLOW_COERCION_OF_SCALARS)
                 .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES, DeserializationFeature.ACCEPT_FLOAT_AS_INT)
                 .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
                 .build();
+        sets.mapper = mapper;
         mapper.coercionConfigFor(LogicalType.Textual)
                 .setCoercion(CoercionInputShape.Integer, CoercionAction.Fail)
                 .setCoercion(CoercionInputShape.Float, CoercionAction.Fail)

@@ -14,7 +14,6 @@ final class Scope {
     /** The call that its code waits for, or 0. */
     int awaitedCall;
     boolean isAbandoned;
-    boolean isCompensating;
     /** Whether it encloses a call of continueAsNew, so that its further calls are cleanup. */
     boolean isContinuing;
 

@@ -12,6 +12,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.Callable;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 import java.util.function.Predicate;
@@ -90,7 +91,11 @@ public final class WorkflowContext extends RunContext {
     public <T> T step(String name, TypeRef<T> type, StepOptions options, StepFunction<? extends T> code) {
         Objects.requireNonNull(code, "code");
         Fiber fiber = execution.fiber();
-        Step step = new Step(name, code, options.retry);
+        var hasRun = new AtomicBoolean();
+        Step step = new Step(name, context -> {
+            hasRun.set(true);
+            return code.run(context);
+        }, options.retry);
         boolean hadHeard = fiber.hasHeard;
         Frame reply = step.call(fiber, options);
         if (!hadHeard && step.wasSkipped(reply) && Cleanup.isRunning() && patched(Cleanup.PATCH)) {
@@ -98,7 +103,9 @@ public final class WorkflowContext extends RunContext {
             // The branch's own code has not seen the cancellation, so its next call gets it.
             fiber.hasHeard = false;
         }
-        return fiber.decode(fiber.value(reply).payload, type, "step", name);
+        T value = fiber.decode(fiber.value(reply).payload, type, "step", name);
+        if (!hasRun.get()) fiber.compare("step", name, reply.payload, value);
+        return value;
     }
 
     /** Runs a step that has no result. */

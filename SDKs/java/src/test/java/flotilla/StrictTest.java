@@ -109,6 +109,46 @@ class StrictTest {
     }
 
     @Test
+    void aWrappedBugInsideATimeoutUndoesNothingInItsBranches() {
+        Workflow<Void, String> buggy = workflow("buggy", w -> w.withTimeout(Fixtures.DAY, () -> {
+            w.fork(() -> w.compensating(saga -> {
+                saga.undo("release", effect("release"));
+                return w.receive(WORD);
+            }));
+            w.sleep(MOMENT);
+            throw new IllegalStateException("shipping has failed", new NullPointerException());
+        }));
+        assertEquals(RunStatus.PAUSED, endOf(node(), buggy.strict()).status());
+        assertEquals(List.of(), effects);
+    }
+
+    record Quote(String coupon) {}
+
+    record Renamed(String voucher) {}
+
+    private static <T> Workflow<Void, String> quoting(Class<T> type, T quote) {
+        return workflow("order", w -> {
+            w.step("quote", type, step -> quote);
+            w.emit("waits");
+            return w.receive(WORD);
+        });
+    }
+
+    @Test
+    void aRenamedFieldOfAResultPausesAnyRun(@TempDir Path data) {
+        Workflow<Void, String> old = quoting(Quote.class, new Quote("half"));
+        try (Node node = Node.builder().data(data).add(old).open()) {
+            start(node, old).stream("progress", String.class).findFirst();
+        }
+        Workflow<Void, String> next = quoting(Renamed.class, null);
+        try (Node node = Node.builder().data(data).add(next).open()) {
+            Run<String> run = node.run(next, "order");
+            get(run.signal(WORD, "done"));
+            assertContains("ignores the member 'coupon'", settled(run).reason().orElseThrow());
+        }
+    }
+
+    @Test
     void acceptingABugOnceLetsItUndoAndFailTheRun() {
         Workflow<Void, String> buggy = workflow("buggy", w -> w.compensating(saga -> {
             saga.undo("refund", effect("refund"));

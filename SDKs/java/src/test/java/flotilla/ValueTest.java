@@ -17,6 +17,7 @@ import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
+import java.time.DayOfWeek;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -25,10 +26,13 @@ import java.time.YearMonth;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.time.ZonedDateTime;
+import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Random;
+import java.util.Set;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
@@ -38,6 +42,17 @@ class ValueTest {
 
     private record Parcel(List<Line> lines, Instant at, Duration within, ZonedDateTime local, OffsetDateTime offset,
             Map<YearMonth, Long> totals, ZoneId zone, Json extra, Optional<String> none) {}
+
+    private record Tagged(Set<String> tags, Set<DayOfWeek> days, Set<Integer> ordered) {}
+
+    @Test
+    void setsWhoseOrderDiffersBetweenProcessesAreWrittenSorted() throws Exception {
+        var tagged = new Tagged(Set.of("f", "c", "a", "e", "d", "b"),
+                new HashSet<>(Set.of(DayOfWeek.SUNDAY, DayOfWeek.MONDAY, DayOfWeek.FRIDAY)),
+                new LinkedHashSet<>(List.of(2, 1)));
+        assertEquals("{'tags':['a','b','c','d','e','f'],'days':['FRIDAY','MONDAY','SUNDAY'],'ordered':[2,1]}",
+                new String(new JacksonCodec().encode(tagged), UTF_8).replace('"', '\''));
+    }
 
     @Test
     void recordsTimesAndGenericTypesKeepTheirValuesThroughAReplay() {

@@ -1,0 +1,90 @@
+"""Deploys that change the type of a step's result, of an input or of an object's state."""
+
+import asyncio
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import flotilla
+from support import until_paused, until_waiting
+
+pytestmark = pytest.mark.flotilla
+
+proceed = flotilla.Signal("proceed")
+
+
+@dataclass
+class Old:
+    cents: int = 42
+    note: str = "gift"
+
+
+@dataclass
+class Shorter:
+    cents: int = 42
+
+
+@dataclass
+class Renamed:
+    amount: int = 0
+    note: str = "gift"
+
+
+@dataclass
+class Stricter:
+    required: int
+
+
+def ordering(result: Any = Old, input: Any = Old) -> Any:
+    async def quote() -> Any:
+        return Old()
+
+    async def order(_: Any) -> None:
+        await step()
+        await proceed.receive()
+
+    quote.__annotations__["return"], order.__annotations__["_"] = result, input
+    step = flotilla.step(quote)
+    return flotilla.workflow(strict=True)(order)
+
+
+@pytest.mark.parametrize("changed", ["result", "input"])
+async def test_a_renamed_field_pauses_a_strict_run(changed: str, tmp_path: Path) -> None:
+    async with flotilla.Node([old := ordering()], data=tmp_path) as node:
+        await until_waiting(await node.start(old, {"cents": 1, "note": "", "unknown": 1}, id="run"))
+    async with flotilla.Node([ordering(**{changed: Renamed})], data=tmp_path) as node:
+        await (run := node.get_run("run")).signal(proceed, None)
+        assert f"ignores the member 'cents' of the {changed}" in await until_paused(run)
+    async with flotilla.Node([old], data=tmp_path) as node:
+        await (run := node.get_run("run")).resume()
+        await run.result(timeout=20)
+
+
+def wallet(initial: Any) -> tuple[Any, Any]:
+    wallets = flotilla.Object("wallet", initial)
+
+    @wallets.method
+    def add(state: flotilla.State[Any], cents: int) -> int:
+        state.value.cents += cents
+        return int(state.value.cents)
+
+    return wallets, add
+
+
+@pytest.mark.parametrize("unfit", [Renamed(), Stricter(1)])
+async def test_an_object_keeps_unknown_fields_and_pauses_if_it_cannot_read_its_state(
+    unfit: Any, tmp_path: Path
+) -> None:
+    for initial, total in ((Old(note="kept"), 43), (Shorter(), 44)):
+        wallets, add = wallet(initial)
+        async with flotilla.Node([wallets], data=tmp_path) as node:
+            assert await node.call(add, "ann", 1) == total
+    wallets, add = wallet(unfit)
+    async with flotilla.Node([wallets], data=tmp_path) as node:
+        call = asyncio.create_task(node.call(add, "ann", 1))
+        assert "the state of object 'wallet'" in await until_paused(node.get_run("object.wallet/ann"))
+        assert not call.done()
+        call.cancel()
+        assert (await node.request("GET", "/v1/objects/wallet/ann"))["state"] == {"cents": 44, "note": "kept"}

@@ -1,0 +1,74 @@
+package import FlotillaValues
+
+/// The members of a recorded value that the code's type ignores. They are found by encoding the decoded value again.
+///
+/// Decoders ignore unknown members and default missing ones, so a renamed field decodes without an error.
+package struct LostMembers {
+    /// The paths of the members, such as `items[].cents`.
+    package private(set) var paths: [String] = []
+    /// The first of them that seems renamed: it stands beside a member that the record lacks, and that is empty.
+    package private(set) var renamed: (from: String, to: String)?
+
+    /// Returns nil if no member that holds data is lost.
+    package init?(recorded: [UInt8], decoded: [UInt8]) {
+        guard recorded != decoded, let recorded = try? JSONValue(parsing: recorded),
+            let decoded = try? JSONValue(parsing: decoded)
+        else { return nil }
+        compare(recorded, decoded, at: "")
+        if paths.isEmpty { return nil }
+    }
+
+    /// Whether a value can have members at all.
+    package static func arePossible(in json: [UInt8]) -> Bool { json.contains(UInt8(ascii: "{")) }
+
+    private mutating func compare(_ recorded: JSONValue, _ decoded: JSONValue, at path: String) {
+        if case .array(let old) = recorded, case .array(let new) = decoded {
+            // A set may have another order, so the members of all elements are compared together.
+            return compare(Self.union(old), Self.union(new), at: path + "[]")
+        }
+        guard case .object(let old) = recorded, case .object(let new) = decoded else { return }
+        let prefix = path.isEmpty ? "" : path + "."
+        let added = new.filter { old[$0.key] == nil }.sorted { $0.key < $1.key }
+        let addedValues = Set(added.map(\.value))
+        for (name, value) in old.sorted(by: { $0.key < $1.key }) {
+            if let other = new[name] {
+                compare(value, other, at: prefix + name)
+                continue
+            }
+            // An alias has carried the value to its new name.
+            guard !value.isEmpty, !addedValues.contains(value) else { continue }
+            paths.append(prefix + name)
+            // An added member that holds data shows that the decoder has migrated the value.
+            guard renamed == nil, addedValues.allSatisfy(\.isEmpty),
+                let other = added.first(where: { $0.value == .null || $0.value == value.emptied })
+            else { continue }
+            renamed = (prefix + name, prefix + other.key)
+        }
+    }
+
+    private static func union(_ values: [JSONValue]) -> JSONValue {
+        var (members, elements) = ([String: [JSONValue]](), [JSONValue]())
+        for value in values {
+            if case .object(let own) = value { for (name, member) in own { members[name, default: []].append(member) } }
+            if case .array(let own) = value { elements += own }
+        }
+        if !members.isEmpty { return .object(members.mapValues(union)) }
+        return elements.isEmpty ? values.first { !$0.isEmpty } ?? values.first ?? .null : .array(elements)
+    }
+}
+
+extension JSONValue {
+    /// The empty value of the same kind, which decoders use as a default.
+    fileprivate var emptied: JSONValue {
+        switch self {
+        case .null: .null
+        case .bool: .bool(false)
+        case .integer, .unsigned, .number: .integer(0)
+        case .string: .string("")
+        case .array: .array([])
+        case .object: .object([:])
+        }
+    }
+
+    package var isEmpty: Bool { self == emptied }
+}

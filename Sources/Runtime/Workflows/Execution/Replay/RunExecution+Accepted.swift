@@ -1,0 +1,46 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// A baseline exempts the whole history from the checks, which would also hide the differences of later deploys. So the first
+// execution that has replayed all that it will records what it has left unclaimed. From then on, only that is exempt.
+
+extension RunExecution {
+    /// With more records than this, the whole history stays exempt.
+    private static let droppedRecordsMax = 200
+
+    /// Returns the records that a replay is checked against.
+    static func recordsToCheck(of run: Run, _ key: RunKey, in environment: EngineEnvironment) -> UnclaimedRecords {
+        // Below that level, a pause could not be accepted.
+        guard run.lastPlace != 0, followsRelease4(run, key, in: environment) else { return UnclaimedRecords() }
+        let dropped = run.steps[run.droppedRecordsKey].flatMap {
+            try? JSONCoding.decode(Set<String>.self, from: environment.codec.decode($0.value))
+        }
+        return UnclaimedRecords(run, dropped: dropped) { value in
+            (try? environment.codec.decode(value)) == Array("true".utf8)
+        }
+    }
+
+    /// Whether an operator has accepted the history after the latest delivered outcome.
+    var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
+
+    /// Marks a new call before an exempt record as added, so that later replays do not pass that record.
+    func markIfAccepted(_ call: RecordKey) {
+        guard recorded.isBaselineOfOperator,
+            state.withLock({ $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) })
+        else { return }
+        _ = markAdded(call)
+    }
+
+    /// Call this when the function is idle and nothing can be delivered.
+    func narrowBaseline() {
+        let dropped = state.withLock { state -> [RecordKey]? in
+            guard state.unclaimed.isUnderBaseline, !state.isOver,
+                !state.unclaimed.hasExempt(after: state.scheduler.position.ofWaits) || state.scheduler.isWaiting
+            else { return nil }
+            return state.unclaimed.takeExempt()
+        }
+        guard let dropped, dropped.count <= Self.droppedRecordsMax, !isDryRun else { return }
+        submit(dropped.map(UnclaimedRecords.text).sorted(), as: recorded.droppedRecordsKey)
+    }
+}

@@ -1,0 +1,48 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// A recorded value whose type has lost a member since. `decoded` is that value, decoded and encoded again.
+
+extension RunExecution {
+    /// Call this when a replay has decoded the result of a step.
+    /// - Throws: `CancellationError` if the run is paused.
+    package func checkResult(of step: String, recorded json: [UInt8], decoded: [UInt8]) throws {
+        guard followsRelease4, !isAccepted, let lost = LostMembers(recorded: json, decoded: decoded) else { return }
+        let subject = "the result of step '\(step)'"
+        if let (from, to) = lost.renamed { throw pause(renaming: from, to: to, in: subject) }
+        try report(lost.paths[0], of: subject)
+    }
+
+    /// Call this when the input is decoded. A client may send members that the code never had, so the first execution
+    /// records which ones it ignores.
+    package func checkInput(recorded json: [UInt8], decoded: [UInt8]) throws {
+        guard followsRelease4, let lost = LostMembers(recorded: json, decoded: decoded) else { return }
+        let digests = lost.paths.prefix(Self.ignoredMembersMax).map { BranchScope.digest(Array($0.utf8)) }
+        let known: [String]? = try recorded.steps[.ignoredInput].map { try decode($0.value, "the ignored members") }
+        if known == nil, state.withLock({ $0.claims.recordCount == 0 && !$0.claims.hadStartedCalls }) {
+            if !isDryRun { submit(Array(digests), as: .ignoredInput) }
+        } else if !isAccepted, let index = digests.firstIndex(where: { known?.contains($0) != true }) {
+            try report(lost.paths[index], of: "the input")
+        }
+    }
+
+    private static let ignoredMembersMax = 100
+
+    package func pause(renaming old: String, to new: String, in subject: String) -> CancellationError {
+        pause(
+            "this code ignores the member '\(old.cut(200))' of \(subject), and has '\(new.cut(200))' without a value",
+            remedy: "let the type read the old name", accepting: "drops that member")
+    }
+
+    private func report(_ path: String, of subject: String) throws {
+        let text = "this code ignores the member '\(path.cut(200))' of \(subject)"
+        guard !isStrict else {
+            throw pause(
+                "in strict mode, \(text)", remedy: "let the type read that member", accepting: "drops that member")
+        }
+        notes?.note(loss: text)
+        // A name is not encrypted, and the keys of a dictionary are data.
+        warn(ReplayMarker(.ignoredMember, RecordKey(.step, StepKey(subject, 0))))
+    }
+}

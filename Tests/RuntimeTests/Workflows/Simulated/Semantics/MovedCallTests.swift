@@ -1,0 +1,182 @@
+import Flotilla
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import RuntimeTestSupport
+
+/// Deploys that change which record a call gets, or that drop the end of the history.
+@Suite struct MovedCallTests: Deploying {
+    private let world = Semantics.World()
+
+    private func code(
+        isStrict: Bool = false, _ body: @escaping @Sendable (WorkflowContext) async throws -> Void
+    ) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            try await body(context)
+            _ = try await context.receive(Semantics.proceed)
+        }
+        return [isStrict ? workflow.strict() : workflow]
+    }
+
+    private func steps(_ names: String..., isStrict: Bool = true) -> [any RegisterableWorkflow] {
+        code(isStrict: isStrict) { for name in names { try await world.step(name, $0) } }
+    }
+
+    private func maps(_ names: [String], over keys: Set<String> = ["ann", "bob"]) -> [any RegisterableWorkflow] {
+        code { context in
+            for name in names { _ = try await context.map(keys) { _ in try await world.step(name, context) }.get() }
+        }
+    }
+
+    @Test(
+        "a step of a map does not run again because a map was added or removed before it, or because its key changed",
+        arguments: [(["pay"], "ann"), (["added", "check", "pay"], "ann"), (["check", "pay"], "Ann")])
+    func movedBranch(names: [String], key: String) async throws {
+        try await play(maps(["check", "pay"])) { simulation in
+            try await deploy(maps(names, over: [key, "bob"]), simulation)
+            #expect(try await pauseReason(simulation).contains("which is recorded as map#"))
+        }
+        #expect(world.effects.filter { $0 != "added" } == ["check", "check", "pay", "pay"])
+    }
+
+    @Test("a step that is added to the branches of a map runs, and so does an added key")
+    func addedBranch() async throws {
+        try await play(maps(["pay"])) { simulation in
+            try await deploy(maps(["pay"], over: ["ann", "al", "bob"]), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+        #expect(world.effects == ["pay", "pay", "pay"])
+    }
+
+    @Test("a map over other items can be accepted")
+    func otherItems() async throws {
+        @Sendable func mapping(_ items: [Int]) -> [any RegisterableWorkflow] {
+            code { context in _ = try await context.map(items) { _ in try await world.step("pay", context) }.get() }
+        }
+        try await play(mapping([1, 2])) { simulation in
+            try await deploy(mapping([1, 3]), simulation)
+            #expect(try await pauseReason(simulation).contains("got other items"))
+            try await accept(simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+        #expect(world.effects == ["pay", "pay"])
+    }
+
+    @Test(
+        "an added or removed uuid among others pauses a strict run, and is a warning otherwise",
+        arguments: [(1, 2), (2, 1)], [false, true])
+    func shiftedValue(counts: (Int, Int), isStrict: Bool) async throws {
+        @Sendable func drawing(_ count: Int) -> [any RegisterableWorkflow] {
+            code(isStrict: isStrict) { context in
+                for _ in 0..<count { _ = try await context.uuid() }
+                try await world.step("create", context)
+            }
+        }
+        try await play(drawing(counts.0)) { simulation in
+            #expect(try await check(drawing(counts.1), simulation).count == 1)
+            try await deploy(drawing(counts.1), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == (isStrict ? .paused : .completed))
+            let text = try await isStrict ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("calls of '$uuid' were added or removed"))
+        }
+    }
+
+    @Test("a uuid that is added after a step shifts nothing")
+    func harmlessValue() async throws {
+        @Sendable func drawing(again: Bool) -> [any RegisterableWorkflow] {
+            code(isStrict: true) { context in
+                _ = try await context.uuid()
+                try await world.step("create", context)
+                if again { _ = try await context.uuid() }
+            }
+        }
+        try await play(drawing(again: false)) { simulation in
+            try await deploy(drawing(again: true), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+    }
+
+    @Test("a return before the last record pauses a strict run, and is a warning otherwise", arguments: [false, true])
+    func earlyReturn(isStrict: Bool) async throws {
+        try await play(steps("charge", isStrict: isStrict)) { simulation in
+            let empty = Semantics.workflow { _ in }
+            try await deploy([isStrict ? empty.strict() : empty], simulation)
+            let text = try await isStrict ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("before the recorded") && text.contains("charge#0"))
+            #expect(try await simulation.status() == (isStrict ? .paused : .completed))
+        }
+    }
+
+    @Test("a bug before the wait for a child pauses the run, and undoes nothing")
+    func childWait() async throws {
+        let child = Semantics.workflow("child") { _ = try await $0.receive(Semantics.proceed) }
+        @Sendable func parent(hasBug: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await world.book("card", context) {
+                    let started = try await context.child(child, id: "child")
+                    if hasBug { throw Semantics.Declined() }
+                    _ = try await started.result()
+                }
+            }
+            return [workflow, child]
+        }
+        try await play(parent(hasBug: false)) { simulation in
+            #expect(try await check(parent(hasBug: true), simulation) == [.pauses])
+            try await deploy(parent(hasBug: true), simulation)
+            #expect(try await pauseReason(simulation).contains("would start the undo step"))
+            try await deploy(parent(hasBug: false), simulation)
+            try await simulation.signal("child", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["charge card"])
+    }
+
+    @Test("accepting covers neither a run that an operator has paused, nor the differences of later deploys")
+    func limitsOfAccepting() async throws {
+        try await play(steps("a", "b")) { simulation in
+            try await simulation.control("run", .pause)
+            try await simulation.redeploy(steps("a2", "b"))
+            try await accept(simulation)
+            #expect(try await pauseReason(simulation).contains("starts step a2#0"))
+            try await accept(simulation)
+            try await deploy(steps("a2", "b"), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+            try await deploy(steps("a2", "b2"), simulation)
+            #expect(try await pauseReason(simulation).contains("starts step b2#0"))
+        }
+        #expect(world.effects == ["a", "b", "a2"])
+    }
+
+    @Test("the check accepts a call that is passed an awakeable's token")
+    func token() async throws {
+        let child = Workflow("child", version: 1) { (_: String, _: WorkflowContext) in 0 }
+        let asking =
+            code(isStrict: true) { context in
+                let approval = try await context.awakeable("approval", as: Int.self)
+                _ = try await context.child(child, input: "https://example.com/\(approval.token)-x").result()
+            } + [child]
+        try await play(asking) { simulation in
+            let verdicts = try await check(asking, simulation)
+            #expect(verdicts.isEmpty)
+        }
+    }
+
+    @Test("a strict child whose input does not decode is paused, so its parent undoes nothing")
+    func childInput() async throws {
+        let newer = Workflow("child", version: 1) { (_: String, _: WorkflowContext) in 0 }
+        let older = Workflow("child", version: 1) { (_: Int, _: WorkflowContext) in 0 }
+        let parent = code { context in
+            try await world.book("card", context) {
+                _ = try await context.child(newer, id: "child", input: "").result()
+            }
+        }
+        try await play(parent + [older.strict()]) { simulation in
+            let status = try await simulation.status(of: "child")
+            #expect(status == .paused)
+        }
+        #expect(world.effects == ["charge card"])
+    }
+}
