@@ -22,6 +22,8 @@ type branch struct {
 	hasContinued, isLeaving bool
 	// failures counts its failed calls since then.
 	failures int
+	// lastFlags are those of the reply that it has got last.
+	lastFlags wire.Flags
 	// lastResume is the number of its latest resume, and lastWait that of the latest one that ended a wait.
 	lastResume, lastWait int
 	code                 func(*branch)
@@ -34,6 +36,8 @@ type scope struct {
 	number                uint32
 	parent                *scope
 	isCancelled, isClosed bool
+	// joins says that it ends its branches before it fails.
+	joins bool
 	// waiter waits for a future, which the library cannot interrupt.
 	waiter *branch
 }
@@ -174,6 +178,7 @@ func (b *branch) wait(c *call) ([]byte, error) {
 		b.park()
 	}
 	b.noteWait(c.kind)
+	b.lastFlags = c.reply.Flags
 	b.hasHeard = b.hasHeard || c.reply.Flags&wire.Heard != 0
 	b.execution.hasHeard = b.execution.hasHeard || b.hasHeard
 	if c.reply.Kind == wire.Value {

@@ -2,7 +2,9 @@ package flotilla
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
+	"time"
 
 	"flotilla.example/flotilla/internal/wire"
 )
@@ -16,6 +18,9 @@ const cleanupPatch = "flotilla.cleanup-after-cancellation"
 
 const transcriptSizeMax = 4 << 20
 
+// probeTimeMax ends a probe that waits for a lock which the real execution holds.
+const probeTimeMax = 3 * time.Second
+
 // cleanup holds what an execution needs to recognize deferred steps.
 type cleanup struct {
 	// transcript holds the frames of all turns, until they are too many.
@@ -23,7 +28,7 @@ type cleanup struct {
 	isTooLong  bool
 	// resumes counts how often a branch has got the baton.
 	resumes int
-	// verdicts says for each stack whether it is that of a deferred call. Probes share it, and only read it.
+	// verdicts says for each stack whether it is that of a deferred call. A probe only reads its copy.
 	verdicts map[string]bool
 	// sites holds the program counters from which deferred functions are called.
 	sites map[uintptr]bool
@@ -40,6 +45,14 @@ type probe struct {
 
 // deferredCall is the first call of a deferred function. Its step is empty for other kinds of calls.
 type deferredCall struct{ function, step string }
+
+// isStep reports whether a step below the same function is this call. Other code may call a named function too, so
+// only a function literal counts as a whole.
+func (c deferredCall) isStep(name string) bool {
+	return c.step == name || c.step == "" && literal.MatchString(c.function)
+}
+
+var literal = regexp.MustCompile(`\.func\d+(\.\d+)*$`)
 
 func (c *cleanup) record(f *wire.Frame) {
 	if c.isTooLong = c.isTooLong || len(c.transcript)+f.Size() > transcriptSizeMax; c.isTooLong {
@@ -125,7 +138,7 @@ func (e *execution) isDeferred(step string, resume int) bool {
 	if !c.hasSite(frames) {
 		for _, call := range e.findDeferredCalls(step, resume) {
 			for i := 1; i < len(frames); i++ {
-				if frames[i-1].Function == call.function && (call.step == "" || call.step == step) {
+				if frames[i-1].Function == call.function && call.isStep(step) {
 					c.sites[frames[i].PC] = true
 				}
 			}
@@ -145,20 +158,28 @@ func (c *cleanup) hasSite(frames []runtime.Frame) bool {
 }
 
 func (e *execution) findDeferredCalls(step string, resume int) []deferredCall {
-	if e.cleanup.isTooLong {
-		e.context.Log(LevelWarning, "a step was skipped because the run is cancelled; the run has too many results to "+
-			"tell whether the step is deferred, so put it into a Shield if it is", "step", step)
-		return nil
+	if !e.cleanup.isTooLong {
+		p := newExecution(e.session, e.begin)
+		p.probe, p.isHeld = &probe{end: resume, done: make(chan struct{})}, true
+		p.cleanup.isTooLong, p.cleanup.verdicts = true, map[string]bool{}
+		for key, verdict := range e.cleanup.verdicts {
+			p.cleanup.verdicts[key] = verdict
+		}
+		// The transcript consists of whole frames.
+		_ = new(wire.Reader).Feed(e.cleanup.transcript, func(f wire.Frame) { p.events = append(p.events, f) })
+		p.pass()
+		limit := time.NewTimer(probeTimeMax)
+		defer limit.Stop()
+		select {
+		case <-p.probe.done:
+			return p.probe.found
+		case <-limit.C:
+			p.isOver.Store(true)
+		}
 	}
-	p := newExecution(e.session, e.begin)
-	p.probe, p.cleanup.verdicts = &probe{end: resume, done: make(chan struct{})}, e.cleanup.verdicts
-	p.cleanup.isTooLong = true
-	// The transcript consists of whole frames.
-	_ = new(wire.Reader).Feed(e.cleanup.transcript, func(f wire.Frame) { p.events = append(p.events, f) })
-	p.isHeld = true
-	p.pass()
-	<-p.probe.done
-	return p.probe.found
+	e.context.Log(LevelWarning, "a step was skipped because the run is cancelled, and the SDK cannot tell whether the "+
+		"step is deferred; put it into a Shield if it is", "step", step)
+	return nil
 }
 
 // takeRecordedTurn starts a probe's next turn. A function that is not deterministic may use up the transcript.

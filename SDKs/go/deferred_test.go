@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -42,7 +43,7 @@ func TestDeferredStepsRunIfTheRunIsCancelledDuringItsLastStep(t *testing.T) {
 				_ = effects.do(w, "second")
 			}
 		}()
-		defer Timeout(w, time.Hour, func(w *Context) (None, error) { return none, effects.do(w, "timed") })
+		defer func() { _ = timed(w, effects, "timed") }()
 		return last()
 	})
 }
@@ -66,6 +67,28 @@ func TestAStepInALocalFunctionIsNotTakenForADeferredOne(t *testing.T) {
 		defer do("release")
 		_ = last()
 		return do("charge")
+	})
+}
+
+func timed(w *Context, effects *journal, name string) error {
+	return second(Timeout(w, time.Hour, func(w *Context) (None, error) { return none, effects.do(w, name) }))
+}
+
+func TestAFunctionThatIsDeferredElsewhereStillGetsTheCancellation(t *testing.T) {
+	cancelDuring(t, "release", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		defer timed(w, effects, "release")
+		_ = last()
+		return timed(w, effects, "charge")
+	})
+}
+
+func TestAFunctionThatHoldsALockCanBeCancelled(t *testing.T) {
+	var mutex sync.Mutex
+	cancelDuring(t, "", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		mutex.Lock()
+		defer mutex.Unlock()
+		_ = last()
+		return effects.do(w, "charge")
 	})
 }
 

@@ -200,7 +200,7 @@ func (e *execution) apply(f wire.Frame) {
 		}
 	case wire.Enter:
 		if c := e.calls[f.Scope]; c != nil {
-			s := &scope{number: f.Call, parent: c.scope}
+			s := &scope{number: f.Call, parent: c.scope, joins: f.Flags&wire.Joins != 0}
 			e.scopes[f.Call] = s
 			c.enter(s)
 		}

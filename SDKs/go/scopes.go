@@ -31,7 +31,7 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 			}
 		}()
 		thrown = protect(b.execution.log, func() (err error) { value, err = code(inner); return err })
-		if f.Kind == wire.Compensating && thrown != nil {
+		if inner.joins && thrown != nil {
 			// A running step may still register its undo step.
 			b.execution.pauseIfBug(thrown)
 			b.finishBranches(inner)
@@ -62,8 +62,8 @@ func Timeout[T any](w *Context, limit time.Duration, code func(w *Context) (T, e
 
 // Shield runs cleanup that no cancellation interrupts. The cancellation reaches the first call after it.
 //
-// A deferred step needs no shield against the run's cancellation. It needs one in a branch or a Timeout that may be
-// cancelled, where it would get context.Canceled.
+// A plain deferred step runs although the run is cancelled. Shield it if it depends on a condition, or if its branch or
+// a Timeout around it may be cancelled.
 //
 //	defer flotilla.Shield(w, func(w *flotilla.Context) error { return flotilla.Do(w, "release", release) })
 func Shield(w *Context, code func(w *Context) error) error {

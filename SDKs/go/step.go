@@ -3,7 +3,6 @@ package flotilla
 import (
 	"context"
 	"encoding/json"
-	"sync/atomic"
 	"time"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -27,12 +26,8 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	if err != nil {
 		return value, err
 	}
-	var hasRun atomic.Bool
-	payload, err := w.performStep(name, &o, step{func(ctx context.Context) (any, error) {
-		hasRun.Store(true)
-		return code(ctx)
-	}, o.isRetryable})
-	if value, err = recorded[T](w, name, payload, err); err == nil && !hasRun.Load() {
+	payload, err := w.performStep(name, &o, step{func(ctx context.Context) (any, error) { return code(ctx) }, o.isRetryable})
+	if value, err = recorded[T](w, name, payload, err); err == nil && w.execution.current.lastFlags&wire.Compare != 0 {
 		compare(w.execution, "step", name, payload, value)
 	}
 	return value, err

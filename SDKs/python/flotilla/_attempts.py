@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 from . import _failures
 from . import _frames as frames
 from ._calls import Call
-from ._decoding import convert, decoder, parse
+from ._decoding import Decoder, convert, decoder, is_exact, parse
 from ._encoding import encode
 from ._execution import Execution, running
 from ._loop import log
@@ -30,6 +30,8 @@ class Invocation(NamedTuple):
     is_async: bool
     retry: "Retry | None"
     context: Context
+    #: Decodes the result. Nothing reads that of an undo step.
+    decode: Decoder | None
 
 
 class Attempt(Work):
@@ -47,8 +49,6 @@ class Attempt(Work):
         self.execution = execution
         self.call = call
         self.invocation = execution.invocations[call]
-        if isinstance(waiting := execution.calls.get(call), Call):
-            waiting.has_run = True
         self.flags = flags
         self.key = key
         self.facts = facts
@@ -59,6 +59,10 @@ class Attempt(Work):
         context = self.invocation.context.copy()
         context.run(current.set, self)
         self.start(self.invocation.function, self.invocation.is_async, context)
+
+    def flags_of(self, result: object, payload: bytes) -> int:
+        decode = self.invocation.decode
+        return 0 if decode is None or is_exact(decode, result, payload) else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         if not self.is_answered and not isinstance(problem, asyncio.CancelledError):

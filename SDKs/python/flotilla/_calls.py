@@ -32,8 +32,7 @@ class Call(asyncio.Future[None]):
     look: Callable[[], bytes | None] | None = None
     #: Starts the code of a scope that this call has opened.
     enter: Callable[[int], None] | None = None
-    #: Whether an attempt of the step has started in this execution.
-    has_run = False
+    enter_flags = 0
     #: The traceback of the step's last attempt, if that ran in this execution.
     traceback: str | None = None
 

@@ -343,3 +343,13 @@ class Annotation:
                 hint = None
             self._decode, self._locals = decoder(hint), {}
         return self._decode
+
+
+def is_exact(decode: Decoder, value: object, payload: bytes) -> bool:
+    """Whether decoding a value's JSON cannot lose members, as it does for a subclass or a dict with further keys."""
+    if type(value) is str or b"{" not in payload:
+        return True
+    try:
+        return bool(convert(decode, parse(payload)) == value)
+    except Exception:
+        return False

@@ -99,6 +99,7 @@ class Execution(WorkflowLoop):
                     call.resolve(kind, flags, name, payload)
             elif kind == frames.ENTER:
                 if isinstance(call := self.calls.get(owner), Call) and call.enter is not None:
+                    call.enter_flags = flags
                     call.enter(number)
             elif kind == frames.ABANDON:
                 if branch := self._scopes.get(number):

@@ -1,11 +1,12 @@
 """Durable objects: one state for each key, with a single writer."""
 
+import contextlib
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, overload
 
-from ._decoding import Annotation, Decoder, convert, decoder, parse
+from ._decoding import Annotation, Decoder, convert, decoder, is_exact, parse
 from ._encoding import encode
 from ._workflows import Input
 from .errors import InvalidInput
@@ -64,7 +65,12 @@ class Object(Generic[S]):
         method, given = self._methods[name], parse(payload)
         state = State(convert(self._decode, given["state"]))
         output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))
-        return encode({"state": state.value, "output": output})
+        value = state.value
+        if not is_exact(self._decode, value, payload := encode(value)):
+            # Members that the type lacks would later look like a change of the code.
+            with contextlib.suppress(ValueError):
+                payload = encode(convert(self._decode, parse(payload)))
+        return b'{"state":%b,"output":%b}' % (payload, encode(output))
 
 
 def identify_method(method: Method[Any, Any] | str, returns: object) -> tuple[str, int | None, str, Decoder]:

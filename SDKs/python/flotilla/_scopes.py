@@ -38,6 +38,7 @@ class Compensation:
         call.is_cancellable = False
         call.enter = lambda _: call.resolve(frames.VALUE, 0, b"", b"")
         await call.reply()
+        self._joins = bool(call.enter_flags & frames.JOINS)
         self._scope = call.branch.scope = Scope(call.number, call.branch.scope)
         return self
 
@@ -51,8 +52,9 @@ class Compensation:
         if branch.scope is scope:
             branch.scope = scope.outer
         execution.pause_if_refused(problem)
-        execution.pause_if_bug(problem, is_thrown_next=problem is None or not _tasks_in(scope, execution))
-        if problem is not None:
+        has_tasks = problem is not None and self._joins and bool(_tasks_in(scope, execution))
+        execution.pause_if_bug(problem, is_thrown_next=not has_tasks)
+        if has_tasks:
             await _end_tasks_in(scope, execution, branch)
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False

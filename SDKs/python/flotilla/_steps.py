@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar
 from . import _cleanup, _refusals
 from . import _frames as frames
 from ._attempts import Invocation
-from ._decoding import Annotation
+from ._decoding import Annotation, Decoder
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
@@ -169,11 +169,18 @@ class Step(Generic[P, R]):
         elif len(self._shapes) < _SHAPES_MAX:
             self._shapes.add(shape)
 
-    def _bind(self, execution: Execution, number: int, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    def _bind(
+        self,
+        execution: Execution,
+        number: int,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        decode: Decoder | None = None,
+    ) -> None:
         """Keeps the arguments of a call for its attempts."""
         function = functools.partial(self.function, *args, **kwargs)
         context = contextvars.copy_context()
-        execution.invocations[number] = Invocation(self.name, function, self._is_async, self._retry, context)
+        execution.invocations[number] = Invocation(self.name, function, self._is_async, self._retry, context, decode)
         if execution.trace is not None and not execution.is_over:
             shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
             execution.trace.append(f"{self.name}({', '.join(shown)})")
@@ -189,7 +196,7 @@ class Step(Generic[P, R]):
         self._check_arguments(execution, args, kwargs)
         call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
         branch, had_heard = call.branch, call.branch.has_heard
-        self._bind(execution, call.number, args, kwargs)
+        self._bind(execution, call.number, args, kwargs, decode)
         try:
             payload = await call.reply()
         except RunCancelled as error:
@@ -198,7 +205,7 @@ class Step(Generic[P, R]):
                 raise
         else:
             result: R = await execution.decode(decode, payload, f"the result of step '{self.name}'")
-            if not call.has_run:
+            if call.flags & frames.COMPARE:
                 execution.compare("step", self.name, payload, result)
             return result
         finally:

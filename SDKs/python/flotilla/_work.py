@@ -110,11 +110,16 @@ class Work:
     def succeed(self, result: object) -> None:
         """Answers with a result."""
         try:
-            frame = frames.pack(frames.DONE, self.number, payload=encode(result))
+            payload = encode(result)
+            frame = frames.pack(frames.DONE, self.number, flags=self.flags_of(result, payload), payload=payload)
         except FlotillaError as problem:
             self.fail(problem, is_permanent=True)
         else:
             self.answer(frame)
+
+    def flags_of(self, result: object, payload: bytes) -> int:
+        """Returns the flags of the frame with a result."""
+        return 0
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         """Answers with an error."""

@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pydantic
 import pytest
 
 import flotilla
-from support import until_paused, until_waiting
+from support import echo, result_of, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -60,6 +61,42 @@ async def test_a_renamed_field_pauses_a_strict_run(changed: str, tmp_path: Path)
     async with flotilla.Node([old], data=tmp_path) as node:
         await (run := node.get_run("run")).resume()
         await run.result(timeout=20)
+
+
+async def test_a_result_with_more_members_than_its_type_pauses_nothing() -> None:
+    @flotilla.step
+    async def fetch() -> Renamed:
+        return {"cents": 1}
+
+    @flotilla.workflow(strict=True)
+    async def fetching() -> None:
+        await fetch()
+        await echo(1)
+
+    await result_of(fetching, replay_always=True)
+
+
+async def test_a_member_that_the_decoder_migrates_is_migrated_once(tmp_path: Path) -> None:
+    class Ledger(pydantic.BaseModel):
+        entries: list[int] = []
+
+        @pydantic.model_validator(mode="before")
+        @classmethod
+        def migrate(cls, given: Any) -> Any:
+            return {"entries": given.get("entries", []) + ([given["cents"]] if "cents" in given else [])}
+
+    wallets, add = wallet(Shorter())
+    async with flotilla.Node([wallets], data=tmp_path) as node:
+        await node.call(add, "ann", 1)
+    ledgers = flotilla.Object("wallet", Ledger())
+
+    @ledgers.method
+    def book(state: flotilla.State[Ledger], entry: int) -> list[int]:
+        state.value.entries += [entry] * entry
+        return state.value.entries
+
+    async with flotilla.Node([ledgers], data=tmp_path) as node:
+        assert [await node.call(book, "ann", entry) for entry in (0, 1, 0)] == [[43], [43, 1], [43, 1]]
 
 
 def wallet(initial: Any) -> tuple[Any, Any]:

@@ -78,7 +78,6 @@ struct Hello: Sendable {
             type.name, version: Int(type.version), initial: JSONText(options["initial"] ?? .null))
         let facts = JSONValue.object(["object": .string(type.name), "version": .integer(Int64(type.version))])
         for method in try options.decoded("methods", "a list of names") as [String]? ?? [] {
-            link.objectMethods.withLock { _ = $0.insert([type.name, method]) }
             object.methods[method] = { state, input in
                 let payload = JSONText.object(["state": state, "input": JSONText(input)]).bytes
                 let frame = Frame(kind: .invoke, name: method, options: facts.canonicalBytes, payload: payload)
@@ -86,6 +85,10 @@ struct Hello: Sendable {
                 state = answer["state"] ?? state
                 return try (answer["output"] ?? .null).value
             }
+        }
+        let names = Set(object.methods.keys)
+        link.objectMethods.withLock {
+            if $0[type.name]?.version ?? 0 < type.version { $0[type.name] = (type.version, names) }
         }
         if try options.flag("checksState") == true {
             object.reencode = { state in

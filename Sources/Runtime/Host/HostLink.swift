@@ -27,8 +27,8 @@ final class HostLink: Sendable {
     }
 
     let pipe: HostPipe
-    /// The methods that the host defines, each as its object's name and its own.
-    let objectMethods = Lock<Set<[String]>>([])
+    /// The methods of the newest version of each object that the host defines.
+    let objectMethods = Lock<[String: (version: UInt32, names: Set<String>)]>([:])
     private let state = Lock(State())
 
     init(_ pipe: HostPipe) { self.pipe = pipe }

@@ -26,6 +26,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case skipped
         /// The code's type lacks a member of the value that the name describes.
         case ignoredMember = "ignored-member"
+        /// A step of this name has returned a value that its declared type does not hold whole.
+        case inexact
     }
 
     package var kind: Kind
@@ -70,6 +72,9 @@ extension StepKey {
     /// Digests of the input's members that the first execution ignored.
     package static let ignoredInput = StepKey(InnerKey.text("ignored input"), 0)
 
+    /// The position from which a hosted function ends the branches of a failed saga first.
+    package static let joiningSagas = StepKey(InnerKey.text("joining sagas"), 0)
+
     /// Hands a checkpoint key or a stream from the function to its steps, or back. See `CheckpointWriter`.
     package static func writer(of name: ByteText, _ number: UInt64) -> StepKey {
         StepKey(InnerKey.text("writer/\(name)"), number)
@@ -85,7 +90,7 @@ extension StepKey {
     /// Whether the engine keeps this record for its replays. It is no step of the user's.
     package var isReplayState: Bool {
         guard InnerKey.isInner(self) else { return false }
-        return self == .fingerprintSalt || self == .fixedInput || self == .ignoredInput
+        return self == .fingerprintSalt || self == .fixedInput || self == .ignoredInput || self == .joiningSagas
             || self == Run.baselineKey || name == Run.droppedRecordsName
             || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
     }

@@ -12,8 +12,8 @@ from .scenarios import Scenario
 
 #: Records whose values are random, or depend on timing.
 _VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "token")
-#: Only a run that has lost its owner marks a step as in doubt, and only a long wait for a child is recorded.
-_TIMING_MARKERS = ("$inner/in-doubt ", "$inner/awaited ")
+#: Markers that depend on the loss of an owner, on the length of a wait, or on the language.
+_MARKERS = ("$inner/in-doubt ", "$inner/awaited ", "$inner/joining sagas", "$inner/inexact ")
 
 
 def _portable(value: Any) -> Any:
@@ -57,7 +57,7 @@ def read(run: Run, scenario: Scenario) -> list[str]:
         history = run.stage.expect("GET", run.path(f"{suffix}/history?values=1&limit=1000"))
         if history["next"] is not None:
             raise Failure("the history has more than one page")
-        events = [_event(event) for event in history["events"] if not event["name"].startswith(_TIMING_MARKERS)]
+        events = [_event(event) for event in history["events"] if not event["name"].startswith(_MARKERS)]
         # These come from outside, so they race with the run's own records. A message's receipt has a fixed place.
         arrivals = sorted(event for event in events if event.startswith(("message ", "step $cancelled#")))
         end = {name: history["workflow"].get(name) for name in ("type", "version", "status", "attributes", "failure")}

@@ -24,12 +24,14 @@ import Testing
     }
 
     @Test(
-        "an object keeps lost members, unless its decoder has migrated them or a method has removed their place",
+        "an object keeps the lost members of its state, and those of the nested values that a method has not changed",
         arguments: [
-            (#"{"a":1,"x":{"b":2}}"#, #"{"x":{}}"#, #"{"x":{"c":3}}"#, #"{"a":1,"x":{"b":2,"c":3}}"#),
-            (#"{"x":{"b":2}}"#, #"{"x":{}}"#, #"{"x":null}"#, #"{"x":null}"#),
-            (#"{"cents":100}"#, #"{"dollars":1}"#, #"{"dollars":2}"#, #"{"dollars":2}"#),
-            (#"{"bonus":1,"total":1}"#, #"{"total":2}"#, #"{"total":2}"#, #"{"total":2}"#),
+            (#"{"a":1,"n":1,"x":{"b":2}}"#, #"{"n":1,"x":{}}"#, #"{"n":2,"x":{}}"#, #"{"a":1,"n":2,"x":{"b":2}}"#),
+            (#"{"x":{"admin":true,"id":1}}"#, #"{"x":{"id":1}}"#, #"{"x":{"id":2}}"#, #"{"x":{"id":2}}"#),
+            (
+                #"[{"a":1,"id":1},{"a":2,"id":2}]"#, #"[{"id":1},{"id":2}]"#, #"[{"id":2},{"id":3},{"id":2}]"#,
+                #"[{"a":2,"id":2},{"id":3},{"id":2}]"#
+            ),
         ])
     func kept(recorded: String, decoded: String, changed: String, expected: String) throws {
         func json(_ text: String) throws -> JSONText { try JSONText(parsing: Array(text.utf8)) }

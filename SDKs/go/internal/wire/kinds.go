@@ -88,4 +88,7 @@ const (
 	RunCancelled   Flags = 32
 	TimedOut       Flags = 64
 	Idempotent     Flags = 128
+	Joins          Flags = 256
+	Compare        Flags = 512
+	Inexact        Flags = 1024
 )

@@ -1,49 +1,44 @@
 import FlotillaValues
-import FlotillaWorkflows
 
-/// The members of an object's state that this code's type lacks. They stay in the recorded state, because newer code has
-/// added them and will run again after a rolling deploy or a rollback.
+/// Keeps the members of an object's state that this code's type lacks. Newer code has added them, and will run again after
+/// a rolling deploy or a rollback.
+///
+/// The members of the state itself are always kept. Those of a nested value are kept while no method changes that value,
+/// because a changed value may be another one that took its place.
 struct KeptMembers {
-    private var own: [String: JSONText] = [:]
-    private var nested: [String: KeptMembers] = [:]
-    /// The name of a list whose elements have such members. They cannot be kept, because a method may move elements.
-    private(set) var list: String?
+    /// The recorded state, and the same state as this code sees it.
+    var recorded: JSONText
+    var decoded: JSONText
 
-    var isEmpty: Bool { own.isEmpty && nested.isEmpty }
-
-    /// - Parameter decoded: the recorded state, decoded and encoded again.
-    init(recorded: JSONText, decoded: JSONText) {
-        guard recorded != decoded, recorded.isObject, decoded.isObject else { return }
-        let (old, new) = (recorded.members, decoded.members)
-        // A decoder that changes other members migrates the value, and would do so again if the old member stayed.
-        var isMigrated = new.contains { old[$0.key] == nil && (try? $0.value.value)?.isEmpty != true }
-        for (name, value) in old.sorted(by: { $0.key < $1.key }) where new[name] != value {
-            guard let other = new[name] else {
-                if (try? value.value)?.isEmpty != true { own[name] = value }
-                continue
-            }
-            if value.isObject {
-                let inner = KeptMembers(recorded: value, decoded: other)
-                if !inner.isEmpty { nested[name] = inner }
-                list = list ?? inner.list
-            } else if value.bytes.first == UInt8(ascii: "[") {
-                if LostMembers(recorded: value.bytes, decoded: other.bytes) != nil { list = list ?? name }
-            } else {
-                isMigrated = true
-            }
-        }
-        if isMigrated { own = [:] }
+    /// Returns a method's new state with the members.
+    func added(to state: JSONText) -> JSONText {
+        let restored = Self.restore(state, recorded, decoded)
+        guard state != decoded, state.isObject, recorded.isObject else { return restored }
+        let known = decoded.members
+        return .object(restored.members.merging(recorded.members.filter { known[$0.key] == nil }) { new, _ in new })
     }
 
-    /// Adds the members to a new state, except where a method has removed the value that held them.
-    func added(to state: JSONText) -> JSONText {
-        guard !isEmpty, state.isObject else { return state }
-        var members = state.members.merging(own) { changed, _ in changed }
-        for (name, inner) in nested { members[name] = members[name].map(inner.added) }
-        return .object(members)
+    /// Replaces each part of `new` that equals its part of `decoded` with that of `recorded`.
+    private static func restore(_ new: JSONText, _ recorded: JSONText, _ decoded: JSONText) -> JSONText {
+        if recorded == decoded { return new }
+        if new == decoded { return recorded }
+        if new.isObject, recorded.isObject, decoded.isObject {
+            let (before, known) = (recorded.members, decoded.members)
+            var members = new.members
+            for (name, value) in members {
+                if let before = before[name], let known = known[name] { members[name] = restore(value, before, known) }
+            }
+            return .object(members)
+        }
+        guard new.isArray, recorded.isArray, decoded.isArray else { return new }
+        let (before, known) = (recorded.elements, decoded.elements)
+        guard before.count == known.count else { return new }
+        var originals = Dictionary(grouping: before.indices) { known[$0] }.mapValues { $0[...] }
+        return .array(new.elements.map { element in originals[element]?.popFirst().map { before[$0] } ?? element })
     }
 }
 
 extension JSONText {
     fileprivate var isObject: Bool { bytes.first == UInt8(ascii: "{") }
+    fileprivate var isArray: Bool { bytes.first == UInt8(ascii: "[") }
 }

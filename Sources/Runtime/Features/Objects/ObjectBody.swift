@@ -23,7 +23,7 @@ struct ObjectBody<State: Codable & Sendable> {
         if recorded != nil { execution.claim(RecordKey(.step, .objectState)) }
         var json = try recorded ?? firstState(in: input)
         var state = try decodeRecorded(json)
-        let kept = try await checkState(json, state)
+        var kept = try await checkState(json)
         // The engine answers this query itself once a state is recorded.
         execution.setQuery(ObjectNames.stateQuery) { [json] _ in json }
         var callsLeft = object.callsPerExecution
@@ -37,7 +37,7 @@ struct ObjectBody<State: Codable & Sendable> {
                     continue
                 }
                 guard !execution.isDryRun else { continue }
-                let answer = try await perform(request.input, on: &state, &json, kept)
+                let answer = try await perform(request.input, on: &state, &json, &kept)
                 let reply = try execution.environment.codec.encode(answer)
                 replies.append(.init(message: request.message, value: reply))
                 replyBytes += reply.count
@@ -50,32 +50,42 @@ struct ObjectBody<State: Codable & Sendable> {
         try await execution.continueAsNew(Self.input(with: json), version: nil, keeping: [])
     }
 
-    /// Pauses the object if this code cannot read its state, or would lose a part of it.
-    /// - Returns: the members to add to each new state, if there are any.
-    private func checkState(_ json: [UInt8], _ state: State) async throws -> KeptMembers? {
+    /// Pauses the object if this code cannot read its state, or if a member of it seems renamed.
+    /// - Returns: nil if this code's type has all members, or if an operator has accepted their loss.
+    private func checkState(_ json: [UInt8]) async throws -> KeptMembers? {
         let (recorded, subject) = (try JSONText(parsing: json), "the state of object '\(object.name)'")
         let decoded: JSONText
-        if let reencode = object.reencode {
-            do {
-                decoded = try await execution.withoutDeliveries { try await reencode(recorded) }
-            } catch {
-                try Task.checkCancellation()
-                throw execution.mismatch("\(subject) does not decode: \(WorkflowFailure(error).message.cut(1_000))")
-            }
-        } else {
-            decoded = (try? JSONText(parsing: encodeValue(state, subject))) ?? recorded
+        do {
+            decoded = try await execution.withoutDeliveries { try await reencode(recorded) }
+        } catch {
+            try Task.checkCancellation()
+            throw execution.mismatch("\(subject) does not decode: \(WorkflowFailure(error).message.cut(1_000))")
         }
         guard let lost = LostMembers(recorded: recorded.bytes, decoded: decoded.bytes) else { return nil }
-        let kept = KeptMembers(recorded: recorded, decoded: decoded)
-        guard lost.renamed != nil || kept.list != nil else { return kept }
+        guard let (from, to) = lost.renamed else { return KeptMembers(recorded: recorded, decoded: decoded) }
         let run = execution.recorded
         guard run.replayBaseline < run.steps[.objectState]?.recordedAt ?? run.startedAt,
             execution.environment.context.featureLevel.agreed >= FeatureLevel.release4
         else { return nil }
-        if let (from, to) = lost.renamed { throw execution.pause(renaming: from, to: to, in: subject) }
-        throw execution.pause(
-            "this code would erase members from the elements of '\(kept.list?.cut(200) ?? "")' in \(subject)",
-            remedy: "deploy code that has them", accepting: "erases them")
+        throw execution.pause(renaming: from, to: to, in: subject)
+    }
+
+    /// Returns a state as this code's type sees it.
+    private func reencode(_ state: JSONText) async throws -> JSONText {
+        if let reencode = object.reencode { return try await reencode(state) }
+        return try JSONText(parsing: encodeValue(JSONCoding.decode(State.self, from: state.bytes), "the state"))
+    }
+
+    /// Adds the members to a method's new state, unless the decoder migrates them. It would do that again at each call.
+    private func keep(_ members: inout KeptMembers?, in json: [UInt8]) async throws -> [UInt8] {
+        guard let kept = members else { return json }
+        let state = try JSONText(parsing: json)
+        let restored = kept.added(to: state)
+        var isKept = false
+        if restored != state, let seen = try? await reencode(restored) { isKept = try await seen == reencode(state) }
+        try Task.checkCancellation()
+        members = isKept ? KeptMembers(recorded: restored, decoded: state) : nil
+        return isKept ? restored.bytes : json
     }
 
     /// A message that is no call is rejected and the wait goes on, so such a message must end the batch.
@@ -88,13 +98,13 @@ struct ObjectBody<State: Codable & Sendable> {
 
     /// Runs one call, and returns its reply. The state changes only if the call succeeds and the state can be recorded.
     private func perform(
-        _ call: ObjectCall, on state: inout State, _ json: inout [UInt8], _ kept: KeptMembers?
+        _ call: ObjectCall, on state: inout State, _ json: inout [UInt8], _ kept: inout KeptMembers?
     ) async throws -> [UInt8] {
         do {
             let output = try await method(call.method)(&state, call.input)
             let reply = try encodeMessage(ObjectCall.Answer(output: output), "the answer of method '\(call.method)'")
-            var changed = try encodeValue(state, "the state of object '\(object.name)'")
-            if let kept { changed = kept.added(to: try JSONText(parsing: changed)).bytes }
+            var members = kept
+            let changed = try await keep(&members, in: try encodeValue(state, "the state of object '\(object.name)'"))
             let limits = execution.environment.limits
             let limit = min(
                 limits.resultBytesMax, limits.inputBytesMax - Self.input(with: []).count, Self.stateBytesMax)
@@ -104,7 +114,7 @@ struct ObjectBody<State: Codable & Sendable> {
                     "the state of object '\(object.name)' would take \(changed.count) bytes, the limit is \(limit)")
             }
             // The next call must see what it would see after a failover.
-            (state, json) = (try JSONCoding.decode(State.self, from: changed), changed)
+            (state, json, kept) = (try JSONCoding.decode(State.self, from: changed), changed, members)
             return reply
         } catch {
             // A method in another language may have been interrupted, which is not its answer.

@@ -11,7 +11,7 @@ import FlotillaWorkflows
 extension HostedExecution {
     func perform(_ call: Frame, _ reply: inout Frame) async throws {
         switch call.kind {
-        case .step: reply.payload = try await step(call).bytes
+        case .step: try await step(call, &reply)
         case .sleep: try await sleep(call)
         case .timer:
             let expiry = try await execution.timer(try duration(of: call), name: call.name)
@@ -41,7 +41,11 @@ extension HostedExecution {
             }
         case .shield: try await context.shielded { _ = try await serve(scope: call.call, of: call.call) }
         case .compensating:
-            try await context.compensating { _ = try await serve(scope: call.call, of: call.call, compensation: $0) }
+            let enter = Frame(
+                kind: .enter, flags: try execution.joinsSaga() ? .joins : [], call: call.call, scope: call.call)
+            try await context.compensating {
+                _ = try await serve(scope: call.call, of: call.call, compensation: $0, announcedBy: enter)
+            }
         case .map: reply.payload = try await map(call).canonicalBytes
         default: throw FrameOptions.invalid("a workflow function cannot send a \(call.kind) frame")
         }
@@ -70,7 +74,7 @@ extension HostedExecution {
 
     // MARK: Steps
 
-    private func step(_ call: Frame) async throws -> JSONText {
+    private func step(_ call: Frame, _ reply: inout Frame) async throws {
         var step = StepCall(hosted: call.name, key: nil, policy: nil, runs: .atLeastOnce)
         if !call.payload.isEmpty { step.arguments = call.payload }
         if !call.options.isEmpty {
@@ -79,7 +83,14 @@ extension HostedExecution {
             if try options.flag("atMostOnce") == true { step.runs = .atMostOnce }
         }
         step.didFail = { [self, number = call.call] in state.withLock { _ = $0.handles.failedSteps.insert(number) } }
-        return try await context.step(step) { try await attempt($0, of: call.call).value }
+        let isReplayed = Lock(false)
+        step.didReplay = { isReplayed.withLock { $0 = true } }
+        reply.payload = try await context.step(step) { step in
+            let done = try await attempt(step, of: call.call)
+            if done.flags.contains(.inexact) { execution.noteInexactResult(of: call.name) }
+            return try done.value
+        }.bytes
+        if isReplayed.withLock({ $0 }), LostMembers.arePossible(in: reply.payload) { reply.flags = .compare }
     }
 
     /// The text of a key in a recorded name, as Swift makes it.
@@ -127,7 +138,7 @@ extension HostedExecution {
         return try await context.call(
             object: object, version: try options.version("version"), try options.required("key", options.text),
             ObjectMethod<JSONText, JSONText>(call.name), try call.value, name: try options.text("step"),
-            isDefinedHere: link.objectMethods.withLock { $0.contains([object, call.name]) })
+            isDefinedHere: link.objectMethods.withLock { $0[object]?.names.contains(call.name) == true })
     }
 
     // MARK: Children and maps

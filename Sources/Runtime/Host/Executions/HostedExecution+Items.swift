@@ -39,7 +39,8 @@ extension HostedExecution {
     private func mismatch(_ item: Frame) throws {
         let options = try item.options("ifStrict", "compare")
         if let subject = try options.text("compare") {
-            let values = try item.value.elements.map(\.bytes)
+            // The list nests one level deeper than its values, which may be too deep.
+            guard let values = try? item.value.elements.map(\.bytes) else { return }
             guard values.count == 2, subject == "input" || subject == "step" else {
                 throw ProtocolError("it must compare two values of the input or of a step")
             }
@@ -113,7 +114,7 @@ extension HostedExecution {
             let payload = ErrorJSON.bytes(error, ofStepThatHasRun: hasRun)
             (reply, failure) = (Frame(kind: .failure, call: item.call, payload: payload), error)
         }
-        if let observation = execution.executor.observation, observation != .owed { reply.flags = .heard }
+        if let observation = execution.executor.observation, observation != .owed { reply.flags.insert(.heard) }
         let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
             let call = state.tree.remove(item.call)
             if let failure {

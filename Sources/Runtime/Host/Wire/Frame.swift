@@ -51,6 +51,12 @@ struct Frame: Sendable, Equatable {
         static let timedOut = Flags(rawValue: 64)
         /// On `request`: the library may send it again.
         static let idempotent = Flags(rawValue: 128)
+        /// On `enter` of a compensating scope: if it throws, the host first ends the branches that it has started.
+        static let joins = Flags(rawValue: 256)
+        /// On a step's `value`: the host compares it with its decoded form.
+        static let compare = Flags(rawValue: 512)
+        /// On an attempt's `done`: decoding the result does not give it back.
+        static let inexact = Flags(rawValue: 1024)
     }
 
     static let headerSize = 32

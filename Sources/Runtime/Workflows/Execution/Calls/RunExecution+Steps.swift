@@ -24,6 +24,9 @@ package struct StepCall {
     /// Called if the step throws a recorded failure, and not if it is cancelled before its start.
     package var didFail: (@Sendable () -> Void)?
 
+    /// Called if the step returns a result from the history that should be checked for lost members.
+    package var didReplay: (@Sendable () -> Void)?
+
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
 
@@ -67,6 +70,8 @@ extension RunExecution {
         }
         if let made { return made }
         let result: Result = try recordedValue(value, of: RecordKey(.step, step), "step \(step)")
+        guard isComparable(call, step) else { return result }
+        call.didReplay?()
         if Result.self != JSONText.self, case let json = try readable(value), LostMembers.arePossible(in: json),
             let decoded = try? JSONCoding.encode(result)
         {

@@ -58,20 +58,22 @@ struct TokenMask {
 
     func masking(_ arguments: [UInt8]) -> [UInt8] {
         guard !names.isEmpty else { return arguments }
+        let prefix = Array(AwakeableToken.prefix.utf8)
         var (masked, rest) = ([UInt8](), arguments[...])
-        while let first = rest.first {
-            if rest.starts(with: AwakeableToken.prefix.utf8),
-                let length = lengths.first(where: { $0 <= rest.count && names[rest.prefix($0)] != nil }),
-                let name = names[rest.prefix(length)]
+        while let start = rest.firstIndex(of: prefix[0]) {
+            masked += rest[..<start]
+            rest = rest[start...]
+            if rest.starts(with: prefix),
+                let token = lengths.map({ rest.prefix($0) }).first(where: { names[$0] != nil }),
+                let name = names[token]
             {
-                masked += "\(AwakeableToken.prefix)\(name)".utf8
-                rest = rest.dropFirst(length)
+                masked += prefix + "\(name)".utf8
+                rest = rest.dropFirst(token.count)
             } else {
-                masked.append(first)
-                rest = rest.dropFirst()
+                masked.append(rest.removeFirst())
             }
         }
-        return masked
+        return masked + rest
     }
 }
 

@@ -1,4 +1,4 @@
-package import FlotillaValues
+import FlotillaValues
 
 /// The members of a recorded value that the code's type ignores. They are found by encoding the decoded value again.
 ///
@@ -70,5 +70,5 @@ extension JSONValue {
         }
     }
 
-    package var isEmpty: Bool { self == emptied }
+    fileprivate var isEmpty: Bool { self == emptied }
 }

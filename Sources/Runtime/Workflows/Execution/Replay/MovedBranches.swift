@@ -57,7 +57,7 @@ struct MovedBranches {
             if UInt64(name[..<open]) != occurrence {
                 found.elsewhere[label] = found.elsewhere[label] ?? record
             } else if !labels.contains(label), !labels.contains(where: { $0.hasPrefix(label + "]/") }) {
-                found.orphan = found.orphan ?? record
+                return Found(orphan: record)
             }
         }
         return found

@@ -70,7 +70,7 @@ extension RunExecution {
 
     /// Logs a marker's warning and records it for `describe`, once for the run.
     func warn(_ marker: ReplayMarker) {
-        guard !isDryRun, recorded.steps[marker.key] == nil, state.withLock({ $0.warnings.insert(marker).inserted })
+        guard !isDryRun, recorded.steps[marker.key] == nil, state.withLock({ $0.markers.insert(marker).inserted })
         else { return }
         record(marker)
         environment.logger.log(.warning, "run \(key): \(marker.warning ?? "")", metadata)

@@ -56,7 +56,7 @@ extension RunExecution {
                 return step
             }
         }
-        let masked = state.withLock { $0.tokens.masking(arguments) }
+        let masked = state.withLock { $0.tokens }.masking(arguments)
         var call = Fingerprint.of(name, arguments: masked, isUndo: isUndo)
         // Records from before the node encrypted have no salt.
         if let salt = try fingerprintSalt(), !state.withLock({ $0.matcher.hasUnclaimedRecord(of: call) }) {

@@ -5,7 +5,26 @@ import FlotillaValues
 // A recorded value whose type has lost a member since. `decoded` is that value, decoded and encoded again.
 
 extension RunExecution {
-    /// Call this when a replay has decoded the result of a step.
+    /// Whether a step's recorded result is known to have fitted the type of its time.
+    func isComparable(_ call: StepCall, _ step: StepKey) -> Bool {
+        // Earlier versions noted no misfit. In Python, where that is easy to write, their records have no fingerprint.
+        guard call.arguments == nil || recorded.steps[step]?.fingerprint != 0 else { return false }
+        return recorded.steps[Self.inexact(call.name).key] == nil
+    }
+
+    /// Call this before the result of a step is recorded, if decoding it does not give that result back.
+    package func noteInexactResult(of name: String) {
+        let marker = Self.inexact(name)
+        guard followsRelease4, recorded.steps[marker.key] == nil, state.withLock({ $0.markers.insert(marker).inserted })
+        else { return }
+        record(marker)
+    }
+
+    private static func inexact(_ name: String) -> ReplayMarker {
+        ReplayMarker(.inexact, RecordKey(.step, StepKey(name, 0)))
+    }
+
+    /// Call this when a replay has decoded a comparable result of a step.
     /// - Throws: `CancellationError` if the run is paused.
     package func checkResult(of step: String, recorded json: [UInt8], decoded: [UInt8]) throws {
         guard followsRelease4, !isAccepted, let lost = LostMembers(recorded: json, decoded: decoded) else { return }

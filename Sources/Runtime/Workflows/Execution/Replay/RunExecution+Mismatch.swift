@@ -61,7 +61,7 @@ extension RunExecution {
             let hasRun =
                 claims.recordCount > 0 || claims.hadStartedCalls || recorded.interruptedAt != 0
                 || recorded.execution > 1
-                // Nobody waits for the error, and a parent would compensate.
+                // Other code has started such a run, and would compensate for its failure or never see it.
                 || state.matcher.isStrict && (recorded.relations?.parent != nil || recorded.gate != nil)
             return hasRun && claims.claimedCount == 0 && state.names.counts.isEmpty
         }

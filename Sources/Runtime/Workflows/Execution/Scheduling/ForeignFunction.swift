@@ -60,6 +60,18 @@ extension RunExecution {
     /// The time of the latest step or wait whose outcome was delivered, which is the same in every replay.
     package var deliveredTime: Int64 { max(recorded.startedAt, state.withLock { $0.scheduler.waitedUntil }) }
 
+    /// Whether a saga that begins now ends its branches before it compensates. Python and Go left them running before
+    /// version 0.3.0, and those histories must still replay.
+    package func joinsSaga() throws -> Bool {
+        let (position, own) = state.withLock { ($0.scheduler.waitedUntil, $0.joiningSince) }
+        let known: Int64? = try recorded.steps[.joiningSagas].map { try decode($0.value, "the first joining saga") }
+        if let since = known ?? own { return position >= since }
+        guard followsRelease4, !isReplaying else { return false }
+        state.withLock { $0.joiningSince = position }
+        submit(position, as: .joiningSagas)
+        return true
+    }
+
     /// Waits for a timeout whose scope the function cancels by itself. The run's cancellation does not end the wait.
     /// - Returns: the error that stands for the expiry. If the run fails because of it, a retry restarts the timeout.
     package func timer(_ timeout: Duration, name: String) async throws -> any Error {

@@ -28,10 +28,12 @@ struct ExecutionState {
     var childEnds: [StepKey: [UInt8]] = [:]
     /// The waits for children that began up to this position are on record.
     var awaitedChildAt = Int64.min
+    /// The value of `StepKey.joiningSagas`, if this execution has recorded it.
+    var joiningSince: Int64?
     var movedBranches = MovedBranches()
     var tokens = TokenMask()
-    /// The markers that this execution has warned of.
-    var warnings: Set<ReplayMarker> = []
+    /// The markers that this execution has recorded, of those that a run gets only once.
+    var markers: Set<ReplayMarker> = []
     /// The attributes that this execution has set.
     var attributeNames: Set<ByteText> = []
     /// Whether `SlowSteps` is watching the execution.

@@ -50,6 +50,7 @@ import java.util.function.Function;
 /** The default codec. It needs Jackson 2.14 or a later 2.x on the class path. */
 public final class JacksonCodec implements JsonCodec {
     private final ObjectMapper mapper;
+    private volatile ObjectMapper sorting;
 
     /** Creates a codec with {@link #defaultMapper}. */
     public JacksonCodec() {
@@ -66,7 +67,7 @@ public final class JacksonCodec implements JsonCodec {
      *
      * <p>It writes {@code java.time} values as ISO 8601 text, and supports {@code Optional} and {@link Json}. It
      * ignores unknown fields, but does not convert between strings, numbers and booleans. Decoded sets keep their
-     * order. Sets whose order differs between processes are written sorted.
+     * order.
      */
     public static ObjectMapper defaultMapper() {
         var module = new SimpleModule("flotilla");
@@ -95,15 +96,12 @@ public final class JacksonCodec implements JsonCodec {
         module.addDeserializer(Optional.class, new OptionalReader(null));
         // The order of a HashSet of enums differs between processes, and so between replays.
         module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
-        var sets = new SortedSets();
-        module.setSerializerModifier(sets);
         ObjectMapper mapper = JsonMapper.builder().addModule(module)
                 .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
                 .disable(MapperFeature.ALLOW_COERCION_OF_SCALARS)
                 .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES, DeserializationFeature.ACCEPT_FLOAT_AS_INT)
                 .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
                 .build();
-        sets.mapper = mapper;
         mapper.coercionConfigFor(LogicalType.Textual)
                 .setCoercion(CoercionInputShape.Integer, CoercionAction.Fail)
                 .setCoercion(CoercionInputShape.Float, CoercionAction.Fail)
@@ -122,6 +120,18 @@ public final class JacksonCodec implements JsonCodec {
     public Object decode(byte[] json, Type type) throws IOException {
         try (JsonParser in = new LongParser(mapper.createParser(json))) {
             return mapper.readValue(in, mapper.constructType(type));
+        }
+    }
+
+    /** Returns a value's JSON with its unstable sets sorted, or the usual JSON if that would change more than the order. */
+    Json withSortedSets(Object value, Json usual) {
+        if (usual.bytes()[0] != '{' && usual.bytes()[0] != '[') return usual;
+        try {
+            if (sorting == null) sorting = SortedSets.addedTo(mapper);
+            Json sorted = Json.parse(sorting.writeValueAsBytes(value));
+            return sorted.bytes().length == usual.bytes().length ? sorted : usual;
+        } catch (IOException | RuntimeException e) {
+            return usual;
         }
     }
 

@@ -30,7 +30,7 @@ final class Scopes {
         Json limits = options.json.with("name", null);
         if (items instanceof Set) {
             Map<I, Json> keys = new IdentityHashMap<>();
-            for (I item : list) keys.put(item, values.json(item));
+            for (I item : list) keys.put(item, values.stableJson(item));
             boolean isComparable = list.stream().allMatch(
                     item -> item instanceof Comparable && item.getClass() == list.get(0).getClass());
             list.sort(isComparable ? null : Comparator.comparing(item -> keys.get(item).toString()));
@@ -53,7 +53,7 @@ final class Scopes {
     /** Items need not be encodable. A replay then compares only their number. */
     private static byte[] digestible(List<?> items, Values values) {
         try {
-            return values.json(items).bytes();
+            return values.stableJson(items).bytes();
         } catch (Values.Unencodable e) {
             return Frame.EMPTY;
         }

@@ -5,6 +5,7 @@ import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.JsonSerializer;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationConfig;
+import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.databind.ser.std.StdDelegatingSerializer;
 import com.fasterxml.jackson.databind.type.CollectionType;
@@ -26,7 +27,17 @@ import java.util.Set;
  */
 @SuppressWarnings("serial")
 final class SortedSets extends BeanSerializerModifier {
-    ObjectMapper mapper;
+    private final ObjectMapper mapper;
+
+    private SortedSets(ObjectMapper mapper) {
+        this.mapper = mapper;
+    }
+
+    /** Returns a copy of the mapper that sorts. */
+    static ObjectMapper addedTo(ObjectMapper mapper) {
+        ObjectMapper copy = mapper.copy();
+        return copy.registerModule(new SimpleModule("flotilla-sets").setSerializerModifier(new SortedSets(copy)));
+    }
 
     @Override
     public JsonSerializer<?> modifyCollectionSerializer(

@@ -3,7 +3,7 @@ package flotilla;
 import java.util.Objects;
 
 /** The code of a step or an undo step, for as long as the library may ask for an attempt. */
-record Step(String name, StepFunction<?> function, Retry retry) {
+record Step(String name, StepFunction<?> function, Retry retry, TypeRef<?> type) {
     static StepFunction<Void> function(StepAction action) {
         Objects.requireNonNull(action, "code");
         return step -> {
@@ -32,7 +32,11 @@ record Step(String name, StepFunction<?> function, Retry retry) {
 
     void attempt(Execution execution, Work work) {
         work.start(execution.stepThreads(), () -> work.run(
-                () -> execution.host.values.encode(function.run(new StepContext(execution, work))),
+                () -> {
+                    byte[] result = execution.host.values.encode(function.run(new StepContext(execution, work)));
+                    if (!execution.host.values.isExact(result, type)) work.resultFlags = Wire.FLAG_INEXACT;
+                    return result;
+                },
                 retry == null ? error -> true : retry.isRetryable,
                 "step '" + name + "' of workflow '" + execution.workflowId + "'"));
     }

@@ -1,5 +1,7 @@
 package flotilla;
 
+import java.util.Arrays;
+
 /** Applies the user's codec, and turns whatever it throws into a {@link FlotillaException}. */
 final class Values {
     /** No retry can help a step whose result cannot be recorded. */
@@ -56,6 +58,22 @@ final class Values {
         } catch (Throwable e) {
             throw new FlotillaException(code, "the value is not a " + type + ": " + Errors.message(e), e);
         }
+    }
+
+    /** Returns whether decoding JSON cannot lose members, as it does for a subclass of the type. */
+    boolean isExact(byte[] json, TypeRef<?> type) {
+        if (json.length == 0 || json[0] != '{' && json[0] != '[') return true;
+        try {
+            return Arrays.equals(json, encode(decode(json, type, ErrorCode.UNDECODABLE_RESULT)));
+        } catch (FlotillaException e) {
+            return false;
+        }
+    }
+
+    /** For the key of a branch, or for items that every replay compares. */
+    Json stableJson(Object value) {
+        Json json = json(value);
+        return codec instanceof JacksonCodec jackson ? jackson.withSortedSets(value, json) : json;
     }
 
     <T> T result(Json json, TypeRef<T> type) {

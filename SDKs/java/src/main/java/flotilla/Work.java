@@ -12,6 +12,8 @@ import java.util.function.Predicate;
 final class Work {
     final Host host;
     final Frame frame;
+    /** The flags of the frame with the result. Only the thread that runs the code uses them. */
+    int resultFlags;
     volatile boolean isAborted;
 
     private final AtomicBoolean isAnswered = new AtomicBoolean();
@@ -49,7 +51,7 @@ final class Work {
         try {
             attach(Thread.currentThread());
             if (isAborted) throw new CancellationException();
-            outcome = new Frame(Wire.DONE).payload(code.call());
+            outcome = new Frame(Wire.DONE).payload(code.call()).flags(resultFlags);
         } catch (Throwable thrown) {
             boolean wasInterrupted = Thread.currentThread().isInterrupted();
             attach(null);

@@ -12,7 +12,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.Callable;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 import java.util.function.Predicate;
@@ -91,11 +90,7 @@ public final class WorkflowContext extends RunContext {
     public <T> T step(String name, TypeRef<T> type, StepOptions options, StepFunction<? extends T> code) {
         Objects.requireNonNull(code, "code");
         Fiber fiber = execution.fiber();
-        var hasRun = new AtomicBoolean();
-        Step step = new Step(name, context -> {
-            hasRun.set(true);
-            return code.run(context);
-        }, options.retry);
+        Step step = new Step(name, code, options.retry, type);
         boolean hadHeard = fiber.hasHeard;
         Frame reply = step.call(fiber, options);
         if (!hadHeard && step.wasSkipped(reply) && Cleanup.isRunning() && patched(Cleanup.PATCH)) {
@@ -104,7 +99,7 @@ public final class WorkflowContext extends RunContext {
             fiber.hasHeard = false;
         }
         T value = fiber.decode(fiber.value(reply).payload, type, "step", name);
-        if (!hasRun.get()) fiber.compare("step", name, reply.payload, value);
+        if (reply.has(Wire.FLAG_COMPARE)) fiber.compare("step", name, reply.payload, value);
         return value;
     }
 

@@ -46,12 +46,12 @@ class ValueTest {
     private record Tagged(Set<String> tags, Set<DayOfWeek> days, Set<Integer> ordered) {}
 
     @Test
-    void setsWhoseOrderDiffersBetweenProcessesAreWrittenSorted() throws Exception {
+    void theKeyOfABranchSortsTheSetsWhoseOrderDiffersBetweenProcesses() {
         var tagged = new Tagged(Set.of("f", "c", "a", "e", "d", "b"),
                 new HashSet<>(Set.of(DayOfWeek.SUNDAY, DayOfWeek.MONDAY, DayOfWeek.FRIDAY)),
                 new LinkedHashSet<>(List.of(2, 1)));
         assertEquals("{'tags':['a','b','c','d','e','f'],'days':['FRIDAY','MONDAY','SUNDAY'],'ordered':[2,1]}",
-                new String(new JacksonCodec().encode(tagged), UTF_8).replace('"', '\''));
+                new Values(new JacksonCodec()).stableJson(tagged).toString().replace('"', '\''));
     }
 
     @Test
