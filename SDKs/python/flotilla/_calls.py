@@ -73,13 +73,15 @@ class Call(asyncio.Future[None]):
             branch.has_heard = True
         if branch.owed:
             self.execution.call_soon(branch.deliver_owed)
+        if branch.is_cancel_deferred:
+            self.execution.call_soon(branch.cancel_after_cleanup)
         if self.kind != frames.FAILURE:
             return self.payload
         raise await self._error()
 
     async def _error(self) -> BaseException:
         what = f"the error of '{self.label}'" if self.label else "a recorded error"
-        error: BaseException = await self.execution.decode(_failures.recorded, self.payload, what)
+        error: BaseException = await self.execution.decode(_failures.recorded, self.payload, what, False)
         if isinstance(error, asyncio.CancelledError):
             return self.branch.take_cancellation()
         _failures.set_origin(error, self.number)

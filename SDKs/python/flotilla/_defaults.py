@@ -1,4 +1,4 @@
-"""Finds the members of an input that a `default_factory` has drawn, so that every execution gets the same ones."""
+"""Finds the members that a `default_factory` has drawn for a decoded value, so that every execution gets the same."""
 
 import contextlib
 import dataclasses
@@ -73,3 +73,12 @@ def _fields(value: Any) -> Iterator[tuple[str, list[str], object]]:
             # In a pydantic dataclass, the default may be a `Field`.
             factory = getattr(each.default, "default_factory", each.default_factory)
             yield each.name, [each.name], None if factory is dataclasses.MISSING else factory
+
+
+def extends(completed: Any, given: Any) -> bool:
+    """Whether some JSON is the given JSON with members added."""
+    if type(given) is dict and type(completed) is dict:
+        return all(name in completed and extends(completed[name], member) for name, member in given.items())
+    if type(given) is list and type(completed) is list:
+        return len(given) == len(completed) and all(map(extends, completed, given))
+    return bool(completed == given)

@@ -3,6 +3,7 @@
 import base64
 import dataclasses
 import enum
+import functools
 import json
 from collections import deque
 from collections.abc import Mapping, Set
@@ -42,8 +43,29 @@ def _simplify(value: Any) -> Any:
     if isinstance(value, deque | range):
         return list(value)
     if hasattr(type(value), "__pydantic_serializer__"):
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+        dumped = value.model_dump(mode="json", by_alias=True, round_trip=True)
+        model: type = type(value)
+        if _has_sets(model):
+            _sort_sets(dumped, value.model_dump(by_alias=True, round_trip=True, warnings=False))
+        return dumped
     raise TypeError(f"{type(value).__qualname__} has no JSON form; use a dataclass or a pydantic model")
+
+
+@functools.lru_cache(maxsize=1_024)
+def _has_sets(model: type) -> bool:
+    return "set'" in repr(getattr(model, "__pydantic_core_schema__", ""))
+
+
+def _sort_sets(dumped: Any, original: Any) -> None:
+    """Sorts the lists of a model's JSON that stand for sets. Those of integers have a stable order already."""
+    if type(dumped) is dict and isinstance(original, dict) and len(dumped) == len(original):
+        for inner in zip(dumped.values(), original.values(), strict=True):
+            _sort_sets(*inner)
+    elif type(dumped) is list and isinstance(original, list | tuple | deque):
+        for inner in zip(dumped, original, strict=False):
+            _sort_sets(*inner)
+    elif type(dumped) is list and isinstance(original, Set) and not all(type(each) is int for each in original):
+        dumped.sort(key=encode)
 
 
 def _with_plain_keys(value: Any) -> Any:

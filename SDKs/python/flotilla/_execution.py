@@ -2,11 +2,12 @@
 
 import asyncio
 import functools
+import sys
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _failures, _refusals
+from . import _defaults, _failures, _refusals
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -50,6 +51,8 @@ class Execution(WorkflowLoop):
         self.observe_arguments: Callable[[str, list[object]], None] | None = None
         self.last_number = 0
         self.last_expired = 0
+        #: How many values of each kind were decoded, less one.
+        self._decoded: dict[str, int] = {}
         self.timer_name = "timeout"
         self.is_cancelled = False
         #: The test kit replays a failed run. Version 0.2.0 failed runs for a refusal or a wrapped cancellation.
@@ -173,6 +176,7 @@ class Execution(WorkflowLoop):
         """Makes a call for the current task, which must await its `reply()` at once."""
         branch = self.branch()
         branch.raise_owed()
+        branch.is_cleaning_up = branch.has_heard and isinstance(sys.exception(), RunCancelled)
         number = self.last_number + 1
         self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
         self.last_number = number
@@ -255,12 +259,30 @@ class Execution(WorkflowLoop):
         await self.create_future()
         raise asyncio.CancelledError
 
-    async def decode(self, decode: Decoder, payload: bytes, what: str) -> Any:
+    async def decode(self, decode: Decoder, payload: bytes, what: str, has_defaults: bool = True) -> Any:
         """Returns a recorded value or error. All of them pass through here, so that each mismatch pauses the run."""
         try:
-            return convert(decode, parse(payload))
+            given = parse(payload)
+            value = convert(decode, given)
+            if value is given or not has_defaults or type(given) not in (dict, list):
+                return value
+            occurrence = self._decoded[what] = self._decoded.get(what, -1) + 1
+            if completed := _defaults.completed(decode, value, given):
+                fixed = parse(await self._fix_defaults(what, occurrence, completed))
+                # After a change of the code, the record may be that of another value.
+                if _defaults.extends(fixed, parse(payload)):
+                    return convert(decode, fixed)
+            return value
         except (ValueError, RecursionError) as error:
             await self.mismatch(what, error)
+
+    async def _fix_defaults(self, what: str, occurrence: int, completed: bytes) -> bytes:
+        """Returns a value with the defaults that its first decoding drew. No cancellation may drop the value."""
+        branch = self.branch()
+        owed, branch.owed = branch.owed, 0
+        call = self.call(frames.FIX_INPUT, what, options(occurrence=occurrence), completed)
+        branch.owed, call.is_cancellable = owed, False
+        return await call.reply()
 
     # Refusals
 
@@ -352,7 +374,7 @@ class Execution(WorkflowLoop):
 
     def cancel_leftover(self, branch: Branch) -> None:
         if self.continuation is None or not self.continuation.is_unwinding(branch):
-            branch.cancel()
+            branch.cancel_after_cleanup()
 
     def _report(self, main: Branch) -> None:
         problem = outcome_of(main)

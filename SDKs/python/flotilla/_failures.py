@@ -11,7 +11,7 @@ from typing import Any, TypeVar, cast, overload
 
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode
-from .errors import Failure, FlotillaError, RunCancelled
+from .errors import Failure, FlotillaError, RunCancelled, WorkflowCodeError
 
 E = TypeVar("E", bound=type[Exception])
 
@@ -21,7 +21,7 @@ _STACK_MAX = 2_000
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
 _REPORTED = "_flotilla_reported"
-_BUGS = (NameError, AttributeError, ImportError, TypeError)
+_BUGS = (NameError, AttributeError, ImportError, TypeError, WorkflowCodeError)
 #: The start of the paths of the SDK's own files.
 SDK_FOLDER = os.path.dirname(__file__) + os.sep
 

@@ -103,6 +103,10 @@ class Branch(asyncio.Task[Any]):
     #: The value of `cancelling()` at a cancellation that a call has delayed, or 0.
     owed = 0
     is_in_call = False
+    #: Its latest call was made while it handled the run's cancellation.
+    is_cleaning_up = False
+    #: It is to be cancelled when that cleanup has ended.
+    is_cancel_deferred = False
     was_cancelled = False
     #: The engine started this task for a scope, and decides when to cancel it.
     is_scope = False
@@ -120,9 +124,15 @@ class Branch(asyncio.Task[Any]):
     def cancel(self, msg: Any = None) -> bool:
         if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
             cast(WorkflowLoop, self.get_loop()).group_failed(problem)
+            return self.cancel_after_cleanup()
         self.was_cancelled = self.was_cancelled or not self.done()
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
+
+    def cancel_after_cleanup(self) -> bool:
+        """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up."""
+        self.is_cancel_deferred = self.is_in_call and self.is_cleaning_up
+        return self.is_cancel_deferred or self.cancel()
 
     def uncancel(self) -> int:
         remaining = super().uncancel()

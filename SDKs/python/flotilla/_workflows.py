@@ -87,7 +87,7 @@ class Workflow(Generic[In, Out]):
             execution.compare("input", "", payload, arguments[0])
         if arguments and (completed := _defaults.completed(decode, arguments[0], given)):
             fixed = await execution.call(frames.FIX_INPUT, payload=completed).reply()
-            arguments = (await execution.decode(decode, fixed, "the input with its defaults"),)
+            arguments = (await execution.decode(decode, fixed, "the input with its defaults", False),)
         # The frame lives as long as the execution.
         del given
         return await self.function(*arguments)

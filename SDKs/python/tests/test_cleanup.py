@@ -11,7 +11,7 @@ import pytest
 import flotilla
 from flotilla import _cleanup
 from flotilla.testing import replay
-from support import echo, node_with, redeploy, until
+from support import echo, node_with, redeploy, until, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -284,3 +284,31 @@ async def test_a_task_that_receives_during_the_cleanup_does_not_interrupt_it() -
     async with node_with(looping) as node:
         await (await node.start(looping, False, signal=(proceed, None))).result()
     assert effects == ["unlock", "notify"]
+
+
+@pytest.mark.parametrize("joiner", ["group", "gather"])
+async def test_the_first_task_that_ends_does_not_interrupt_the_cleanup_of_the_others(joiner: str) -> None:
+    async def hold(steps: int) -> None:
+        with contextlib.suppress(flotilla.RunCancelled) if steps == 3 else contextlib.nullcontext():
+            try:
+                await proceed.receive()
+            finally:
+                for number in range(steps):
+                    await effect(f"{steps}.{number}")
+        # The cancellation comes after the cleanup.
+        await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def holding() -> None:
+        if joiner == "gather":
+            await asyncio.gather(hold(1), hold(2), hold(3))
+        async with asyncio.TaskGroup() as group:
+            for steps in (1, 2, 3):
+                group.create_task(hold(steps))
+
+    async with node_with(holding) as node:
+        await until_waiting(run := await node.start(holding), 3)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+    assert sorted(effects) == ["1.0", "2.0", "2.1", "3.0", "3.1", "3.2"]

@@ -1,4 +1,4 @@
-"""The defaults of an input are drawn once."""
+"""The defaults of inputs, messages and results are drawn once."""
 
 import collections
 import tempfile
@@ -140,3 +140,25 @@ async def test_a_cancelled_run_finishes_its_cleanup_after_a_deploy_has_added_a_d
             with pytest.raises(flotilla.RunCancelled):
                 await run.result()
     assert effects == ["refund"]
+
+
+async def test_the_defaults_of_messages_and_results_are_drawn_once() -> None:
+    seen: set[tuple[int, UUID]] = set()
+
+    @flotilla.step
+    async def fetch() -> Line:
+        return {}
+
+    @flotilla.workflow
+    async def reading() -> None:
+        for number in range(2):
+            seen.add((number, (await flotilla.Signal("line", Line).receive()).key))
+        seen.add((2, (await fetch()).key))
+        await echo(1)
+
+    async with node_with(reading, replay_always=True) as node:
+        run = await node.start(reading)
+        for _ in range(2):
+            await run.signal("line", {})
+        await run.result()
+    assert len(seen) == len({key for _, key in seen}) == 3

@@ -14,6 +14,7 @@ import pydantic
 import pytest
 
 import flotilla
+from flotilla._encoding import encode
 from support import node_with, result_of
 
 pytestmark = pytest.mark.flotilla
@@ -156,3 +157,15 @@ async def test_a_value_larger_than_the_exchange_buffer_arrives_whole() -> None:
 
     text = "".join(map(str, range(100_000)))
     assert await result_of(repeat, text) == text[::-1]
+
+
+def test_the_sets_of_a_model_are_sorted() -> None:
+    class Inner(pydantic.BaseModel):
+        tags: frozenset[str]
+
+    class Outer(pydantic.BaseModel):
+        items: list[Inner]
+        order: list[str]
+
+    encoded = encode(Outer(items=[Inner(tags=frozenset("fcaedb"))], order=["b", "a"]))
+    assert encoded == b'{"items":[{"tags":["a","b","c","d","e","f"]}],"order":["b","a"]}'

@@ -67,13 +67,17 @@ package struct ReplayMarker: Hashable, Sendable {
 extension StepKey {
     /// The secret that is hashed into the fingerprints of a run whose payloads are encrypted.
     package static let fingerprintSalt = StepKey(InnerKey.text("salt"), 0)
-    /// The input with the defaults that the first execution drew.
-    package static let fixedInput = StepKey(InnerKey.text("input"), 0)
+    private static let fixedPrefix = InnerKey.text("input")
     /// Digests of the input's members that the first execution ignored.
     package static let ignoredInput = StepKey(InnerKey.text("ignored input"), 0)
 
     /// The position from which a hosted function ends the branches of a failed saga first.
     package static let joiningSagas = StepKey(InnerKey.text("joining sagas"), 0)
+
+    /// The input, or the message or result with this label, with the defaults that the first execution drew.
+    package static func fixedValue(_ label: StepKey?) -> StepKey {
+        label.map { StepKey("\(fixedPrefix)/\($0.name)", $0.occurrence) } ?? StepKey(fixedPrefix, 0)
+    }
 
     /// Hands a checkpoint key or a stream from the function to its steps, or back. See `CheckpointWriter`.
     package static func writer(of name: ByteText, _ number: UInt64) -> StepKey {
@@ -90,7 +94,8 @@ extension StepKey {
     /// Whether the engine keeps this record for its replays. It is no step of the user's.
     package var isReplayState: Bool {
         guard InnerKey.isInner(self) else { return false }
-        return self == .fingerprintSalt || self == .fixedInput || self == .ignoredInput || self == .joiningSagas
+        return self == .fingerprintSalt || name.text.utf8.starts(with: Self.fixedPrefix.utf8) || self == .ignoredInput
+            || self == .joiningSagas
             || self == Run.baselineKey || name == Run.droppedRecordsName
             || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
     }

@@ -32,7 +32,7 @@ extension ReplayMarker {
         switch kind {
         case .added:
             "\(call.kind) \(call.key) was new before the end of the history; if it replaces a recorded call, the "
-                + "effect happened twice"
+                + "effect happened twice or the run took another path"
         case .edited, .positional:
             "a call of \(call.kind) '\(call.key.name)' took the record at its position, although its "
                 + (call.kind == .sleep ? "duration differs" : "function or arguments differ")

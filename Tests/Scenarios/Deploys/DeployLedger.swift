@@ -17,6 +17,7 @@ final class DeployLedger: @unchecked Sendable {
         var isErrorEarly = false
         /// The run met a difference that only strict mode detects.
         var isAmbiguous = false
+        var returned: [Int: Int] = [:]
     }
 
     let edit: ProgramEdit
@@ -100,6 +101,14 @@ final class DeployLedger: @unchecked Sendable {
         if !account.undone.isEmpty { fail(id, "line \(line) ran after the run had begun to compensate") }
         accounts[id]?.keys[line] = key
     }
+
+    /// The engine may replay a function that has returned, so only the last return counts.
+    func noteReturn(of id: String, with results: [Int: Int]) { accounts[id]?.returned = results }
+
+    func noteCompletion(of id: String) { check(accounts[id]?.returned ?? [:], of: id) }
+
+    /// Whether the run has met a change that the default mode cannot prove.
+    func isAmbiguous(_ id: String) -> Bool { accounts[id]?.isAmbiguous == true }
 
     /// Checks the results that the function is about to act on.
     func check(_ results: [Int: Int], of id: String) {

@@ -94,6 +94,11 @@ private final class DeployPlay: @unchecked Sendable {
             for node in cluster.nodes { try await restart(node, version: version) }
             try await finishRuns()
         }
+        // After an unprovable change, a step may have used another's result. No version fits such a history.
+        for (id, _) in open where ledger.isAmbiguous(id) {
+            _ = try await cluster.ask { try await $0.resumeAccepting(id) }
+        }
+        try await finishRuns()
         if let stuck = open.first { try await fail(stuck.id, "it is paused under both versions") }
     }
 
@@ -162,6 +167,8 @@ private final class DeployPlay: @unchecked Sendable {
             if ledger.edit.kind != .addBug { try await fail(known.info.workflowID, "it is \(known.info.status)") }
             return
         }
+        ledger.noteCompletion(of: known.info.workflowID)
+        if let (id, text) = ledger.failure { try await fail(id, text) }
         let lost = signals - (Int(String(decoding: output, as: UTF8.self)) ?? 0)
         let isReported = known.warnings?.contains { $0.contains("without receiving \(lost) of") } == true
         if lost != 0, !isReported { try await fail(known.info.workflowID, "\(lost) signals were lost unreported") }

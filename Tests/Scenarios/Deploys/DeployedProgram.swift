@@ -143,7 +143,7 @@ struct DeployedExecution: Sendable {
     func run(_ lines: [ProgramLine]) async throws -> Int {
         if isLive { ledger.noteExecution(of: context.workflowID, version: version) }
         try await context.compensating { try await run(lines, $0) }
-        if isLive { ledger.check(results.withLock { $0 }, of: context.workflowID) }
+        if isLive { ledger.noteReturn(of: context.workflowID, with: results.withLock { $0 }) }
         return lines.count { $0.call == .receive }
     }
 

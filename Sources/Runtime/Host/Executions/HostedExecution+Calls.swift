@@ -33,7 +33,10 @@ extension HostedExecution {
             reply.payload = try await context.run(graph, input: try JSONValue(parsing: call.value.bytes)).canonicalBytes
         case .continueAsNew:
             try await continueAsNew(call)
-        case .fixInput: reply.payload = try await execution.fixInput(try call.value.bytes)
+        case .fixInput:
+            let occurrence = UInt64(try call.options("occurrence").count("occurrence") ?? 0)
+            let label = call.name.isEmpty ? nil : StepKey(call.name.cut(WorkflowLimits.nameBytesMax), occurrence)
+            reply.payload = try await execution.fixDefaults(try call.value.bytes, of: label)
         case .branch: try await serve(scope: call.call, of: call.call)
         case .timeout:
             try await context.withTimeout(try duration(of: call), name: call.name) {

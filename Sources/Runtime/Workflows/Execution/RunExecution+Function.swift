@@ -28,6 +28,7 @@ extension RunExecution {
         do {
             try checkMatches()
             if case .success = result { try checkReturn() }
+            if case .cancelled = result { try checkCancelledEnd() }
             try await finish(with: result, retryPlan: plan)
             report(result)
         } catch is CancellationError {

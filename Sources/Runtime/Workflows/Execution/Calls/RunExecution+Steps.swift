@@ -93,6 +93,8 @@ extension RunExecution {
         defer { if call.arguments != nil || call.undoCause != nil { close(record, hasOutcome: hasOutcome) } }
         let observation = executor.observation
         let position = positionIfNew(record)
+        let addedAt = positionIfAdded(record)
+        defer { addedAt.map(noteEnd) }
         var traits = traits(of: call, step, scope)
         if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause) }
         var reply = try await schedule(record, .step, traits: traits)
@@ -114,7 +116,8 @@ extension RunExecution {
             noteOutcome(of: step, in: scope)
             return (step, value)
         case .outcome(.failure(let failed)):
-            try checkCancelled(failed, of: step)
+            // Earlier versions of the Python SDK, whose records have no fingerprint, also cancelled cleanup steps.
+            if call.arguments == nil || failed.fingerprint != 0 { try checkCancelled(failed, of: step) }
             noteOutcome(of: step, in: scope)
             let error = error(of: failed, at: step, call, thrown)
             if isCancelled, isCancellation(error), !scope.isShielded { noteObservation() }

@@ -288,8 +288,9 @@ extension CallMatcher {
         guard let jump = jumps[key.name], jump.count == 1, jump.call == call, unclaimed[jump.passed] != nil,
             !has(.reserved, jump.passed)
         else { return .take(key) }
-        guard position > latest[key.name] ?? .min else { return .rematch(ReplayMarker(.positional, jump.passed)) }
-        return .take(key, marker: mark(.reserved, jump.passed))
+        if position > latest[key.name] ?? .min { return .take(key, marker: mark(.reserved, jump.passed)) }
+        if let passed = unclaimed[jump.passed], isGuarded(jump.passed, passed) { return .differs(jump.passed) }
+        return .rematch(ReplayMarker(.positional, jump.passed))
     }
 
     /// Inserted calls have occurrences of their own. Those of the name may belong to steps in doubt.

@@ -10,7 +10,7 @@ struct HistoryPosition {
     private(set) var ofWaits = Int64.min
     /// Counts all records.
     private(set) var ofRecords = Int64.min
-    private var added: Set<RecordKey> = []
+    private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
 
     init(_ run: Run) {
@@ -28,6 +28,11 @@ struct HistoryPosition {
 
     /// Leaves out a record that its call took ahead of others, which may still be claimed.
     mutating func ignore(_ record: RecordKey) { ignored.insert(record) }
+
+    /// A marker does not tell a wait for a message from a step.
+    func isAdded(_ call: RecordKey) -> Bool {
+        !added.isEmpty && (added.contains(call) || call.kind == .receipt && added.contains(RecordKey(.step, call.key)))
+    }
 
     /// - Returns: false if the call is marked already, or if `limit` calls are.
     mutating func markAdded(_ call: RecordKey, limit: Int) -> Bool {

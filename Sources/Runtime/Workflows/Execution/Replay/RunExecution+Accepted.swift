@@ -25,17 +25,15 @@ extension RunExecution {
     var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
 
     /// Marks a new call before an exempt record as added, so that later replays do not pass that record.
-    func markIfAccepted(_ call: RecordKey) {
-        guard recorded.isBaselineOfOperator,
-            state.withLock({ $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) })
-        else { return }
+    func markIfAccepted(_ call: RecordKey, madeAt position: Int64) {
+        guard recorded.isBaselineOfOperator, state.withLock({ $0.unclaimed.hasExempt(after: position) }) else { return }
         _ = markAdded(call)
     }
 
     /// Call this when the function is idle and nothing can be delivered.
     func narrowBaseline() {
         let dropped = state.withLock { state -> [RecordKey]? in
-            guard state.unclaimed.isUnderBaseline, !state.isOver,
+            guard state.unclaimed.isUnderBaseline, !state.isOver, !state.scheduler.hasAddedCall,
                 !state.unclaimed.hasExempt(after: state.scheduler.position.ofWaits) || state.scheduler.isWaiting
             else { return nil }
             return state.unclaimed.takeExempt()

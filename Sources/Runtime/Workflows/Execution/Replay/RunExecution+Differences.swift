@@ -14,7 +14,7 @@ extension RunExecution {
     var laterRecord: RecordKey? {
         state.withLock { state in
             let position = state.scheduler.position.ofWaits
-            return state.unclaimed.first(after: position)
+            return state.unclaimed.first(after: position) ?? state.unclaimed.firstUnreached
         }
     }
 
@@ -33,12 +33,10 @@ extension RunExecution {
             try pause(passing: patch, at: call)
         }
         if cause == nil { try checkCompensation("starts \(call.kind) \(call.key)") }
-        // A wait for a message or a condition has no effect that could happen twice. But its outcome can change the path.
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
-        guard hasEffect || isStrict else { return }
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
-        guard let later else { return hasEffect ? markIfAccepted(call) : () }
-        if call.kind == .step,
+        guard let later else { return markIfAccepted(call, madeAt: position) }
+        if hasEffect, call.kind == .step,
             let moved = state.withLock({ $0.movedBranches.record(repeatedBy: call.key, among: $0.unclaimed) })
         {
             throw pause(
@@ -56,7 +54,10 @@ extension RunExecution {
         environment.logger.log(
             .warning,
             "run \(key) starts \(call.kind) \(call.key), which is new before the recorded \(later.kind) \(later.key); if "
-                + "it replaces a recorded call, its effect happens twice", metadata)
+                + (hasEffect
+                    ? "it replaces a recorded call, its effect happens twice"
+                    : "it replaces a recorded wait, the run can take another path"),
+            metadata)
     }
 
     /// - Returns: false if the call is not marked now.
@@ -66,6 +67,34 @@ extension RunExecution {
         }
         record(ReplayMarker(.added, call))
         return true
+    }
+
+    /// Returns the replay's position if a call is not in the history, or was added to it by a deploy.
+    func positionIfAdded(_ call: RecordKey) -> Int64? {
+        state.withLock { state in
+            guard !state.unclaimed.isEmpty, !state.scheduler.cancellation.isObserved,
+                state.scheduler.position.isAdded(call)
+                    || !state.claims.startedCalls.contains(call) && recorded.outcome(of: call) == nil
+                        && (call.kind != .sleep || recorded.timers[call.key] == nil)
+            else { return nil }
+            return state.scheduler.position.ofWaits
+        }
+    }
+
+    /// Call this when such a call has ended. If it was cancelled, the function does not reach the steps that are recorded
+    /// after it, and so would not register their undo steps.
+    func noteEnd(ofCallAddedAt position: Int64) {
+        guard Task.isCancelled || isCancelled else { return }
+        let isAccepted = isAccepted || !recorded.isBaselineOfOperator
+        state.withLock { $0.unclaimed.noteInterruption(at: position, isAccepted: isAccepted) }
+    }
+
+    /// Pauses the run if it would end as cancelled before steps that it may have to undo.
+    func checkCancelledEnd() throws {
+        guard let step = state.withLock({ $0.unclaimed.firstUnreached }) else { return }
+        throw pause(
+            "the run was cancelled at a call that this code has added before the recorded step \(step.key)",
+            accepting: "ends the run without undoing the steps from there on")
     }
 
     /// Logs a marker's warning and records it for `describe`, once for the run.
@@ -181,6 +210,7 @@ extension RunExecution {
                     "the run would fail during replay, before the recorded \(later.kind) \(later.key): \(failure)",
                     accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
             }
+            if case .cancelled?? = notes?.end.value { try checkCancelledEnd() }
             if case .success?? = notes?.end.value { try checkReturn() }
             for call in state.withLock({ $0.scheduler.unresolved }) {
                 if call.key.isContinuing { try checkContinuation() }

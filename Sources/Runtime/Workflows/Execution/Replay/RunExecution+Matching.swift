@@ -1,7 +1,7 @@
 import FlotillaActors
 import FlotillaIO
 import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 
 // Gives each step and timer its key, and carries out the decisions of the `CallMatcher`.
 
@@ -168,17 +168,19 @@ extension RunExecution {
         if let shifted { try noteShift(of: shifted.key) }
     }
 
-    // MARK: The input
+    // MARK: Defaults
 
-    /// Returns the input that the run's first execution completed with its defaults, and records this one if there is none.
-    package func fixInput(_ input: [UInt8]) async throws -> [UInt8] {
-        if let fixed = recorded.steps[.fixedInput] { return try readable(fixed.value) }
-        guard !isDryRun, (try? checkSize(input, "the input with its defaults")) != nil else { return input }
-        // Keeps a recorded cancellation from being delivered before the function has started.
+    /// Returns a value with the defaults that its first decoding drew, and records this one if there is none.
+    /// - Parameter label: tells the value from the run's input, and from other messages and results.
+    package func fixDefaults(_ value: [UInt8], of label: StepKey?) async throws -> [UInt8] {
+        let key = StepKey.fixedValue(label)
+        if let fixed = recorded.steps[key] { return try readable(fixed.value) }
+        guard !isDryRun, (try? checkSize(value, "a value with its defaults")) != nil else { return value }
+        // Nothing may overtake the outcome that the function is decoding, because a replay does not wait here.
         let result = try await withoutDeliveries {
             try await proposeUncancellably(
-                .recordStep(address, .fixedInput, value: try environment.codec.encode(input)))
+                .recordStep(address, key, value: try environment.codec.encode(value)))
         }
-        return try result.recordedValue.map(readable) ?? input
+        return try result.recordedValue.map(readable) ?? value
     }
 }

@@ -25,11 +25,15 @@ struct UnclaimedRecords {
     private var exempt: [RecordKey: Int64] = [:]
     private(set) var isUnderBaseline = false
 
+    /// The position of an added call that was cancelled. The code has then skipped the steps after it, and not dropped them.
+    private var interruptedAt: Int64?
+
     /// The calls that took a record by position right after such a marker, by that marker.
     private var replacements: [StepKey: RecordKey] = [:]
 
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
+            && (interruptedAt == nil || passed.isEmpty)
     }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
@@ -96,6 +100,8 @@ struct UnclaimedRecords {
         for (_, message) in run.relations?.outbox.elements ?? [] {
             if let step = message.step { add(.step, step, message.createdAt) }
         }
+        // An added call stands before older records, so its time proves nothing. Code that is rolled back lacks that call.
+        if dropped?.isEmpty != false { for call in HistoryPosition(run).added { times[call] = nil } }
     }
 
     func contains(_ record: RecordKey) -> Bool { times[record] != nil }
@@ -142,6 +148,22 @@ struct UnclaimedRecords {
     /// Returns the earliest record that another branch has moved the position past, since a call was made at `position`.
     func firstPassed(after position: Int64) -> RecordKey? {
         position < passedUntil ? Self.earliest(of: passed.filter { $0.value > position }) : nil
+    }
+
+    /// - Parameter isAccepted: an operator has accepted the history after the cancellation.
+    mutating func noteInterruption(at position: Int64, isAccepted: Bool) {
+        interruptedAt = min(position, interruptedAt ?? .max)
+        guard !isAccepted else { return }
+        for (record, time) in exempt where time > position && record.kind == .step {
+            (exempt[record], times[record]) = (nil, time)
+        }
+    }
+
+    /// The earliest step that the cancellation of an added call has kept the function from reaching.
+    var firstUnreached: RecordKey? {
+        guard let interruptedAt else { return nil }
+        let left = times.merging(passed) { time, _ in time }
+        return Self.earliest(of: left.filter { $0.key.kind == .step && $0.value > interruptedAt })
     }
 
     /// The waits for messages after `position`.

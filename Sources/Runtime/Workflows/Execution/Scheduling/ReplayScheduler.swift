@@ -80,7 +80,10 @@ extension ReplayScheduler {
                 noteDelivery(at: known.place, kind)
                 return .outcome(known.outcome)
             }
-            if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing {
+            // An earlier call that may pause the run is admitted first.
+            if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing,
+                traits.madeAt == nil || new.first == nil
+            {
                 insert(key, kind, traits, nil, nil, nil, .started)
                 return .begin
             }
@@ -279,6 +282,11 @@ extension ReplayScheduler {
         var isWaiting = calls.count > 0 && openReads == 0
         calls.visit { _, call in if case .waiting = call.phase {} else { isWaiting = false } }
         return isWaiting
+    }
+
+    /// Whether a call that a deploy has added is pending, and so may lead to further records.
+    var hasAddedCall: Bool {
+        position.added.contains { calls.contains($0) || calls.contains(RecordKey(.receipt, $0.key)) }
     }
 
     /// Whether all calls only wait, and the earliest of their deadlines.

@@ -27,6 +27,8 @@ extension RunExecution {
             if observesCancellation(observation) { return .cancelled }
             traits.listens = observation == nil || observation == .owed
         }
+        let addedAt = kind == .wait ? positionIfAdded(record) : nil
+        defer { addedAt.map(noteEnd) }
         do {
             let reply = try await enter(record, kind, watcher, traits, work)
             if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }

@@ -61,6 +61,14 @@ import Testing
         run.output.map { String(decoding: $0, as: UTF8.self).filter(\.isLetter) } ?? "\(run.info.status)"
     }
 
+    @Test("in strict mode, an argument that is changed to that of a later call pauses the run")
+    func argumentOfLaterCall() async throws {
+        try await deploy([.mail("a"), .mail("b"), .wait], [.mail("b"), .mail("b"), .wait], isStrict: true) { _, run in
+            #expect(run.info.reason?.contains("other arguments") == true)
+        }
+        #expect(world.effects == ["a", "b"])
+    }
+
     @Test(
         "each call gets its own record after calls of one name were inserted, removed or reordered",
         arguments: [

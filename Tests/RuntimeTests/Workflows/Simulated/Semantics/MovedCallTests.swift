@@ -150,6 +150,57 @@ import Testing
         #expect(world.effects == ["a", "b", "a2"])
     }
 
+    enum Addition: CaseIterable { case step, sleep, wait }
+
+    /// Books a flight and a hotel, within a timeout, and waits.
+    private func trip(adding addition: Addition?, isStrict: Bool = false, undoesFlight: Bool = true)
+        -> [any RegisterableWorkflow]
+    {
+        code(isStrict: isStrict) { context in
+            try await context.withTimeout(.seconds(100)) {
+                try await context.compensating { scope in
+                    try await world.step("flight", context)
+                    if undoesFlight { scope.undo("refund flight") { _ in world.add("refund flight") } }
+                    switch addition {
+                    case .step?: try await world.step("added", context, seconds: 200)
+                    case .sleep?: try await context.sleep(for: .seconds(200))
+                    case .wait?: _ = try await context.receive(WorkflowSignal<Int>("added"))
+                    case nil: break
+                    }
+                    try await world.book("hotel", context) { _ = try await context.receive(Semantics.proceed) }
+                }
+            }
+        }
+    }
+
+    @Test(
+        "a cancellation or a timeout at an added call pauses the run, so that a rollback undoes the later steps too",
+        arguments: Addition.allCases, [false, true])
+    func cancelledAddition(addition: Addition, timesOut: Bool) async throws {
+        try await play(trip(adding: nil)) { simulation in
+            try await deploy(trip(adding: addition), simulation)
+            if !timesOut { try await simulation.control("run", .cancel) }
+            await simulation.advance(by: .seconds(250))
+            #expect(try await pauseReason(simulation).contains("before the recorded step charge hotel"))
+            try await deploy(trip(adding: nil), simulation)
+            #expect(try await simulation.status() == (timesOut ? .failed : .cancelled))
+        }
+        #expect(world.effects.suffix(2) == ["refund hotel", "refund flight"])
+    }
+
+    @Test("accepting an added call does not cover a cancellation that keeps the run from its later steps")
+    func cancelledAfterAccepting() async throws {
+        try await play(trip(adding: nil, isStrict: true, undoesFlight: false)) { simulation in
+            try await deploy(trip(adding: .step, isStrict: true, undoesFlight: false), simulation)
+            try await simulation.control("run", .cancel)
+            try await accept(simulation)
+            await simulation.advance(by: .seconds(250))
+            #expect(try await pauseReason(simulation).contains("before the recorded step charge hotel"))
+            try await accept(simulation)
+            #expect(try await simulation.status().isFinished)
+        }
+    }
+
     @Test("the check accepts a call that is passed an awakeable's token")
     func token() async throws {
         let child = Workflow("child", version: 1) { (_: String, _: WorkflowContext) in 0 }

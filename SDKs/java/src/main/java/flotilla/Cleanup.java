@@ -15,8 +15,9 @@ import java.util.Set;
 /**
  * Recognizes cleanup code: {@code finally} blocks and the {@code close} methods of resources.
  *
- * <p>The compiler copies a {@code finally} block for each way out of its {@code try}, and all copies have the same
- * lines. The copy for exceptions can be found in the class file, as a handler without a type.
+ * <p>A compiler copies a {@code finally} block for each way out of its {@code try}. The copy for exceptions can be found
+ * in the class file, as a handler without a type. Javac puts the others into the gaps between the code that this handler
+ * guards. Eclipse's compiler puts one after the handler, where its lines identify it.
  */
 final class Cleanup {
     /** Histories from before this patch lack the cleanup steps that got a cancellation. */
@@ -28,8 +29,13 @@ final class Cleanup {
     private static final int ASTORE_0 = 0x4b;
     private static final int ATHROW = 0xbf;
 
-    /** The lines of a {@code finally} block, and the code offsets of its {@code try} and {@code catch} blocks. */
-    private record Block(BitSet lines, BitSet guarded) {}
+    /** The lines of a {@code finally} block, the offsets of the code that it guards, and the end of its handler. */
+    private record Block(BitSet lines, BitSet guarded, int end) {
+        boolean contains(int offset, int line) {
+            if (offset < guarded.nextSetBit(0) || guarded.get(offset)) return false;
+            return offset < end || line > 0 && lines.get(line);
+        }
+    }
 
     /** The blocks of each method, by its name and descriptor. */
     private static final ClassValue<Map<String, List<Block>>> BLOCKS = new ClassValue<>() {
@@ -61,8 +67,8 @@ final class Cleanup {
         Class<?> type = frame.getDeclaringClass();
         String method = frame.getMethodName() + frame.getDescriptor();
         if (method.equals("close()V") && AutoCloseable.class.isAssignableFrom(type)) return true;
-        return frame.getLineNumber() > 0 && BLOCKS.get(type).getOrDefault(method, List.of()).stream().anyMatch(
-                block -> block.lines.get(frame.getLineNumber()) && !block.guarded.get(frame.getByteCodeIndex()));
+        return !frame.isNativeMethod() && BLOCKS.get(type).getOrDefault(method, List.of()).stream().anyMatch(
+                block -> block.contains(frame.getByteCodeIndex(), frame.getLineNumber()));
     }
 
     // The format is in chapter 4 of the JVM specification.
@@ -129,10 +135,8 @@ final class Cleanup {
         }
         List<Block> blocks = new ArrayList<>();
         guarded.forEach((handler, offsets) -> {
-            var block = new Block(new BitSet(), offsets);
-            for (int offset = handler, end = rethrow(code, handler); offset < end; offset++) {
-                block.lines.set(lines[offset]);
-            }
+            var block = new Block(new BitSet(), offsets, rethrow(code, handler));
+            for (int offset = handler; offset < block.end; offset++) block.lines.set(lines[offset]);
             blocks.add(block);
         });
         return blocks;

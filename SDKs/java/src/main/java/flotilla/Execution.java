@@ -52,6 +52,8 @@ final class Execution {
     final Set<Throwable> restored = Collections.newSetFromMap(new IdentityHashMap<>(2));
     int endedBranches;
     boolean isContinuing;
+    /** How many messages and results of each name were decoded. */
+    final Map<String, Integer> decoded = new HashMap<>();
     /** Whether a branch has received the run's cancellation. */
     boolean hasHeard;
 

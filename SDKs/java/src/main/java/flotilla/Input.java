@@ -27,6 +27,24 @@ final class Input {
         return isTooLarge ? input : fiber.decode(fiber.value(reply).payload, type, "the input of", "workflow");
     }
 
+    /** The same for a message, or a result of other code. These are many, so constant defaults are not recorded. */
+    static <T> T decodeReceived(Fiber fiber, byte[] json, TypeRef<T> type, String kind, String name) {
+        Values values = fiber.execution.host.values;
+        T value = fiber.decode(json, type, kind, name);
+        if (json.length == 0 || !isContainer(Json.wrap(json))) return value;
+        String label = kind + " '" + name + "'";
+        int occurrence = fiber.execution.decoded.merge(label, 1, Integer::sum) - 1;
+        Json given = Json.wrap(json);
+        Json completed = completed(given, value, type, values);
+        if (completed == null || completed.equals(completed(given, values.result(given, type), type, values))) {
+            return value;
+        }
+        Json fixed = Json.wrap(fiber.call(
+                new Frame(Wire.FIX_INPUT, label).options("occurrence", occurrence).payload(completed.bytes())).payload);
+        // After a change of the code, the record may be that of another value. So the given members come first.
+        return fiber.decode(merge(given, fixed).bytes(), type, kind, name);
+    }
+
     /** Returns the JSON with the members that were filled in, or null if there are none that a record could fix. */
     private static Json completed(Json given, Object input, TypeRef<?> type, Values values) {
         if (input instanceof Json || !isContainer(given)) return null;

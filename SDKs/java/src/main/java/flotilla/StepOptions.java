@@ -42,7 +42,7 @@ public final class StepOptions {
     Frame frame(int kind, String name, Values values) {
         var frame = new Frame(kind, name);
         if (this == DEFAULTS) return frame;
-        return frame.options("key", key == null ? null : values.json(key), "retry", retry == null ? null : retry.json,
+        return frame.options("key", key == null ? null : values.stableJson(key), "retry", retry == null ? null : retry.json,
                 "atMostOnce", isAtMostOnce ? true : null);
     }
 }

@@ -70,7 +70,7 @@ final class Values {
         }
     }
 
-    /** For the key of a branch, or for items that every replay compares. */
+    /** For keys, items and arguments, which every replay compares. */
     Json stableJson(Object value) {
         Json json = json(value);
         return codec instanceof JacksonCodec jackson ? jackson.withSortedSets(value, json) : json;

@@ -78,9 +78,6 @@ final class Wire {
     static final int ABORT = 134;
 
     static final int FLAG_HEARD = 1;
-    static final int FLAG_JOINS = 256;
-    static final int FLAG_COMPARE = 512;
-    static final int FLAG_INEXACT = 1024;
     static final int FLAG_REPLAYING = 2;
     static final int FLAG_UNCHANGED = 4;
     static final int FLAG_PERMANENT = 8;
@@ -88,6 +85,9 @@ final class Wire {
     static final int FLAG_RUN_CANCELLED = 32;
     static final int FLAG_TIMED_OUT = 64;
     static final int FLAG_IDEMPOTENT = 128;
+    static final int FLAG_JOINS = 256;
+    static final int FLAG_COMPARE = 512;
+    static final int FLAG_INEXACT = 1024;
 
     private Wire() {}
 }

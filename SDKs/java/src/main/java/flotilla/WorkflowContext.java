@@ -39,7 +39,7 @@ public final class WorkflowContext extends RunContext {
 
     @Override
     <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
-        return execution.fiber().decode(json, type, kind, name);
+        return Input.decodeReceived(execution.fiber(), json, type, kind, name);
     }
 
     @Override
@@ -298,17 +298,18 @@ public final class WorkflowContext extends RunContext {
     /** Starts a child workflow with options. */
     public <I, O> Child<O> child(Workflow<I, O> workflow, I input, ChildOptions options) {
         Frame call = new Frame(Wire.CHILD, workflow.name()).options(options.json.with("version", workflow.version()));
-        return new Child<>(this, workflow.output, execution.fiber().call(call.payload(values.encode(input))));
+        call.payload(values.stableJson(input).bytes());
+        return new Child<>(this, workflow.output, execution.fiber().call(call));
     }
 
     /** Sends a signal to another run, exactly once. */
     public <T> void signal(String workflowId, Signal<T> signal, T value) {
-        call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId).payload(values.encode(value)));
+        call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId).payload(values.stableJson(value).bytes()));
     }
 
     /** Calls a method of a durable object, exactly once. If the method throws, the code is {@code REJECTED}. */
     public <I, O> O call(DurableObject<?> object, String key, ObjectMethod<I, O> method, I input) {
-        Frame call = new Frame(Wire.CALL_OBJECT, method.name).payload(values.encode(input))
+        Frame call = new Frame(Wire.CALL_OBJECT, method.name).payload(values.stableJson(input).bytes())
                 .options("object", object.name(), "version", object.version(), "key", key);
         return decode(call(call), method.output, "method", method.name);
     }
@@ -320,7 +321,7 @@ public final class WorkflowContext extends RunContext {
 
     /** Has a task worker run a task whose result has a generic type. */
     public <T> T task(String name, TypeRef<T> type, Object input, TaskOptions options) {
-        Frame call = new Frame(Wire.TASK, name).options(options.json).payload(values.encode(input));
+        Frame call = new Frame(Wire.TASK, name).options(options.json).payload(values.stableJson(input).bytes());
         return decode(call(call), type, "task", name);
     }
 

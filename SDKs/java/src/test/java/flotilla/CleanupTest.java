@@ -92,6 +92,11 @@ class CleanupTest {
     }
 
     @Test
+    void aFinallyBlockWithoutALineOfItsOwnIsCleanup() {
+        assertCancelled(List.of("unlock"), w -> { try { last(w); } finally { effect(w, "unlock"); } });
+    }
+
+    @Test
     void onlyTheFinallyBlockCountsAsCleanup() {
         // The locals move the stored exception to a slot that needs an operand.
         long a = System.nanoTime();

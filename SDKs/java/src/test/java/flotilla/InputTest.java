@@ -65,6 +65,22 @@ class InputTest {
     }
 
     @Test
+    void aDefaultOfAMessageIsDrawnOnce() {
+        Set<UUID> seen = ConcurrentHashMap.newKeySet();
+        Workflow<Void, String> reader = Fixtures.workflow("reader", w -> {
+            seen.add(w.receive(Signal.of("ticket", Ticket.class)).id());
+            w.step("first", step -> {});
+            return w.step("second", String.class, step -> "done");
+        });
+        try (Node node = node(reader).replayAlways(true).open()) {
+            Run<String> run = Fixtures.start(node, reader);
+            get(run.signal(Signal.of("ticket", Json.class), Json.object()));
+            get(run.result());
+            assertEquals(1, seen.size(), seen.toString());
+        }
+    }
+
+    @Test
     void aFieldInitializerIsDrawnOnce() {
         assertTrue(isRecorded(Order.class, "{'item': 'kettle'}", order -> order.id));
     }
