@@ -50,6 +50,7 @@ class Attempt(Work):
         self.call = call
         self.invocation = execution.invocations[call]
         self.flags = flags
+        self.may_be_duplicate = bool(flags & frames.MAY_BE_DUPLICATE)
         self.key = key
         self.facts = facts
         self.progress = progress
@@ -131,7 +132,7 @@ class StepContext:
         #: The W3C trace context, if the run was started with one.
         self.traceparent: str | None = facts.get("traceparent")
         #: Whether an earlier owner may have run this step without recording its result.
-        self.may_be_duplicate: bool = bool(attempt.flags & frames.MAY_BE_DUPLICATE)
+        self.may_be_duplicate: bool = attempt.may_be_duplicate
 
     @property
     def is_cancelled(self) -> bool:

@@ -73,8 +73,6 @@ class Call(asyncio.Future[None]):
             branch.has_heard = True
         if branch.owed:
             self.execution.call_soon(branch.deliver_owed)
-        if branch.is_cancel_deferred:
-            self.execution.call_soon(branch.cancel_after_cleanup)
         if self.kind != frames.FAILURE:
             return self.payload
         raise await self._error()

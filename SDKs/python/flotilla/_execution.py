@@ -2,7 +2,6 @@
 
 import asyncio
 import functools
-import sys
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
 # `asyncio.sleep` is recognized by the callback that it passes to `call_later`.
 _WAKE_SLEEPER = vars(asyncio.futures)["_set_result_unless_cancelled"]
 _IF_STRICT = options(ifStrict=True)
+_IN_BRANCH = options(inBranch=True)
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
 
@@ -123,8 +123,7 @@ class Execution(WorkflowLoop):
     def _check(self, number: int, payload: bytes) -> None:
         problem, call = "", self.calls.get(number)
         if isinstance(call, Call) and call.look is not None:
-            # A predicate that has not held in this execution reads more than the history. Then the record decides.
-            if number not in self.conditions and call.look() is None:
+            if call.look() is None:
                 problem, self.conditions[number] = "it is false again", call.look
         elif isinstance(call, Call) and call.decode is not None:
             try:
@@ -176,7 +175,6 @@ class Execution(WorkflowLoop):
         """Makes a call for the current task, which must await its `reply()` at once."""
         branch = self.branch()
         branch.raise_owed()
-        branch.is_cleaning_up = branch.has_heard and isinstance(sys.exception(), RunCancelled)
         number = self.last_number + 1
         self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
         self.last_number = number
@@ -354,10 +352,19 @@ class Execution(WorkflowLoop):
         else:
             # After `exception()`, asyncio would not log an error that nothing retrieves.
             self.pause_if_bug(branch._exception)
+            self._note_failed_task(branch._exception)
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
                 self.cancel_leftover(self._main)
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
+
+    def _note_failed_task(self, problem: BaseException | None) -> None:
+        """Reports a task's own error in a replay. The function may await the task only after the history's end."""
+        if problem is None or not self.is_replaying or not self.is_in_turn or self._is_silent:
+            return
+        if not _failures.origin(problem, self.last_expired)[0]:
+            text = _failures.summary(problem).encode(errors="replace")
+            self.host.output.append(frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", _IN_BRANCH, text))
 
     def _finish(self, ended: Branch) -> None:
         """After the function has returned, cancels its other tasks and lets them compensate."""

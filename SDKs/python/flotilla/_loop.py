@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import logging
 import sys
 import types
@@ -12,7 +13,7 @@ from typing import Any, NoReturn, cast
 
 from . import _refusals
 from ._failures import is_interrupt
-from .errors import WorkflowCodeError
+from .errors import RunCancelled, WorkflowCodeError
 
 log = logging.getLogger("flotilla")
 
@@ -93,6 +94,12 @@ def _failure_of_group(caller: types.FrameType | None, branch: "Branch") -> BaseE
     return caller.f_locals.get("exc") if caller else None
 
 
+def _is_run_cancelled(problem: object) -> bool:
+    if isinstance(problem, BaseExceptionGroup):
+        return problem.subgroup(RunCancelled) is not None
+    return isinstance(problem, RunCancelled)
+
+
 class Branch(asyncio.Task[Any]):
     """A task of a workflow function. It hashes by creation order, because asyncio keeps tasks in sets."""
 
@@ -103,10 +110,8 @@ class Branch(asyncio.Task[Any]):
     #: The value of `cancelling()` at a cancellation that a call has delayed, or 0.
     owed = 0
     is_in_call = False
-    #: Its latest call was made while it handled the run's cancellation.
-    is_cleaning_up = False
-    #: It is to be cancelled when that cleanup has ended.
-    is_cancel_deferred = False
+    #: The task that has started this one while it handled the run's cancellation.
+    cleaner: "Branch | None" = None
     was_cancelled = False
     #: The engine started this task for a scope, and decides when to cancel it.
     is_scope = False
@@ -124,15 +129,30 @@ class Branch(asyncio.Task[Any]):
     def cancel(self, msg: Any = None) -> bool:
         if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
             cast(WorkflowLoop, self.get_loop()).group_failed(problem)
-            return self.cancel_after_cleanup()
+            if _is_run_cancelled(problem):
+                return self.cancel_after_cleanup()
         self.was_cancelled = self.was_cancelled or not self.done()
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
 
     def cancel_after_cleanup(self) -> bool:
         """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up."""
-        self.is_cancel_deferred = self.is_in_call and self.is_cleaning_up
-        return self.is_cancel_deferred or self.cancel()
+        if self.done() or not self._is_cleaning_up():
+            return self.cancel()
+        cast(WorkflowLoop, self.get_loop()).cleaning.append(self)
+        return True
+
+    def _is_cleaning_up(self) -> bool:
+        """Whether this suspended task handles the run's cancellation, or works for a task that does."""
+        if self.cleaner is not None and not self.cleaner.done() and self.cleaner._is_cleaning_up():
+            return True
+        waiting = self.get_coro() if self.has_heard else None
+        while isinstance(waiting, types.CoroutineType):
+            # Only the collector shows the exception that a suspended coroutine handles, as the last of its references.
+            if _is_run_cancelled(gc.get_referents(waiting)[-1]):
+                return True
+            waiting = waiting.cr_await
+        return False
 
     def uncancel(self) -> int:
         remaining = super().uncancel()
@@ -211,6 +231,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def __init__(self) -> None:
         self.root = Scope(0, None)
         self.branches: dict[int, Branch] = {}
+        #: The tasks that are to be cancelled when their cleanup has ended.
+        self.cleaning: list[Branch] = []
         self.is_in_turn = False
         self.is_over = False
         self.is_replaying = False
@@ -282,6 +304,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         branch.scope = self.root
         if isinstance(parent, Branch):
             branch.scope, branch.has_heard = parent.scope, parent.has_heard
+            branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
         self.branches[branch.number] = branch
         asyncio.Task.add_done_callback(branch, self.branch_ended)
         return branch
@@ -320,6 +343,10 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Runs callbacks until every task waits. Returns false if that does not happen."""
         ready = self._ready
         for rounds in range(_ROUNDS_MAX):
+            if not ready and self.cleaning:
+                waiting, self.cleaning = self.cleaning, []
+                for branch in waiting:
+                    branch.cancel_after_cleanup()
             if not ready or (rounds % 1_000 == 999 and self.awaits_cancellation()):
                 return True
             for _ in range(len(ready)):

@@ -27,6 +27,8 @@ class Work:
         self.number = number
         self.is_aborted = False
         self.is_answered = False
+        #: It starts even if it is aborted first, because only its result can show an earlier effect to compensate.
+        self.may_be_duplicate = False
         self._task: asyncio.Task[None] | None = None
         self._has_started = False
         self._is_interrupted = False
@@ -49,8 +51,10 @@ class Work:
     async def _run(self, function: Callable[[], Any]) -> None:
         self._has_started = True
         try:
-            if self.is_aborted:
-                raise asyncio.CancelledError
+            if self.is_aborted and self._task is not None:
+                if not self.may_be_duplicate:
+                    raise asyncio.CancelledError
+                self._task.cancel()
             result = await function()
         except asyncio.CancelledError as problem:
             if self.is_aborted:
@@ -79,7 +83,7 @@ class Work:
     def _run_on_thread(self, function: Callable[[], Any], context: Context) -> None:
         result, failure = None, None
         try:
-            if self.is_aborted:
+            if self.is_aborted and not self.may_be_duplicate:
                 raise asyncio.CancelledError
             result = context.run(function)
         except BaseException as problem:

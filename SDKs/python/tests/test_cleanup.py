@@ -294,7 +294,8 @@ async def test_the_first_task_that_ends_does_not_interrupt_the_cleanup_of_the_ot
                 await proceed.receive()
             finally:
                 for number in range(steps):
-                    await effect(f"{steps}.{number}")
+                    await asyncio.sleep(0.01)
+                    await asyncio.gather(asyncio.wait_for(effect(f"{steps}.{number}"), 60))
         # The cancellation comes after the cleanup.
         await asyncio.Event().wait()
 

@@ -89,6 +89,76 @@ async def test_a_bug_that_another_exception_wraps_pauses_a_strict_run() -> None:
         assert "strict mode" in await until_paused(await node.start(ordering))
 
 
+async def test_an_error_that_a_deploy_adds_to_a_task_pauses_the_run_before_it_is_awaited() -> None:
+    (effects, effect), prices = recorder(), {"kettle": 1}
+
+    async def fulfil() -> None:
+        await effect(f"ship {prices['kettle']}")
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        async with flotilla.compensating() as saga:
+            saga.undo(effect, "refund")
+            task = asyncio.create_task(fulfil())
+            await proceed.receive()
+            await task
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), prices.clear)
+        await run.signal(proceed, None)
+        assert "KeyError" in await until_paused(run)
+    assert effects == ["ship 1"]
+
+
+async def test_a_running_step_is_recorded_before_a_bug_pauses_the_run() -> None:
+    effects, is_fixed, is_charging = [], [], asyncio.Event()
+
+    @flotilla.step
+    async def charge() -> None:
+        effects.append("charge")
+        is_charging.set()
+        await asyncio.sleep(0.5)
+
+    @flotilla.step
+    async def prepare() -> None:
+        await is_charging.wait()
+
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(charge())
+            await prepare()
+            if not is_fixed:
+                raise NameError("ammount")
+
+    async with node_with(ordering) as node:
+        await until_paused(run := await node.start(ordering))
+        is_fixed.append(True)
+        await run.resume()
+        await run.result()
+    assert effects == ["charge"]
+
+
+async def test_accepting_drops_the_stale_records_of_all_branches() -> None:
+    (effects, effect), rounds = recorder(), [1, 2]
+
+    @flotilla.workflow
+    async def notifying() -> None:
+        for number in list(rounds):
+            if number == 2:
+                await echo(1)
+                await proceed.receive()
+            await flotilla.map(lambda item, number=number: effect(f"{item}{number}"), "ab")
+
+    async with node_with(notifying) as node:
+        await redeploy(run := await node.start(notifying), lambda: rounds.remove(1))
+        await run.signal(proceed, None)
+        await until_paused(run)
+        await run.resume(accept=True)
+        await run.result()
+    assert sorted(effects) == ["a1", "a2", "b1", "b2"]
+
+
 SIBLINGS = ["group task", "group body", "body of the group", "map", "map with until", "running step"]
 
 

@@ -2,13 +2,15 @@
 
 import asyncio
 import contextlib
+import threading
 import time
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 import flotilla
-from support import echo, hang, node_with, result_of, until_waiting
+from support import echo, hang, node_with, result_of, until, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -179,3 +181,32 @@ async def test_a_failed_saga_ends_its_tasks_first_and_undoes_their_running_steps
 
     await result_of(travelling, replay_always=replay_always)
     assert effects == ["charge", "refund", "apologize"]
+
+
+async def test_a_lost_step_of_a_cancelled_task_runs_again_and_is_undone(tmp_path: Path) -> None:
+    effects, may_end = [], threading.Event()
+
+    @flotilla.step
+    def effect(what: str) -> None:
+        effects.append(what)
+        assert may_end.wait(20)
+
+    @flotilla.workflow
+    async def paying() -> None:
+        async with asyncio.timeout(0.3), flotilla.compensating() as saga:
+            await effect("charge")
+            saga.undo(effect, "refund")
+            await effect("receipt")
+
+    async def has_expired() -> bool:
+        return any(each.get("firedAt") for each in (await run.history())["events"])
+
+    async with flotilla.Node([paying], data=tmp_path, step_grace_period="10ms") as node:
+        run = await node.start(paying, id="run")
+        await until(has_expired)
+        asyncio.get_running_loop().call_later(1, may_end.set)
+    may_end.set()
+    async with flotilla.Node([paying], data=tmp_path) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await node.get_run("run").result(timeout=20)
+    assert effects == ["charge", "charge", "refund"]

@@ -28,6 +28,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case ignoredMember = "ignored-member"
         /// A step of this name has returned a value that its declared type does not hold whole.
         case inexact
+        /// The run was paused because a later wait would have got this wait's message. The value is that position.
+        case stale
+        /// The value lists the branches of this map that failed.
+        case tolerated
     }
 
     package var kind: Kind

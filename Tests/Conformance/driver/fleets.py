@@ -108,7 +108,8 @@ def _run_wave(fleet: Fleet, orders: list[Any], victim: int, at_once: int = 6) ->
 def _check_order(fleet: Fleet, order: Any, lines: list[Line]) -> None:
     name = order["order"]
     history = fleet.request("GET", f"/v1/workflows/{name}/history?values=1")
-    recorded = [event["name"] for event in history["events"]]
+    # The orders have members that some of the programs do not read.
+    recorded = [event["name"] for event in history["events"] if event["name"] != "$inner/ignored input"]
     if recorded != [*STEPS[:3], "sleep", *STEPS[3:]]:
         raise Failure(f"{name} has recorded {recorded}")
     references = []

@@ -14,9 +14,12 @@ extension HostedExecution {
             case .exit: try exit(item.call, .returned(item))
             case .throw:
                 let error = thrown(item)
-                if !pausesForBug(item, error) { try exit(item.call, .threw(error)) }
+                if item.call != CallTree.root, item.scope == 0, !(error is CancellationError) {
+                    execution.noteFailedBranch("\(WorkflowFailure(error))")
+                }
+                if !holdingFunction({ pausesForBug(item, error) }) { try exit(item.call, .threw(error)) }
             case .mismatch:
-                try mismatch(item)
+                try holdingFunction { try mismatch(item) }
             case .found: try find(item)
             case .checked:
                 let problem = item.payload.isEmpty ? nil : String(decoding: item.payload, as: UTF8.self).cut(1_000)
@@ -36,8 +39,18 @@ extension HostedExecution {
         }
     }
 
+    /// If `report` pauses the run, the function gets no further turn, and the rest of this one is dropped.
+    private func holdingFunction<Value>(_ report: () throws -> Value) rethrows -> Value {
+        defer {
+            if execution.mismatch != nil {
+                state.withLock { ($0.hasReturned, $0.outbox, $0.items, $0.startedItems) = (true, [], [], 0) }
+            }
+        }
+        return try RunExecution.$holdsFunction.withValue(true, operation: report)
+    }
+
     private func mismatch(_ item: Frame) throws {
-        let options = try item.options("ifStrict", "compare")
+        let options = try item.options("ifStrict", "compare", "inBranch")
         if let subject = try options.text("compare") {
             // The list nests one level deeper than its values, which may be too deep.
             guard let values = try? item.value.elements.map(\.bytes) else { return }
@@ -51,13 +64,14 @@ extension HostedExecution {
             return
         }
         let reason = String(decoding: item.payload, as: UTF8.self)
+        guard try options.flag("inBranch") != true else { return execution.noteFailedBranch(reason) }
         if try options.flag("ifStrict") == true { _ = execution.pausesIfStrict(reason) } else { pause(reason) }
     }
 
     private func pause(_ reason: String) {
         let error = execution.mismatch(reason.cut(1_000))
         // The run began under semantics that do not pause.
-        if !execution.isOver { try? exit(CallTree.root, .threw(error)) }
+        if !execution.isOver, execution.mismatch == nil { try? exit(CallTree.root, .threw(error)) }
     }
 
     /// In strict mode, a bug neither fails the run nor starts an undo step. Nor does a `map` tolerate it.

@@ -10,7 +10,7 @@ extension Run {
         source.steps.visit { key, step in
             guard key.isReplayState else { return }
             switch ReplayMarker(key)?.kind {
-            case .inDoubt?, .awaited?, .skipped?: return
+            case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?: return
             case .added?, .edited?, .shifted?, .ignoredMember?: if step.recordedAt >= moment { return }
             default: break
             }

@@ -4,6 +4,8 @@ import FlotillaValues
 
 /// One call of `map` or `branches`: it starts the branches and decides when they are done.
 struct FanOut {
+    static let itemsPrefix = "$items/"
+
     private let execution: RunExecution
     private let key: StepKey
     private let concurrency: Int?
@@ -26,7 +28,7 @@ struct FanOut {
     /// Pauses the run if a replay passes other items, because their indexes would get the wrong records.
     func check(_ items: any Encodable) async throws {
         guard execution.semantics == .v2, !isInStep, let bytes = try? JSONCoding.encodeOrdered(items) else { return }
-        let (step, digest) = (StepKey("$items/\(key.name)", key.occurrence), BranchScope.digest(bytes))
+        let (step, digest) = (StepKey(Self.itemsPrefix + key.name.text, key.occurrence), BranchScope.digest(bytes))
         guard try await execution.value(at: step, { _ in digest }) != digest else { return }
         let difference = "map \(key) got other items, or another order, than it recorded"
         let remedy = "pass a set or a dictionary as it is, not as an array"
@@ -111,11 +113,39 @@ struct FanOut {
             throw RunExecution.cancelled
         }
         execution.restore(observation)
+        if failures ?? 0 > 0 || successes != nil, !isInStep {
+            let failed = items.indices.filter { if case .failure? = results[$0] { true } else { false } }
+            try checkFailures(failed.map { (items[$0].label, results[$0]) })
+        }
         let outcome = BranchResults(results: results, end: end)
         if end == .tooManyFailed, !isInStep, let first = outcome.errors.first {
             _ = execution.joinFailures(outcome.errors, as: first)
         }
         return outcome
+    }
+
+    private static let recordedFailuresMax = 1_000
+
+    /// Pauses the run if a replay tolerates the failure of a branch that had succeeded. The function would not throw, so
+    /// nothing else would show that.
+    private func checkFailures<Value>(_ failed: [(label: String, result: Result<Value, any Error>?)]) throws {
+        guard execution.followsRelease4 else { return }
+        let marker = ReplayMarker(.tolerated, RecordKey(.step, key)).key
+        guard let record = execution.recorded.steps[marker] else {
+            if !execution.isDryRun, failed.count <= Self.recordedFailuresMax {
+                execution.submit(failed.map(\.label), as: marker)
+            }
+            return
+        }
+        guard record.recordedAt > execution.recorded.replayBaseline else { return }
+        let known: Set<String> = try execution.decode(record.value, "the failures of map \(key)")
+        guard case (let label, .failure(let error)?)? = failed.first(where: { !known.contains($0.label) }) else {
+            return
+        }
+        throw execution.pause(
+            "the branch '\(label)' of map \(key) has failed during replay, and had not before: "
+                + "\(WorkflowFailure(error))".cut(600),
+            accepting: "lets the error take effect")
     }
 
     /// - Returns: nil while the remaining branches go on.

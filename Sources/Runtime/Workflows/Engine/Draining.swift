@@ -20,6 +20,18 @@ extension RunListener {
 }
 
 extension RunExecution {
+    /// Set while a function in another language reports a difference. Such a function can be held without being unwound,
+    /// so its running steps get their grace period.
+    @TaskLocal package static var holdsFunction = false
+
+    /// Stops the execution, whose run is then paused.
+    func haltForMismatch() -> CancellationError {
+        guard Self.holdsFunction, hasRunningSteps else { return halt(.mismatch) }
+        state.withLock { $0.scheduler.isFrozen = true }
+        haltAfterGracePeriod()
+        return CancellationError()
+    }
+
     fileprivate func haltAfterGracePeriod() {
         let (loop, gracePeriod) = (environment.loop, environment.limits.stepGracePeriod)
         loop.execute { [weak self] in

@@ -28,8 +28,10 @@ extension RunExecution {
             }
             // A value that is recorded twice is to be checked again. Earlier versions recorded it once, and did not.
             let copies = holds != nil && followsRelease4 ? 2 : 1
-            // A predicate that never held in this execution has been edited, and then the record decides.
-            let (hasHeld, observer) = (Lock(false), Promise<Void>())
+            // A predicate that never held in this execution has been edited, and then the record decides. But a stale record
+            // is that of an earlier condition, which the code has dropped.
+            let isStale = isStale(RecordKey(.step, ConditionKey(name, condition.occurrence).step))
+            let (hasHeld, observer) = (Lock(isStale), Promise<Void>())
             let observe: @Sendable () -> Void = { if predicate() != nil { hasHeld.withLock { $0 = true } } }
             if holds != nil {
                 watchers.add(observer, observe)

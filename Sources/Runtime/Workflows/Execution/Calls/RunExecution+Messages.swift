@@ -22,6 +22,7 @@ extension RunExecution {
         if let known = recorded.messages?.asks[ask], let deadline = known.deadline, !isAhead(known.recordedAt) {
             limit?.keep(deadline)
         }
+        try checkReceipt(of: ask)
         let position = positionBeforeTimeouts
         let reply = try await self.schedule(record, .wait) { [self] in
             let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
@@ -37,6 +38,9 @@ extension RunExecution {
                 recorded.messages?.asks[ask]?.recordedAt ?? .min > recorded.replayBaseline
             {
                 throw pause(reopening: record)
+            }
+            if let known = recorded.messages?.asks[ask], known.outcome == nil {
+                state.withLock { if !$0.scheduler.position.isAdded(record) { $0.hasEndedLastWait = true } }
             }
             let verdict = try await verdict(on: receipt)
             let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict)

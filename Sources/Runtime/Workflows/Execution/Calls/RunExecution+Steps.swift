@@ -173,6 +173,7 @@ extension RunExecution {
         let name = BranchScope.name(name)
         let step = count(name.isEmpty ? kind : "\(kind)/\(name)", counter: .steps)
         let record = RecordKey(.step, step)
+        try checkRecord(ofValue: step)
         guard mayWriteBehind(record) else { return try await value(at: step, compute) }
         try admit(value: step)
         let bytes = try encode(compute(environment), "the result of step \(step)")

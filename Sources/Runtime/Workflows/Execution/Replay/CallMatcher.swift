@@ -64,6 +64,8 @@ struct CallMatcher {
     private var latest: [ByteText: Int64] = [:]
     private var markers: [ReplayMarker: Int64] = [:]
     private let baseline: Int64
+    /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
+    private var hasAcceptedPassing = false
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
@@ -91,6 +93,7 @@ struct CallMatcher {
         run.steps.visit { key, step in
             if let marker = ReplayMarker(key) { markers[marker] = step.recordedAt }
         }
+        hasAcceptedPassing = markers.contains { $0.key.kind == .passed && $0.value < run.replayBaseline }
         Self.visitRecords(of: run) { key, record in if record.fingerprint != 0 { names.insert(key.key.name) } }
         guard !names.isEmpty else { return }
         hasRecords = true
@@ -217,10 +220,13 @@ struct CallMatcher {
         isStrict && record.fingerprint != 0 && record.time > max(baseline, markers[ReplayMarker(.edited, key)] ?? .min)
     }
 
-    /// Whether the run was paused at this record, and an operator has accepted that.
+    /// Whether an operator has accepted that calls pass over this record, if they come too late for it.
     private func isAccepted(passing key: RecordKey) -> Bool {
-        !markers.isEmpty && markers[ReplayMarker(.passed, key)] ?? .max < baseline
+        hasAcceptedPassing && unclaimed[key]?.time ?? .max < baseline
     }
+
+    /// Whether a call has taken a record ahead of others.
+    var hasJumps: Bool { !jumps.isEmpty }
 }
 
 // MARK: Steps

@@ -20,7 +20,7 @@ struct HistoryPosition {
     }
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
-        guard added.isEmpty || !added.contains(RecordKey(place.kind, place.key)) else { return }
+        guard !isAdded(RecordKey(place.kind, place.key)) else { return }
         guard ignored.isEmpty || ignored.remove(RecordKey(place.kind, place.key)) == nil else { return }
         ofRecords = max(ofRecords, place.time)
         if kind != .record { ofWaits = max(ofWaits, place.time) }

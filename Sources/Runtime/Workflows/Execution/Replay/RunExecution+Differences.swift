@@ -105,20 +105,20 @@ extension RunExecution {
         environment.logger.log(.warning, "run \(key): \(marker.warning ?? "")", metadata)
     }
 
-    /// Decides whether a value of `now`, `random` or `uuid` that is not in the history may be drawn. Such calls are matched
-    /// by position. If no outcome has followed the previous one, this may be that call, whose record an added one has taken.
-    func admit(value: StepKey) throws {
-        guard value.occurrence > 0, let previous = recorded.steps[StepKey(value.name.text, value.occurrence - 1)],
-            state.withLock({ $0.scheduler.position.ofWaits < previous.recordedAt }), let later = laterRecord
-        else { return }
-        notes?.note(newCall: RecordKey(.step, value), before: later)
-        try noteShift(of: value)
+    /// Call this when a branch has thrown an error of its own. Nothing may wait for it until after the end of the history.
+    package func noteFailedBranch(_ error: @autoclosure () -> String) {
+        guard state.withLock({ !$0.unclaimed.isEmpty && !$0.unclaimed.hasFailedBranch }) else { return }
+        let text = error().cut(600)
+        state.withLock { $0.unclaimed.noteFailedBranch(text, at: $0.scheduler.position.ofWaits) }
     }
 
-    func noteShift(of value: StepKey) throws {
-        let marker = ReplayMarker(.shifted, RecordKey(.step, value))
-        guard isStrict, recorded.steps[marker.key] == nil else { return warn(marker) }
-        throw pause("in strict mode, \(marker.warning ?? "")", accepting: "matches the calls by position")
+    /// Pauses the run if the replay has passed a step that such a branch did not reach.
+    func checkFailedBranch() throws {
+        let found = state.withLock { $0.unclaimed.stepAfterFailedBranch(until: $0.scheduler.position.ofWaits) }
+        guard let (step, error) = found else { return }
+        throw pause(
+            "a branch has failed during replay, before the recorded step \(step.key): \(error)",
+            accepting: "lets the error take effect")
     }
 
     /// Decides whether the function may return.
@@ -272,6 +272,6 @@ extension RunExecution {
             + "'workflow resume --accept' \(accepting)"
         note(mismatch: (text + (stack.map { "\n" + $0 } ?? "")).cut(WorkflowLimits.reasonBytesMax - 64))
         notes?.end.fulfill(.failure(WorkflowFailure(WorkflowError(.undecodableResult, difference))))
-        return halt(.mismatch)
+        return haltForMismatch()
     }
 }

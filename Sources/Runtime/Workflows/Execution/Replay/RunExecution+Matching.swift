@@ -164,6 +164,7 @@ extension RunExecution {
     func checkMatches() throws {
         if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) { try pause(passing: patch, at: call) }
         if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
+        try checkFailedBranch()
         let shifted = state.withLock { $0.unclaimed.takeShiftedValue(at: $0.scheduler.position.ofWaits, $0.names) }
         if let shifted { try noteShift(of: shifted.key) }
     }

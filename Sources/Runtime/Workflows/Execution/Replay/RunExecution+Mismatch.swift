@@ -38,7 +38,7 @@ extension RunExecution {
     package func stopForMismatch(_ error: WorkflowError, at use: RecordKey?) -> CancellationError {
         let text = mismatchText(error, at: use)
         note(mismatch: text)
-        return halt(.mismatch)
+        return haltForMismatch()
     }
 
     func stopForLostHistory(_ error: LogError) -> CancellationError {

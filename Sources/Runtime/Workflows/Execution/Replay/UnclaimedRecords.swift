@@ -27,13 +27,15 @@ struct UnclaimedRecords {
 
     /// The position of an added call that was cancelled. The code has then skipped the steps after it, and not dropped them.
     private var interruptedAt: Int64?
+    /// The first error that a branch has thrown by itself, and its position.
+    private var failedBranch: (error: String, position: Int64)?
 
     /// The calls that took a record by position right after such a marker, by that marker.
     private var replacements: [StepKey: RecordKey] = [:]
 
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
-            && (interruptedAt == nil || passed.isEmpty)
+            && (interruptedAt == nil && failedBranch == nil || passed.isEmpty)
     }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
@@ -60,7 +62,10 @@ struct UnclaimedRecords {
             return true
         }
         run.steps.visit { key, step in
-            guard key != .endRequest, !InnerKey.isInner(key) else { return }
+            // A map records its items before any branch can pause the run, and a rollback must not find that record.
+            guard key != .endRequest, !InnerKey.isInner(key), !key.name.text.hasPrefix(FanOut.itemsPrefix) else {
+                return
+            }
             // A replay records that the run has not taken a patch, so that marker says nothing about progress.
             guard !key.isPatchMarker || isTaken(step.value) else { return }
             guard add(.step, key, step.recordedAt, step.fingerprint) else { return }
@@ -164,6 +169,18 @@ struct UnclaimedRecords {
         guard let interruptedAt else { return nil }
         let left = times.merging(passed) { time, _ in time }
         return Self.earliest(of: left.filter { $0.key.kind == .step && $0.value > interruptedAt })
+    }
+
+    var hasFailedBranch: Bool { failedBranch != nil }
+
+    mutating func noteFailedBranch(_ error: String, at position: Int64) { failedBranch = (error, position) }
+
+    func stepAfterFailedBranch(until end: Int64) -> (step: RecordKey, error: String)? {
+        guard let (error, start) = failedBranch else { return nil }
+        let left = times.merging(passed) { time, _ in time }.filter { record, time in
+            record.kind == .step && start < time && time <= end && !record.key.isPatchMarker
+        }
+        return Self.earliest(of: left).map { ($0, error) }
     }
 
     /// The waits for messages after `position`.

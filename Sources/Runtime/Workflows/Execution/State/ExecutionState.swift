@@ -30,6 +30,8 @@ struct ExecutionState {
     var awaitedChildAt = Int64.min
     /// The value of `StepKey.joiningSagas`, if this execution has recorded it.
     var joiningSince: Int64?
+    /// A wait that the history has as open has got its message.
+    var hasEndedLastWait = false
     var movedBranches = MovedBranches()
     var tokens = TokenMask()
     /// The markers that this execution has recorded, of those that a run gets only once.

@@ -150,6 +150,82 @@ import Testing
         #expect(world.effects == ["a", "b", "a2"])
     }
 
+    /// Makes a call, takes a step, waits for `proceed`, and makes the call again. The new code lacks the first call.
+    private func twice(
+        isOld: Bool, isStrict: Bool = false,
+        _ call: @escaping @Sendable (WorkflowContext, _ isFirst: Bool) async throws -> Void
+    ) -> [any RegisterableWorkflow] {
+        code(isStrict: isStrict) { context in
+            if isOld { try await call(context, true) }
+            try await world.step("reserve", context)
+            _ = try await context.receive(Semantics.proceed)
+            try await call(context, false)
+            try await world.step("ship", context)
+        }
+    }
+
+    @Test("a condition does not take the record of an earlier one that the code has dropped")
+    func droppedCondition() async throws {
+        let call: @Sendable (WorkflowContext, Bool) async throws -> Void = { context, isFirst in
+            try await context.condition("ready") { isFirst }
+        }
+        try await play(twice(isOld: true, call)) { simulation in
+            try await deploy(twice(isOld: false, call), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .running)
+        }
+        #expect(world.effects == ["reserve"])
+    }
+
+    @Test("a strict run pauses before a uuid gets the value of an earlier one that the code has dropped")
+    func droppedValue() async throws {
+        let call: @Sendable (WorkflowContext, Bool) async throws -> Void = { context, _ in _ = try await context.uuid()
+        }
+        try await play(twice(isOld: true, isStrict: true, call)) { simulation in
+            try await deploy(twice(isOld: false, isStrict: true, call), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .paused)
+        }
+    }
+
+    @Test("a wait does not get the message of an earlier one that the code has dropped, however often it is resumed")
+    func droppedWait() async throws {
+        let approval = WorkflowSignal<Int>("approval")
+        let call: @Sendable (WorkflowContext, Bool) async throws -> Void = { context, _ in
+            _ = try await context.receive(approval)
+        }
+        try await play(twice(isOld: true, call)) { simulation in
+            try await simulation.signal("run", approval, 1)
+            await simulation.advance(by: .seconds(3))
+            try await deploy(twice(isOld: false, call), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(3))
+            try await deploy(twice(isOld: false, call), simulation)
+            #expect(try await pauseReason(simulation).contains("would get its message again"))
+            try await deploy(twice(isOld: true, call), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+        #expect(world.effects == ["reserve"])
+    }
+
+    @Test("a map does not tolerate the failure of a branch that had succeeded")
+    func toleratedBug() async throws {
+        @Sendable func shipping(hasBug: Bool) -> [any RegisterableWorkflow] {
+            code { context in
+                _ = try await context.map([1, 2], tolerates: 2) { item in
+                    try await world.step("ship", context)
+                    if hasBug || item == 1 { throw Semantics.Declined() }
+                }
+            }
+        }
+        try await play(shipping(hasBug: false)) { simulation in
+            try await deploy(shipping(hasBug: false), simulation)
+            #expect(try await check(shipping(hasBug: true), simulation) == [.pauses])
+            try await deploy(shipping(hasBug: true), simulation)
+            #expect(try await pauseReason(simulation).contains("the branch '1' of map map#0 has failed"))
+        }
+    }
+
     enum Addition: CaseIterable { case step, sleep, wait }
 
     /// Books a flight and a hotel, within a timeout, and waits.

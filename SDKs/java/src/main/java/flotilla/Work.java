@@ -50,7 +50,11 @@ final class Work {
         Frame outcome;
         try {
             attach(Thread.currentThread());
-            if (isAborted) throw new CancellationException();
+            if (isAborted) {
+                // Only its result can show that an earlier attempt has had an effect to compensate.
+                if (!frame.has(Wire.FLAG_MAY_BE_DUPLICATE)) throw new CancellationException();
+                Thread.currentThread().interrupt();
+            }
             outcome = new Frame(Wire.DONE).payload(code.call()).flags(resultFlags);
         } catch (Throwable thrown) {
             boolean wasInterrupted = Thread.currentThread().isInterrupted();
