@@ -24,6 +24,7 @@ extension RunExecution {
         }
         try checkReceipt(of: ask)
         let position = positionBeforeTimeouts
+        let madeAt = recorded.messages?.asks[ask] == nil ? positionIfNew(record) : nil
         let reply = try await self.schedule(record, .wait) { [self] in
             let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
             if hasEnd { return waitForEnd(of: ask, within: left) }
@@ -42,6 +43,7 @@ extension RunExecution {
             if let known = recorded.messages?.asks[ask], known.outcome == nil {
                 state.withLock { if !$0.scheduler.position.isAdded(record) { $0.hasEndedLastWait = true } }
             }
+            madeAt.map(noteNewReceipt)
             let verdict = try await verdict(on: receipt)
             let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }

@@ -35,6 +35,18 @@ extension RunExecution {
         throw pause("in strict mode, \(marker.warning ?? "")", accepting: "matches the calls by position")
     }
 
+    private static let earlyReceipt = ReplayMarker(.stale, RecordKey(.step, StepKey("early", 0)))
+
+    /// Call this before a wait that is not in the history takes a message that was waiting for it.
+    func noteNewReceipt(madeAt position: Int64) {
+        let isEarly = state.withLock { state in
+            (state.unclaimed.first(after: state.scheduler.position.ofWaits)
+                ?? state.unclaimed.firstPassed(after: position)) != nil
+                && state.markers.insert(Self.earlyReceipt).inserted
+        }
+        if isEarly, recorded.steps[Self.earlyReceipt.key] == nil { record(Self.earlyReceipt) }
+    }
+
     /// Pauses the run if a wait after the end of the history would get a message that the run has received before.
     ///
     /// A receipt has the time of its message, so only the replay's progress shows that. The next replay has a longer history,
@@ -42,10 +54,13 @@ extension RunExecution {
     func checkReceipt(of ask: StepKey) throws {
         let (isUnclaimed, isPastHistory, position) = state.withLock { state in
             let position = state.scheduler.position.ofWaits
+            // Code that was rolled back meanwhile may have received the message beyond the end of this code's history.
+            let isInOrder = !state.matcher.hasJumps && state.scheduler.position.added.isEmpty
             let isPast = state.hasEndedLastWait || position > recorded.lastPlace
-            return (state.unclaimed.has(RecordKey(.receipt, ask)), isPast && !state.matcher.hasJumps, position)
+            return (state.unclaimed.has(RecordKey(.receipt, ask)), isPast && isInOrder, position)
         }
-        guard isUnclaimed, recorded.messages?.receipt(of: ask) != nil else { return }
+        guard isUnclaimed, recorded.messages?.receipt(of: ask) != nil, recorded.steps[Self.earlyReceipt.key] == nil
+        else { return }
         let key = ReplayMarker(.stale, RecordKey(.step, ask)).key
         let known: Int64? = try recorded.steps[key].map { try decode($0.value, "a position") }
         guard isPastHistory || known.map({ $0 <= position }) == true else { return }
