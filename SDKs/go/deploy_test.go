@@ -213,3 +213,28 @@ func TestAnObjectWhoseStateDoesNotDecodeIsPaused(t *testing.T) {
 		return run.Status == "paused" && strings.Contains(run.Reason, "does not decode")
 	})
 }
+
+func TestAPatchInOneBranchDoesNotSwapTheStepsOfTwo(t *testing.T) {
+	charging := func(hasPatch bool) *Workflow[None, string] {
+		return simple(func(w *Context) (string, error) {
+			charge := func(who string, asks bool) *Future[string] {
+				return Go(w, func(w *Context) (string, error) {
+					for i := 0; asks && i < 2; i++ {
+						_, _ = Patched(w, "audit")
+					}
+					return Step(w, "charge", constant(who))
+				})
+			}
+			ann, bob := charge("ann", hasPatch), charge("bob", false)
+			first, _ := ann.Get(w)
+			second, _ := bob.Get(w)
+			_, err := word.Receive(w)
+			if err == nil {
+				err = Sleep(w, time.Millisecond)
+			}
+			return first + " " + second, err
+		})
+	}
+	node := deploy(t, Config{ReplayAlways: true}, charging(false), charging(true))
+	returns(t, "ann bob")(charging(true).Attach(node, "run").Result(limited(t)))
+}

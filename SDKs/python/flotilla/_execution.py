@@ -66,8 +66,6 @@ class Execution(WorkflowLoop):
         self._is_silent = False
         #: The index of this turn's first `CANCEL` frame in the host's output.
         self._first_cancel: int | None = None
-        #: Whether a reply has told any task that the run is cancelled.
-        self._has_heard = False
         #: The message of the first refusal at each place, or None once that is reported.
         self._refused: dict[str, str | None] = {}
         self._idle = frames.pack(frames.IDLE, execution=number)
@@ -97,7 +95,7 @@ class Execution(WorkflowLoop):
         for kind, flags, number, owner, name, payload in events:
             if kind <= frames.RETHROW:
                 if flags & frames.HEARD:
-                    self._has_heard = True
+                    self.has_heard = True
                 if (call := self.calls.pop(number, None)) is not None:
                     call.resolve(kind, flags, name, payload)
             elif kind == frames.ENTER:
@@ -397,7 +395,7 @@ class Execution(WorkflowLoop):
             except FlotillaError as error:
                 problem = error
         # A cancelled child raises `RunCancelled` too.
-        if self._has_heard and not self.has_failed:
+        if self.has_heard and not self.has_failed:
             problem = _failures.wrapped_cancellation(problem) or problem
         if not self.is_replaying and not isinstance(_failures.decisive(problem), RunCancelled | asyncio.CancelledError):
             log.error("workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem)

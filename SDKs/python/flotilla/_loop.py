@@ -137,9 +137,12 @@ class Branch(asyncio.Task[Any]):
 
     def cancel_after_cleanup(self) -> bool:
         """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up."""
-        if self.done() or not self._is_cleaning_up():
+        loop = cast(WorkflowLoop, self.get_loop())
+        # A running step finishes, and the task gets the run's cancellation at its next call.
+        is_to_hear = loop.has_heard and self.is_in_call and not self.has_heard
+        if self.done() or not (is_to_hear or self._is_cleaning_up()):
             return self.cancel()
-        cast(WorkflowLoop, self.get_loop()).cleaning.append(self)
+        loop.cleaning.append(self)
         return True
 
     def _is_cleaning_up(self) -> bool:
@@ -180,7 +183,9 @@ class Branch(asyncio.Task[Any]):
     # `gather`, `wait` and `TaskGroup` all wait through callbacks. So these show which task waits for this one.
 
     def add_done_callback(self, fn: Callable[[Any], object], /, *, context: Context | None = None) -> None:
-        if isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
+        # `asyncio.wait` raises nothing, so its caller hears of a cancellation only if it asks for the outcome.
+        is_silent = getattr(fn, "__name__", "") == "_on_completion"
+        if not is_silent and isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
             self._watchers.append((fn, watcher))
             if self.done():
                 self.pass_on_hearing()
@@ -194,10 +199,21 @@ class Branch(asyncio.Task[Any]):
         return super().remove_done_callback(fn)
 
     def __await__(self) -> Generator[Any, None, Any]:
-        if self.done() and isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
-            self._watchers.append((None, watcher))
-            self.pass_on_hearing()
+        self._tell_reader()
         return super().__await__()
+
+    def result(self) -> Any:
+        self._tell_reader()
+        return super().result()
+
+    def exception(self) -> BaseException | None:
+        self._tell_reader()
+        return super().exception()
+
+    def _tell_reader(self) -> None:
+        if self.has_heard and self.done() and isinstance(reader := asyncio.current_task(self.get_loop()), Branch):
+            self._watchers.append((None, reader))
+            self.pass_on_hearing()
 
     def pass_on_hearing(self) -> None:
         """Lets the tasks that waited for this finished one know what it has heard."""
@@ -231,6 +247,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def __init__(self) -> None:
         self.root = Scope(0, None)
         self.branches: dict[int, Branch] = {}
+        #: Whether a reply has told any task that the run is cancelled.
+        self.has_heard = False
         #: The tasks that are to be cancelled when their cleanup has ended.
         self.cleaning: list[Branch] = []
         self.is_in_turn = False

@@ -32,6 +32,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case stale
         /// The value lists the branches of this map that failed.
         case tolerated
+        /// The run did not take this patch, and the branch that asks for it keeps its turn.
+        case unpatched
     }
 
     package var kind: Kind

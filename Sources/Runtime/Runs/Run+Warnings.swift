@@ -41,7 +41,7 @@ extension ReplayMarker {
         case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
         case .ignoredMember:
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
-        case .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated: nil
+        case .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated, .unpatched: nil
         }
     }
 }

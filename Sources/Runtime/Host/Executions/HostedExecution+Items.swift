@@ -129,6 +129,9 @@ extension HostedExecution {
             (reply, failure) = (Frame(kind: .failure, call: item.call, payload: payload), error)
         }
         if let observation = execution.executor.observation, observation != .owed { reply.flags.insert(.heard) }
+        let keepsTurn =
+            item.kind == .patched && reply.payload == JSONText.bool(false).bytes
+            && execution.keepsTurn(atPatch: item.name)
         let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
             let call = state.tree.remove(item.call)
             if let failure {
@@ -137,7 +140,7 @@ extension HostedExecution {
                 }
                 if !(failure is CancellationError) { state.handles.failures[item.call] = failure }
             }
-            state.post(reply)
+            if keepsTurn, !state.hasReturned { state.urgentReply = reply } else { state.post(reply) }
             return state.tree.calls.isEmpty ? state.tree.finishing.take() : nil
         }
         finishing?.resume()

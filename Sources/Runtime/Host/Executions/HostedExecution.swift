@@ -19,6 +19,9 @@ final class HostedExecution: Sendable {
         var allowsShortcut = false
         /// The frames of the next turn.
         var outbox: [Frame] = []
+        /// A reply that gets a turn of its own before the remaining items start, and what that turn has put aside.
+        var urgentReply: Frame?
+        var interrupted: (items: [Frame], outbox: [Frame])?
         /// Queries that wait until the function has seen all that is recorded.
         var settling: [Promise<Void>] = []
         var tree = CallTree()
@@ -27,7 +30,7 @@ final class HostedExecution: Sendable {
         var hasReturned = false
         var isOver = false
 
-        var isIdle: Bool { !isInTurn && startedItems == items.count && outbox.isEmpty }
+        var isIdle: Bool { !isInTurn && startedItems == items.count && outbox.isEmpty && urgentReply == nil }
 
         mutating func post(_ frame: Frame) { if !hasReturned { outbox.append(frame) } }
     }
@@ -113,6 +116,9 @@ final class HostedExecution: Sendable {
                 state.items.append(frame)
                 return true
             }
+            if let (items, outbox) = state.interrupted.take(), !state.hasReturned {
+                (state.items, state.outbox) = (state.items + items, outbox + state.outbox)
+            }
             (state.isInTurn, state.allowsShortcut) = (false, state.items.count == 1)
             execution.mark?.leave()
             return true
@@ -141,6 +147,10 @@ extension HostedExecution: ForeignFunction {
     func advance() -> ForeignTurn {
         let (turn, item) = state.withLock { state -> (ForeignTurn, Frame?) in
             guard !state.isInTurn else { return (.running, nil) }
+            if let reply = state.urgentReply.take() {
+                state.interrupted = (Array(state.items[state.startedItems...]), state.outbox)
+                (state.items, state.startedItems, state.outbox) = ([], 0, [reply])
+            }
             guard state.startedItems < state.items.count else { return (state.outbox.isEmpty ? .idle : .advanced, nil) }
             state.startedItems += 1
             let item = state.items[state.startedItems - 1]

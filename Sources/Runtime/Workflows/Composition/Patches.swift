@@ -17,6 +17,17 @@ extension WorkflowContext {
 }
 
 extension RunExecution {
+    private static func unpatched(_ id: String) -> ReplayMarker {
+        ReplayMarker(.unpatched, RecordKey(.step, StepKey(id, 0)))
+    }
+
+    /// Whether the answer false reaches a hosted function before the calls of its other branches start. The code that made the
+    /// history did not wait there. Earlier versions did wait, and the calls that they recorded afterwards have that order.
+    package func keepsTurn(atPatch id: String) -> Bool {
+        recorded.steps[StepKey(StepKey.patchPrefix + id, 0)] == nil
+            ? followsRelease4 : recorded.steps[Self.unpatched(id).key] != nil
+    }
+
     package func isPatched(_ id: String) async throws -> Bool {
         try checkName(id)
         // One answer for the run, however often it asks.
@@ -34,6 +45,7 @@ extension RunExecution {
             answer = try await value(at: step) { _ in isNew }
         } else if known == nil {
             // The old code did not wait here. Waiting would let another branch overtake this one and win its race.
+            if isForeign, followsRelease4 { record(Self.unpatched(id)) }
             submit(false, as: step)
         } else {
             claim(RecordKey(.step, step))

@@ -109,6 +109,7 @@ package struct HistoryReplay {
             case .sleep(let deadline, let firedAt):
                 run.timers.insert(
                     Run.Timer(deadline: deadline, startedAt: event.recordedAt, firedAt: firedAt), for: step)
+                run.lastPlace = max(run.lastPlace, firedAt ?? .min)
             case .checkpoint:
                 guard event.occurrence == run.checkpoints[step.name]?.count ?? 0 else {
                     throw WorkflowError(.invalidInput, "the history lacks a checkpoint before \(step)")

@@ -29,7 +29,7 @@ extension RunExecution {
         if let cause, let later, !mutated(.failsDuringReplay) {
             throw pause(afterError: cause, before: later, "would start the undo step \(call.key)")
         }
-        if let patch = state.withLock({ $0.unclaimed.passedPatch(at: position) }) {
+        if let patch = state.withLock({ $0.unclaimed.passedPatch(at: position) ?? $0.unclaimed.skippedPatch }) {
             try pause(passing: patch, at: call)
         }
         if cause == nil { try checkCompensation("starts \(call.kind) \(call.key)") }

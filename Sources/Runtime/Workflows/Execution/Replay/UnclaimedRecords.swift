@@ -18,6 +18,8 @@ struct UnclaimedRecords {
     private var timeouts: [RecordKey: Int64] = [:]
     /// The markers of patches that the run has taken, with their times.
     private var patches: [RecordKey: Int64] = [:]
+    /// The step that follows each of them directly. Code that has only dropped the `patched` call still claims it.
+    private var followers: [RecordKey: RecordKey] = [:]
 
     /// The records of `now`, `random` and `uuid` that follow another of their name.
     private var values: [RecordKey: Int64] = [:]
@@ -104,6 +106,11 @@ struct UnclaimedRecords {
         run.messages?.awakeables.visit { add(.awakeable, $0, $1.createdAt) }
         for (_, message) in run.relations?.outbox.elements ?? [] {
             if let step = message.step { add(.step, step, message.createdAt) }
+        }
+        for (patch, time) in patches {
+            let next = Self.earliest(
+                of: times.filter { $0.value > time && $0.key.kind != .receipt && patches[$0.key] == nil })
+            if next?.kind == .step { followers[patch] = next }
         }
         // An added call stands before older records, so its time proves nothing. Code that is rolled back lacks that call.
         if dropped?.isEmpty != false { for call in HistoryPosition(run).added { times[call] = nil } }
@@ -206,6 +213,11 @@ struct UnclaimedRecords {
     /// A patch that is still unclaimed, and the call that has taken the record after it.
     var replacedPatch: (patch: StepKey, call: RecordKey)? {
         replacements.filter { patches[RecordKey(.step, $0.key)] != nil }.min { $0.key < $1.key }.map { ($0, $1) }
+    }
+
+    /// Returns a patch that the position has passed together with its first step.
+    var skippedPatch: StepKey? {
+        followers.filter { patches[$0.key] != nil && passed[$0.value] != nil }.keys.min()?.key
     }
 
     /// Returns the patch marker that a call has passed over, if the call was made at `position`.

@@ -226,6 +226,22 @@ import Testing
         }
     }
 
+    @Test("code from before a patch does not run its side after a wait that both sides have")
+    func patchBeforeWait() async throws {
+        let new = code { if try await $0.patched("upfront") { try await world.step("upfront", $0) } }
+        let old = Semantics.workflow { context in
+            _ = try await context.receive(Semantics.proceed)
+            try await world.step("charge", context)
+        }
+        try await play(new) { simulation in
+            try await deploy([old], simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await pauseReason(simulation).contains("took the patch 'upfront'"))
+        }
+        #expect(world.effects == ["upfront"])
+    }
+
     enum Addition: CaseIterable { case step, sleep, wait }
 
     /// Books a flight and a hotel, within a timeout, and waits.
