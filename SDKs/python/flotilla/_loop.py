@@ -137,12 +137,9 @@ class Branch(asyncio.Task[Any]):
 
     def cancel_after_cleanup(self) -> bool:
         """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up."""
-        loop = cast(WorkflowLoop, self.get_loop())
-        # A running step finishes, and the task gets the run's cancellation at its next call.
-        is_to_hear = loop.has_heard and self.is_in_call and not self.has_heard
-        if self.done() or not (is_to_hear or self._is_cleaning_up()):
+        if self.done() or not self._is_cleaning_up():
             return self.cancel()
-        loop.cleaning.append(self)
+        cast(WorkflowLoop, self.get_loop()).cleaning.append(self)
         return True
 
     def _is_cleaning_up(self) -> bool:

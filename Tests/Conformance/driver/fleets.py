@@ -109,7 +109,8 @@ def _check_order(fleet: Fleet, order: Any, lines: list[Line]) -> None:
     name = order["order"]
     history = fleet.request("GET", f"/v1/workflows/{name}/history?values=1")
     # The orders have members that some of the programs do not read.
-    recorded = [event["name"] for event in history["events"] if event["name"] != "$inner/ignored input"]
+    history["events"] = [event for event in history["events"] if not event["name"].startswith("$inner/ignored")]
+    recorded = [event["name"] for event in history["events"]]
     if recorded != [*STEPS[:3], "sleep", *STEPS[3:]]:
         raise Failure(f"{name} has recorded {recorded}")
     references = []
