@@ -23,6 +23,9 @@ static inline CURLcode flotilla_curl_set_open_socket(
     CURLcode code = curl_easy_setopt(handle, CURLOPT_OPENSOCKETFUNCTION, (curl_opensocket_callback)callback);
     return code != CURLE_OK ? code : curl_easy_setopt(handle, CURLOPT_OPENSOCKETDATA, context);
 }
+static inline CURLcode flotilla_curl_set_close_socket(CURL *handle, curl_closesocket_callback callback) {
+    return curl_easy_setopt(handle, CURLOPT_CLOSESOCKETFUNCTION, callback);
+}
 static inline const void *flotilla_curl_address(const void *wanted) {
     return &((const struct curl_sockaddr *)wanted)->addr;
 }

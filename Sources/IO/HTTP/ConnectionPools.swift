@@ -14,10 +14,15 @@ final class ConnectionPools: @unchecked Sendable {
     private var retired: [CurlMulti] = []
     private var renewAt = MonotonicTime(nanoseconds: 0)
     private var isClosed = false
+    private let files: [String]
+    private var stamps: [FileStamp?] = []
+    private var checkFilesAt = MonotonicTime(nanoseconds: 0)
 
-    /// - Parameter lifetime: how long a connection gets new requests. It bounds how long a name's old address is used.
-    init(loop: EventLoop, lifetime: Duration, lookUp: @escaping CurlMulti.LookUp) {
-        (self.loop, self.lifetime, self.lookUp) = (loop, lifetime, lookUp)
+    /// - Parameters:
+    ///   - lifetime: how long a connection gets new requests. It bounds how long a name's old address is used.
+    ///   - files: the certificates. A connection gets no new requests after one of them was replaced.
+    init(loop: EventLoop, lifetime: Duration, files: [String], lookUp: @escaping CurlMulti.LookUp) {
+        (self.loop, self.lifetime, self.files, self.lookUp) = (loop, lifetime, files, lookUp)
     }
 
     private var current: [CurlMulti] { Array(separate.values) + [shared].compactMap(\.self) }
@@ -30,7 +35,7 @@ final class ConnectionPools: @unchecked Sendable {
                 .failure(OutgoingError(.failed, "the HTTP client has shut down", mayHaveArrived: false)))
             return
         }
-        if renewAt <= loop.now {
+        if haveFilesChanged() || renewAt <= loop.now {
             retired += current
             (shared, separate, renewAt) = (makePool(), [:], loop.now.advanced(by: lifetime))
             closeIdlePools()
@@ -50,6 +55,13 @@ final class ConnectionPools: @unchecked Sendable {
     func close() {
         isClosed = true
         for pool in current + retired { pool.close() }
+    }
+
+    private func haveFilesChanged() -> Bool {
+        guard !files.isEmpty, checkFilesAt <= loop.now else { return false }
+        checkFilesAt = loop.now.advanced(by: .milliseconds(200))
+        let current = files.map(FileStamp.init)
+        return exchange(&stamps, with: current) != current
     }
 
     private func makePool() -> CurlMulti {

@@ -32,7 +32,9 @@ package final class CurlSender: HTTPSender {
     ) throws(LoopError) -> CurlSender {
         let loop = EventLoop(name: "flotilla-http")
         try loop.start()
-        return CurlSender(loop, route, ConnectionPools(loop: loop, lifetime: lifetime, lookUp: lookUp))
+        let files = route.certificates.map { [$0.authorities, $0.own?.certificate, $0.own?.key].compactMap(\.self) }
+        return CurlSender(
+            loop, route, ConnectionPools(loop: loop, lifetime: lifetime, files: files ?? [], lookUp: lookUp))
     }
 
     private init(_ loop: EventLoop, _ route: OutgoingRoute, _ transfers: ConnectionPools) {

@@ -175,7 +175,9 @@ final class CurlTransfer: @unchecked Sendable {
             return -1
         }
         hasTried = true
-        return flotilla_curl_socket(wanted, flotilla_socket)
+        let socket = flotilla_curl_socket(wanted, flotilla_socket)
+        Embedding.closeInForks(socket)
+        return socket
     }
 
     fileprivate func readHeader(_ line: UnsafeRawBufferPointer) {
@@ -300,6 +302,11 @@ extension CurlOptions {
         keep(
             flotilla_curl_set_open_socket(
                 handle, { context, _, address in transferOf(context).openSocket(address!) }, context))
+        keep(
+            flotilla_curl_set_close_socket(handle) { _, socket in
+                Embedding.closeInForks(socket, false)
+                return FlotillaPOSIX.close(socket)
+            })
         keep(
             flotilla_curl_set_prerequest(
                 handle,

@@ -97,6 +97,12 @@ public struct PosixFileSystem: FileSystem {
         var status = stat()
         return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
+
+    /// Returns a file's owner if this process runs as root and that is another user.
+    package func ownerOtherThanRoot(of path: String) -> UInt32? {
+        var status = stat()
+        return geteuid() == 0 && stat(path, &status) == 0 && status.st_uid != 0 ? status.st_uid : nil
+    }
 }
 
 extension FileError {

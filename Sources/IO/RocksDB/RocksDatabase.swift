@@ -56,6 +56,7 @@ public final class RocksDatabase: @unchecked Sendable {
                     settings.options, path, count, texts, all, &handles, error)
         }
         guard let opened else { preconditionFailure("RocksDB opened nothing and said nothing") }
+        if !isReadOnly { Embedding.skipDestructorsInForks() }
         database = opened
         families = handles.compactMap(\.self)
         precondition(families.count == names.count, "RocksDB opened \(families.count) of \(names)")

@@ -9,7 +9,14 @@ func asStream<R>(
 
 /// - Parameter done: frees the handle.
 func closeTCP(_ handle: UnsafeMutablePointer<uv_tcp_t>, _ done: uv_close_cb) {
+    closeInForks(handle, false)
     asHandle(handle) { uv_close($0, done) }
+}
+
+func closeInForks(_ handle: UnsafeMutablePointer<uv_tcp_t>, _ closes: Bool) {
+    var descriptor: CInt = -1
+    _ = asHandle(handle) { uv_fileno($0, &descriptor) }
+    Embedding.closeInForks(descriptor, closes)
 }
 
 /// The same for calls about handles of any kind.

@@ -78,9 +78,7 @@ package final class TCPListener: LoopResource, NetworkListener, @unchecked Senda
     }
 
     private func closeHandleInForks(_ closes: Bool) {
-        var descriptor: CInt = -1
-        if let handle { _ = asHandle(handle) { uv_fileno($0, &descriptor) } }
-        Embedding.closeInForks(descriptor, closes)
+        if let handle { closeInForks(handle, closes) }
     }
 
     package func close() {

@@ -87,6 +87,7 @@ extension TCPStream {
 
     private func didEstablish(_ handle: UnsafeMutablePointer<uv_tcp_t>) {
         state = .open
+        closeInForks(handle, true)
         uv_tcp_nodelay(handle, 1)
         let peer = SocketAddress { address, size in uv_tcp_getpeername(handle, address, size) }
         if let peer { remoteAddress = peer.description }

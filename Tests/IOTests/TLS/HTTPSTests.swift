@@ -50,6 +50,30 @@ import Testing
         }
     }
 
+    @Test("a sender that keeps its connection uses a certificate soon after its files are replaced")
+    func replacedCertificate() async throws {
+        try await withHTTPS { port, files in
+            let own = (certificate: "\(files)/own.crt", key: "\(files)/own.key")
+            func install(_ name: String) async {
+                _ = await shell("cp \(files)/\(name).crt \(own.certificate) && cp \(files)/\(name).key \(own.key)")
+            }
+            var certificates = HTTPClient.Certificates(authorities: "\(files)/ca.crt")
+            certificates.own = own
+            await install("deep")
+            let sender = try CurlSender.start(to: .all, certificates: certificates)
+            func greeting() async -> String {
+                let answer = try? await sender.send(OutgoingRequest("https://127.0.0.1:\(port)/"))
+                return String(decoding: answer?.body ?? [], as: UTF8.self)
+            }
+            #expect(await greeting() == "hello deep\n")
+            await install("rsa")
+            let end = ContinuousClock.now + .seconds(20)
+            while await greeting() != "hello rsa\n", .now < end { try await Task.sleep(for: .milliseconds(20)) }
+            #expect(await greeting() == "hello rsa\n")
+            await sender.shutdown()
+        }
+    }
+
     @Test("openssl's client is served, with one version of TLS or the other")
     func openssl() async throws {
         try await withHTTPS { port, files in

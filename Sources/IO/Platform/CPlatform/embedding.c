@@ -1,5 +1,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "CPlatform.h"
@@ -20,6 +22,18 @@ static void enter_child(void) {
 
 void flotilla_platform_embed(void) {
     if (atomic_exchange(&is_embedded, 1) == 0) pthread_atfork(NULL, NULL, enter_child);
+}
+
+static void end_fork(int status, void *unused) {
+    (void)unused;
+    if (!atomic_load(&is_fork)) return;
+    fflush(NULL);
+    _exit(status);
+}
+
+void flotilla_platform_end_forks_here(void) {
+    static atomic_int is_registered;
+    if (atomic_load(&is_embedded) && atomic_exchange(&is_registered, 1) == 0) on_exit(end_fork, NULL);
 }
 
 int flotilla_platform_is_embedded(void) { return atomic_load(&is_embedded); }

@@ -18,6 +18,9 @@ int flotilla_platform_is_embedded(void);
 /// Whether this process was forked from one that had called `flotilla_platform_embed`.
 int flotilla_platform_is_fork(void);
 
+/// Makes the `exit` of such a fork skip the handlers and static destructors that are registered so far. Only the first call counts.
+void flotilla_platform_end_forks_here(void);
+
 /// Sets whether such a fork closes a descriptor. Clear it before the descriptor is closed.
 void flotilla_platform_close_in_forks(int descriptor, int closes);
 
