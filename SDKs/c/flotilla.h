@@ -65,6 +65,21 @@ void flotilla_close(flotilla_handle handle);
 /* Runs the `flotilla` command with this process's arguments, and exits. Unlike a handle, it handles signals. */
 void flotilla_main(void);
 
+/* For the Python SDK: the events that `function` gets, and the parts of CPython's API that are needed to call it. */
+typedef struct flotilla_audit_filter {
+    /* Ends with NULL. */
+    const char *const *events;
+    void *function;
+    void *interpreter;
+    /* PyInterpreterState_Get, PyObject_CallFunction and Py_DecRef. */
+    void *(*current_interpreter)(void);
+    void *(*call_function)(void *, const char *, ...);
+    void (*release)(void *);
+} flotilla_audit_filter;
+
+/* A hook for PySys_AddAuditHook, whose data is such a filter. */
+int flotilla_filter_audit_event(const char *event, void *arguments, void *filter);
+
 /* The header of a frame, little-endian. The name, the options and the payload follow it, without padding. */
 struct flotilla_frame {
     uint32_t size; /* of the whole frame, at most FLOTILLA_FRAME_SIZE_MAX */
@@ -139,6 +154,8 @@ enum flotilla_frame_kind {
     FLOTILLA_FRAME_ENDPOINTS = 64,
     FLOTILLA_FRAME_REPORT = 65,
     FLOTILLA_FRAME_SERVICE_LOG = 66,
+    FLOTILLA_FRAME_QUEUED = 67,
+    FLOTILLA_FRAME_STARTED = 68,
     /* From the library. */
     FLOTILLA_FRAME_READY = 100,
     FLOTILLA_FRAME_LOG = 101,

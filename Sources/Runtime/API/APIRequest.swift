@@ -9,6 +9,14 @@ extension HTTPRequest {
         header("traceparent").flatMap { TraceContext(traceparent: $0, tracestate: list("tracestate") ?? "") }
     }
 
+    /// The preference (RFC 7240) of a client that wants recorded values as they were written, and not in canonical form.
+    package static let verbatimHeader = (name: "prefer", value: "verbatim-json")
+
+    var prefersVerbatim: Bool {
+        list(Self.verbatimHeader.name)?.split(whereSeparator: { $0 == "," || $0 == " " })
+            .contains { $0.lowercased() == Self.verbatimHeader.value } == true
+    }
+
     /// A parameter's value; nil where it is missing or empty.
     package func text(_ name: String) -> String? {
         query(name).flatMap { $0.isEmpty ? nil : $0 }
@@ -114,8 +122,7 @@ extension HTTPRequest {
         }
         let members: [(key: String, value: JSONText)]?
         do throws(JSONError) {
-            var parser = JSONParser<JSONText>(bytes: body)
-            members = try parser.members()
+            members = try JSONText.members(of: body)
         } catch {
             let type = header("content-type")?.prefix { $0 != ";" }.lowercased() ?? ""
             // curl says that all it sends is a form, so the type alone tells nothing.

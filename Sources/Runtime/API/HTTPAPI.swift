@@ -21,6 +21,11 @@ package struct HTTPAPI: Sendable {
 
     /// Answers one request, and turns every error into a response.
     package func respond(to request: HTTPRequest) async -> HTTPResponse {
+        guard request.prefersVerbatim else { return await answer(request) }
+        return await WorkflowJSON.$isVerbatim.withValue(true) { await answer(request) }
+    }
+
+    private func answer(_ request: HTTPRequest) async -> HTTPResponse {
         do {
             try request.checkPath()
             let route = try table.route(request.method, request.segments)

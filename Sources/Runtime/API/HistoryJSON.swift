@@ -96,7 +96,7 @@ extension WorkflowHistory {
     public init(json bytes: [UInt8]) throws {
         let document: [String: JSONText]
         do throws(JSONError) {
-            document = try JSONText(parsing: bytes).members
+            document = try JSONText(verbatim: bytes).members
         } catch {
             throw HistoryField.error("is not JSON: \(error.message)")
         }

@@ -61,8 +61,9 @@ package enum StartOptionsJSON {
     ) throws(Problem) -> JSONObject? {
         let document = body.document(name)
         guard document != .null else { return nil }
-        var parser = JSONParser<JSONText>(bytes: document.bytes)
-        guard let found = try? parser.members() else { throw .badRequest("\(name) is not an object") }
+        guard let found = try? JSONText.members(of: document.bytes) else {
+            throw .badRequest("\(name) is not an object")
+        }
         let known = Schema.byName(schema)
         var documents: [String: JSONText] = [:]
         for (member, value) in found {

@@ -159,10 +159,14 @@ package enum WorkflowJSON {
     package static func value(_ failure: WorkflowFailure) -> JSONText {
         var object: [String: JSONText] = ["type": .string(failure.type), "message": .string(failure.message)]
         // A cause that is still encrypted is not JSON, and is left out.
-        if let cause = failure.cause, let value = try? JSONText(parsing: cause.value) {
+        if let cause = failure.cause, let value = try? parse(cause.value) {
             object["cause"] = .object(["type": .string(cause.type), "value": value])
         }
         return .object(object)
+    }
+
+    package static func verbatim(_ failure: WorkflowFailure) -> JSONText {
+        $isVerbatim.withValue(true) { value(failure) }
     }
 
     package static func members(_ info: WorkflowInfo) -> [String: JSONText] {
@@ -197,7 +201,14 @@ package enum WorkflowJSON {
 
     /// Shows recorded JSON with all digits of its numbers, and what another content type left as text.
     package static func document(_ bytes: [UInt8]) -> JSONText {
-        (try? JSONText(parsing: bytes)) ?? .string(String(decoding: bytes, as: UTF8.self))
+        (try? parse(bytes)) ?? .string(String(decoding: bytes, as: UTF8.self))
+    }
+
+    /// Whether the request that is being answered prefers values as they were written.
+    @TaskLocal static var isVerbatim = false
+
+    private static func parse(_ bytes: [UInt8]) throws -> JSONText {
+        isVerbatim ? try JSONText(verbatim: bytes) : try JSONText(parsing: bytes)
     }
 }
 

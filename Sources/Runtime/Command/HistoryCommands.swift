@@ -67,7 +67,7 @@ enum HistoryCommands {
                 query: [
                     ("after", after), ("limit", limit), ("values", options.has("json") ? "1" : nil),
                     ("namespace", options.string("namespace")),
-                ])
+                ], headers: [HTTPRequest.verbatimHeader])
             return answer.body
         }
         if !options.has("json") {

@@ -26,7 +26,7 @@ struct Hello: Sendable {
     init(_ frame: Frame, _ link: HostLink) throws {
         let options = try frame.options(
             "protocol", "role", "settings", "logLevel", "workflows", "objects", "services", "exclusive", "evictAfter",
-            "stallTimeout", "replayAlways", "seed", "nodes", "skipsTime")
+            "stallTimeout", "replayAlways", "seed", "nodes", "skipsTime", "verbatim")
         let version = try options.required("protocol", options.count)
         guard version == Self.protocolVersion else {
             throw ProtocolError("the host speaks protocol \(version), and this library \(Self.protocolVersion)")
@@ -35,6 +35,7 @@ struct Hello: Sendable {
             throw FrameOptions.invalid("role must be one of \(Role.allCases.map(\.rawValue).joined(separator: ", "))")
         }
         self.link = link
+        if try options.flag("verbatim") == true { link.pipe.isVerbatim.withLock { $0 = true } }
         (self.role, self.options, words) = (role, options, try Self.words(options["settings"] ?? [:]))
         logger = try Self.logger(try options.text("logLevel") ?? "info", link.pipe)
         let replaysAlways = try options.flag("replayAlways") ?? false
@@ -45,7 +46,10 @@ struct Hello: Sendable {
             definition.isStrict = try settings.flag("strict") ?? false
             workflows.append(definition)
         }
-        workflows += try (options.list("objects") ?? []).map { try Self.object($0, link).definition }
+        if try options.list("objects") != nil {
+            let objects = try JSONText(verbatim: frame.options).members["objects"]?.elements ?? []
+            workflows += try objects.map { try Self.object($0, link).definition }
+        }
         _ = try WorkflowEngine.definitions(of: workflows)
         for service in try options.list("services") ?? [] {
             let type = try Self.type(FrameOptions(service, allowing: ["name", "version"]))
@@ -70,20 +74,20 @@ struct Hello: Sendable {
     }
 
     /// The library keeps an object's state, and sends it along with each call.
-    private static func object(_ value: JSONValue, _ link: HostLink) throws -> DurableObject<JSONText> {
-        let options = try FrameOptions(value, allowing: ["name", "version", "initial", "methods", "checksState"])
+    private static func object(_ value: JSONText, _ link: HostLink) throws -> DurableObject<JSONText> {
+        let options = try FrameOptions(value.bytes, allowing: ["name", "version", "initial", "methods", "checksState"])
         let type = try type(options)
         if let problem = ObjectID.problem(withName: type.name) { throw WorkflowError(.invalidName, problem) }
         var object = DurableObject(
-            type.name, version: Int(type.version), initial: JSONText(options["initial"] ?? .null))
+            type.name, version: Int(type.version), initial: value.members["initial"] ?? .null)
         let facts = JSONValue.object(["object": .string(type.name), "version": .integer(Int64(type.version))])
         for method in try options.decoded("methods", "a list of names") as [String]? ?? [] {
             object.methods[method] = { state, input in
-                let payload = JSONText.object(["state": state, "input": JSONText(input)]).bytes
+                let payload = JSONText.object(["state": state, "input": input]).bytes
                 let frame = Frame(kind: .invoke, name: method, options: facts.canonicalBytes, payload: payload)
                 let answer = try await link.perform(frame, for: .handler).value.members
                 state = answer["state"] ?? state
-                return try (answer["output"] ?? .null).value
+                return try ObjectCall.input(answer["output"] ?? .null, "the answer of method '\(method)'")
             }
         }
         let names = Set(object.methods.keys)

@@ -147,11 +147,17 @@ final class HostSession: Sendable {
         guard call.call != 0 else {
             // The host expects no response, so an invalid report can only be dropped.
             if case .instance(let instance)? = origin { try? instance.note(call) }
+            if case .step(_, let step, _)? = origin, call.kind == .queued || call.kind == .started {
+                step.heart.setQueued(call.kind == .queued)
+            }
             return
         }
-        try workCalls.start(call.call) {
+        try workCalls.start(call.call) { [pipe] in
             do {
-                return Frame(kind: .response, call: call.call, payload: try await Self.perform(call, for: origin))
+                var response = Frame(
+                    kind: .response, call: call.call, payload: try await Self.perform(call, for: origin))
+                if call.kind == .latest, !pipe.isVerbatim.withLock({ $0 }) { response.canonicalize() }
+                return response
             } catch {
                 return Frame(kind: .refusal, call: call.call, payload: ErrorJSON.bytes(error))
             }

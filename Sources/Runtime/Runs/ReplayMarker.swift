@@ -22,6 +22,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case awaited
         /// Calls of `now`, `random` or `uuid` were added or removed among others of this name.
         case shifted
+        /// This call of `now`, `random` or `uuid` was new before the end of the history.
+        case drawn
         /// The function has returned before this record.
         case skipped
         /// The code's type lacks a member of the value that the name describes.
@@ -32,8 +34,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case stale
         /// The value lists the branches of this map that failed.
         case tolerated
-        /// The run did not take this patch, and the branch that asks for it keeps its turn.
-        case unpatched
+        /// The function has waited at the position in the name, although it made no call there.
+        case idle
+        /// A strict run has taken a message for this wait. The receipt itself has the time of the message.
+        case received
     }
 
     package var kind: Kind
@@ -42,7 +46,7 @@ package struct ReplayMarker: Hashable, Sendable {
 
     package init(_ kind: Kind, _ call: RecordKey) {
         (self.kind, self.call) = (kind, call)
-        if kind == .edited || kind == .positional || kind == .shifted { self.call.key.occurrence = 0 }
+        if kind == .edited || kind == .positional || kind == .shifted || kind == .drawn { self.call.key.occurrence = 0 }
     }
 
     package var key: StepKey {

@@ -7,10 +7,18 @@ extension Run {
     var warnings: [String] {
         var markers: [(time: Int64, marker: ReplayMarker)] = []
         steps.visit { key, step in if let marker = ReplayMarker(key) { markers.append((step.recordedAt, marker)) } }
+        // The first replay after an insertion matches by position, and the next one corrects that.
+        let corrected = Set(
+            markers.filter { $0.marker.kind == .reserved }.map { ReplayMarker(.edited, $0.marker.call) })
+        func warning(_ marker: ReplayMarker) -> String? {
+            guard corrected.contains(marker) else { return marker.warning }
+            return
+                "calls of \(marker.call.kind) '\(marker.call.key.name)' were added, moved or changed among the recorded ones"
+        }
         let all =
             unreceivedMessages.map { box, count in
                 "the run finished without receiving \(count) of its messages to \(box.kind) '\(box.name)'"
-            } + markers.sorted { $0.time < $1.time }.compactMap(\.marker.warning)
+            } + markers.sorted { $0.time < $1.time }.compactMap { warning($0.marker) }
         guard all.count > Self.warningsMax else { return all }
         return all.prefix(Self.warningsMax) + ["and \(all.count - Self.warningsMax) more"]
     }
@@ -38,10 +46,13 @@ extension ReplayMarker {
                 + (call.kind == .sleep ? "duration differs" : "function or arguments differ")
         case .shifted:
             "calls of '\(call.key.name)' were added or removed, so one may have got the value of another; give each a name"
+        case .drawn:
+            "the value '\(call.key.name)' was new before the end of the history; if it replaces a recorded one, later "
+                + "steps got another value than earlier ones"
         case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
         case .ignoredMember:
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
-        case .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated, .unpatched: nil
+        case .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated, .idle, .received: nil
         }
     }
 }

@@ -71,6 +71,13 @@ extension Run {
         let key = ChildKey.end(of: child.key)
         guard let end = steps[key], !Self.isCompletion(end.value) else { return }
         steps.remove(key)
+        guard steps[.parent(ofInherited: child.key)] == nil else {
+            // Only the source of a fork can retry its child, so the fork starts one of its own.
+            guard steps[child.key] != nil else { return }
+            steps.remove(child.key)
+            steps.remove(.parent(ofInherited: child.key))
+            return
+        }
         let entry = RunRelations.Child(
             workflowID: child.workflowID, policy: child.policy, execution: execution, startedAt: context.time)
         withRelations { $0.children.insert(entry, for: child.key) }

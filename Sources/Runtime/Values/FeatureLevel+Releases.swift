@@ -24,6 +24,7 @@ extension FeatureLevel {
     /// - pauses for differences between code and history, and their acceptance;
     /// - concurrent calls on one stream, checkpoint or mailbox;
     /// - fingerprints of calls, cleanup at `continueAsNew`, successors, and forks that keep children;
-    /// - check values of payload keys.
+    /// - check values of payload keys;
+    /// - inputs and messages that are recorded as they were written, and a short memory for the IDs of client libraries.
     package static let release4: UInt32 = 10
 }

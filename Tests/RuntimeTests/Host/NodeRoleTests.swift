@@ -39,6 +39,29 @@ import Testing
         }
     }
 
+    @Test("a host gets values as they were written only if it asks for that", arguments: [false, true])
+    func verbatim(asks: Bool) async throws {
+        try await hosted { _ in
+            let written = Array(#"{"z":100.00,"a":1}"#.utf8)
+            var seen: [UInt8] = []
+            let function: TestHost.Function = { execution, _ in
+                execution.step("work") { _ in
+                    Frame(kind: .done, payload: written)
+                } then: { reply in
+                    seen = reply.payload
+                    execution.send(Frame(kind: .exit, payload: written))
+                }
+            }
+            let host = try TestHost(
+                ["role": "node", "verbatim": .bool(asks), "settings": ["memory": true]], ["one": function])
+            try host.start("one", "a")
+            let response = try host.request("GET /v1/workflows/a/result?wait=50s").payload
+            let expected = asks ? written : Array(#"{"a":1,"z":100}"#.utf8)
+            let output = try JSONText(verbatim: response).members["output"]?.bytes
+            try #require(seen == expected && output == expected)
+        }
+    }
+
     @Test("a host that stops exchanging loses its runs to another node, and takes runs again afterwards")
     func stall() async throws {
         try await hosted { _ in

@@ -181,10 +181,10 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
     }
 
     func callObject(
-        _ object: String, _ key: String, _ method: String, input: JSONValue, callID: String?, wait: Duration
+        _ object: String, _ key: String, _ method: String, input: JSONText, callID: String?, wait: Duration
     ) async throws -> (id: String, answer: ObjectCall.Answer?) { (callID ?? "-", nil) }
 
-    func objectState(_ object: String, _ key: String) async throws -> JSONValue? { nil }
+    func objectState(_ object: String, _ key: String) async throws -> JSONText? { nil }
 
     func forkWorkflow(
         _ id: String, namespace: String, from step: String, occurrence: UInt64, newID: String?

@@ -114,4 +114,13 @@ import Testing
             #expect(try await run.result() == prices)
         }
     }
+
+    @Test("a verbatim document keeps its order and its digits, also in its parts, and has no duplicate key")
+    func verbatim() throws {
+        let text = try JSONText(verbatim: Array(#"{"z": [100.00, 1e2], "a": {"y": 1, "b": 2}}"#.utf8))
+        #expect(text.bytes == Array(#"{"z":[100.00,1e2],"a":{"y":1,"b":2}}"#.utf8))
+        #expect(text.members["z"]?.elements.first?.bytes == Array("100.00".utf8))
+        #expect(text.canonical.bytes == Array(#"{"a":{"b":2,"y":1},"z":[100,100]}"#.utf8))
+        #expect(throws: JSONError.self) { try JSONText(verbatim: Array(#"[{"a":1,"b":2,"a":3}]"#.utf8)) }
+    }
 }

@@ -48,7 +48,9 @@ package struct APIClient {
         guard isNamed || names.contains(CertificateFolder.authorityCertificate) else { return nil }
         var found = HTTPClient.Certificates(authorities: files.path(of: CertificateFolder.authorityCertificate))
         let clients = names.filter { $0.hasPrefix("client-") }.map { String($0.dropLast(4)) }
-        if let own = clients.first(where: { $0 == "client-admin" }) ?? clients.first {
+        // The name in a Kubernetes TLS secret.
+        let secret = names.contains("tls.crt") ? "tls" : nil
+        if let own = clients.first(where: { $0 == "client-admin" }) ?? clients.first ?? secret {
             found.own = (files.path(of: own + ".crt"), files.path(of: own + ".key"))
         }
         return found
@@ -102,7 +104,7 @@ package struct APIClient {
     /// An answer whose numbers are shown with all their digits.
     package static func document(_ body: [UInt8]) throws -> JSONText {
         do {
-            return try JSONText(parsing: body)
+            return try JSONText(verbatim: body)
         } catch {
             throw CommandError("the response is not JSON: \(error.message)")
         }

@@ -34,7 +34,7 @@ package enum SharedOptions {
             bytes = Array(text.utf8)
         }
         do {
-            return try JSONText(parsing: bytes)
+            return try JSONText(verbatim: bytes)
         } catch {
             throw options.fail("--\(name) is not JSON: \(error.message)")
         }

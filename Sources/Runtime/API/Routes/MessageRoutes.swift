@@ -14,6 +14,7 @@ enum MessageRoutes {
         Route(
             "POST /v1/workflows/{id}/signals/{name}", .writer, "signalRun",
             "Sends a durable signal. With a sender and a sequence number, duplicates are dropped.", shard: .run,
+            resend: .withSender,
             body: ["value": .any, "sender?": .text, "number?": .count(Int.max), "namespace?": .text]
         ) { call in
             let (sender, number) = (try call.body.string("sender"), try call.body.number("number"))
@@ -27,7 +28,8 @@ enum MessageRoutes {
         },
         Route(
             "POST /v1/workflows/{id}/updates/{name}", .writer, "updateRun",
-            "Sends an update. Returns 202 until the workflow has replied.", shard: .run, query: ["wait?": .duration],
+            "Sends an update. Returns 202 until the workflow has replied.", shard: .run, resend: .withID,
+            query: ["wait?": .duration],
             body: ["input": .any, "id?": .text, "namespace?": .text], answers: [200: .json(update), 202: .json(update)]
         ) { call in
             let (updateID, outcome) = try await call.node.updateWorkflow(
@@ -47,6 +49,7 @@ enum MessageRoutes {
         },
         Route(
             "POST /v1/workflows/{id}/queries/{name}", .writer, "queryRun", "Runs a read-only query.", shard: .run,
+            resend: .always,
             body: ["input?": .any, "namespace?": .text], returns: ["output": .any]
         ) { call in
             let output = try await call.node.queryWorkflow(
@@ -55,7 +58,7 @@ enum MessageRoutes {
         },
         Route(
             "POST /v1/awakeables/{token}", .itsOwnToken, "completeAwakeable",
-            "Resolves an awakeable with a value, or rejects it with a reason.", shard: .awakeable,
+            "Resolves an awakeable with a value, or rejects it with a reason.", shard: .awakeable, resend: .always,
             body: ["value?": .any, "reject?": .any], traits: .needsBody
         ) { call in
             let refusal = try refusal(call.body["reject"])
@@ -69,7 +72,7 @@ enum MessageRoutes {
         },
         Route(
             "POST /v1/awakeables/{token}/heartbeat", .itsOwnToken, "heartbeatAwakeable",
-            "Records a heartbeat for an awakeable.", shard: .awakeable, body: [:]
+            "Records a heartbeat for an awakeable.", shard: .awakeable, resend: .always, body: [:]
         ) { call in
             try await call.node.heartbeat(call[0])
             return .done

@@ -39,6 +39,7 @@ package struct Route: Sendable {
     package let name: String
     package let summary: String
     package let shard: ShardKey
+    package let resend: Resend
     /// By name. Optional ones end in "?".
     package let query: [String: Schema]
     /// The members of the request's JSON object, named as in `query`; nil if the route has no body.
@@ -54,10 +55,12 @@ package struct Route: Sendable {
 
     /// - Parameters:
     ///   - line: the method and the path, such as "GET /v1/workflows/{id}".
+    ///   - resend: by default always for GET and PUT, and otherwise never.
     ///   - returns: the JSON of status 200. Without it and `answers`, the route responds with 204.
     package init(
         _ line: String, _ need: AccessNeed, _ name: String, _ summary: String, shard: ShardKey = .deployment,
-        query: [String: Schema] = [:], body: [String: Schema]? = nil, traits: Traits = [], returns: Schema? = nil,
+        resend: Resend? = nil, query: [String: Schema] = [:], body: [String: Schema]? = nil, traits: Traits = [],
+        returns: Schema? = nil,
         answers: [Int: Answer] = [204: .nothing], handler: @escaping Handler
     ) {
         method = String(line.prefix { $0 != " " })
@@ -65,6 +68,7 @@ package struct Route: Sendable {
         parts = path.split(separator: "/").map(String.init)
         (self.need, self.name, self.summary, self.shard) = (need, name, summary, shard)
         (self.query, self.body, self.traits, self.handler) = (query, body, traits, handler)
+        self.resend = resend ?? (method == "GET" || method == "PUT" ? .always : .never)
         var returns = returns
         // Behind a proxy, any answer of all shards can be partial.
         if case .all = shard, case .members(let members)? = returns, members["unavailable"] == nil {

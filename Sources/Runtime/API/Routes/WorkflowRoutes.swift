@@ -37,6 +37,7 @@ enum WorkflowRoutes {
         Route(
             "POST /v1/workflows", .writer, "startRun",
             "Starts a run. Returns 200 if a run with this ID and input already exists.", shard: .creation(.init()),
+            resend: .withID,
             body: [
                 "type": .text, "version?": .count(Int(UInt32.max)), "id?": .newRunID, "input?": .any,
                 "attributes?": .map(.text), "namespace?": .text, "options?": StartOptionsJSON.schema,
@@ -153,7 +154,7 @@ enum WorkflowRoutes {
         },
         Route(
             "POST /v1/workflows/{id}/fork", .operator, "forkRun",
-            "Forks a run: starts a new run from this one's history before a step.", shard: .run,
+            "Forks a run: starts a new run from this one's history before a step.", shard: .run, resend: .withID,
             body: ["from": .text, "id?": .newRunID, "namespace?": .text], answers: [200: .json(.run), 201: .json(.run)]
         ) { call in
             guard let text = try call.body.string("from"), let step = StepText(text) else {

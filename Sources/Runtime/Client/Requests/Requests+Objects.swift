@@ -39,7 +39,7 @@ extension Requests {
         struct Reply: Codable, Sendable {
             /// A state can be null.
             var exists: Bool
-            var state: JSONValue
+            var state: JSONText
         }
 
         var subject: String? { "\(object)/\(key)" }

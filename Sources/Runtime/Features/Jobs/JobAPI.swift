@@ -59,6 +59,7 @@ enum JobRoutes {
             "POST /v1/jobs", .writer, "createJob",
             "Creates a job, or each job in the list 'jobs'. Returns 200 if a job with this ID and content already "
                 + "exists, or with the results of the list.", shard: .creation(.init(takesBatches: true)),
+            resend: .withID,
             body: JobJSON.schema.filter { $0.key != "url" } + [
                 "url?": .text, "jobs?": .list(.members(JobJSON.schema)),
             ],

@@ -21,7 +21,7 @@ public import FlotillaWorkflows
 /// An object is a workflow that receives its calls as updates. In this example, its workflow ID is
 /// `object.counter/page-7`.
 public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
-    package typealias Method = @Sendable (_ state: inout State, _ input: JSONValue) async throws -> JSONValue
+    package typealias Method = @Sendable (_ state: inout State, _ input: JSONText) async throws -> JSONText
 
     /// The object's name.
     public let name: String
@@ -98,42 +98,73 @@ package struct ObjectState<State: Codable & Sendable>: Codable, Sendable {
 /// A call as it travels to an object, and the answer.
 package struct ObjectCall: Codable, Sendable {
     package var method: String
-    package var input: JSONValue
+    package var input: JSONText
 
     package struct Answer: Codable, Sendable {
-        package var output: JSONValue?
+        package var output: JSONText?
         package var failure: WorkflowFailure?
     }
 
     package static let update = WorkflowUpdate<ObjectCall, Answer>("call")
-    package static let read = WorkflowQuery<JSONValue, JSONValue>(ObjectNames.stateQuery)
+    package static let read = WorkflowQuery<JSONValue, JSONText>(ObjectNames.stateQuery)
 
-    package static func value<Value: Encodable>(_ value: Value, _ what: @autoclosure () -> String) throws -> JSONValue {
-        try JSONValue(parsing: try encodeMessage(value, what()))
+    package static func value<Value: Encodable>(_ value: Value, _ what: @autoclosure () -> String) throws -> JSONText {
+        try JSONText(verbatim: try encodeMessage(value, what()))
     }
 
-    /// - Throws: also where a number would lose digits.
-    package static func input<Value: Encodable>(_ value: Value, _ what: @autoclosure () -> String) throws -> JSONValue {
-        let text = try JSONText(parsing: try encodeMessage(value, what()))
+    /// - Throws: also if a number would lose digits on its way through a client or an earlier version.
+    package static func input<Value: Encodable>(_ value: Value, _ what: @autoclosure () -> String) throws -> JSONText {
+        let text = try self.value(value, what())
         do throws(JSONError) {
-            return try text.value
+            _ = try text.value
         } catch {
             throw WorkflowError(.invalidInput, "\(what()): \(error.message)")
         }
+        return text
     }
 
-    package static func decode<Value: Decodable>(_ type: Value.Type, _ value: JSONValue, _ what: String) throws -> Value
+    package static func decode<Value: Decodable>(_ type: Value.Type, _ value: JSONText, _ what: String) throws -> Value
     {
         do {
-            return try JSONCoding.decode(type, from: value.canonicalBytes)
+            return try JSONCoding.decode(type, from: value.bytes)
         } catch {
             throw WorkflowError(.undecodableInput, "\(what) cannot be decoded as \(type): \(error)")
         }
     }
 
-    package init(method: String, input: JSONValue) {
+    package init(method: String, input: JSONText) {
         self.method = method
         self.input = input
+    }
+}
+
+extension ObjectCall: JSONEnvelope {
+    package init(document: JSONText) throws {
+        let members = document.members
+        guard let method = try members["method"]?.value.text, let input = members["input"] else {
+            throw WorkflowError(.undecodableInput, "a call of an object has a method and an input")
+        }
+        self.init(method: method, input: input)
+    }
+
+    package var document: JSONText { .object(["method": .string(method), "input": input]) }
+}
+
+extension ObjectCall.Answer: JSONEnvelope {
+    package init(document: JSONText) throws {
+        guard let found = try JSONText.members(of: document.bytes) else {
+            throw WorkflowError(.undecodableResult, "the answer of an object is not a JSON object")
+        }
+        let members = Dictionary(found) { $1 }
+        output = members["output"]
+        failure = try members["failure"].flatMap { try JSONCoding.decode(WorkflowFailure?.self, from: $0.bytes) }
+    }
+
+    package var document: JSONText {
+        get throws {
+            let failure = try failure.map { try JSONText(verbatim: JSONCoding.encode($0)) }
+            return .object(["output": output, "failure": failure].compactMapValues(\.self))
+        }
     }
 }
 

@@ -13,28 +13,35 @@ struct KeptMembers {
     /// Returns a method's new state with the members.
     func added(to state: JSONText) -> JSONText {
         let restored = Self.restore(state, recorded, decoded)
-        guard state != decoded, state.isObject, recorded.isObject else { return restored }
-        let known = decoded.members
-        return .object(restored.members.merging(recorded.members.filter { known[$0.key] == nil }) { new, _ in new })
+        guard state.canonical != decoded.canonical, state.isObject, recorded.isObject else { return restored }
+        let (known, present) = (decoded.members, restored.members)
+        var members = restored.orderedMembers
+        for (index, member) in recorded.orderedMembers.enumerated()
+        where known[member.key] == nil && present[member.key] == nil {
+            members.insert(member, at: min(index, members.count))
+        }
+        return JSONText(ordered: members)
     }
 
     /// Replaces each part of `new` that equals its part of `decoded` with that of `recorded`.
     private static func restore(_ new: JSONText, _ recorded: JSONText, _ decoded: JSONText) -> JSONText {
-        if recorded == decoded { return new }
-        if new == decoded { return recorded }
+        let seen = decoded.canonical
+        if recorded.canonical == seen { return new }
+        if new.canonical == seen { return recorded }
         if new.isObject, recorded.isObject, decoded.isObject {
             let (before, known) = (recorded.members, decoded.members)
-            var members = new.members
-            for (name, value) in members {
-                if let before = before[name], let known = known[name] { members[name] = restore(value, before, known) }
-            }
-            return .object(members)
+            return JSONText(
+                ordered: new.orderedMembers.map { name, value in
+                    guard let before = before[name], let known = known[name] else { return (name, value) }
+                    return (name, restore(value, before, known))
+                })
         }
         guard new.isArray, recorded.isArray, decoded.isArray else { return new }
-        let (before, known) = (recorded.elements, decoded.elements)
+        let (before, known) = (recorded.elements, seen.elements)
         guard before.count == known.count else { return new }
         var originals = Dictionary(grouping: before.indices) { known[$0] }.mapValues { $0[...] }
-        return .array(new.elements.map { element in originals[element]?.popFirst().map { before[$0] } ?? element })
+        return .array(
+            new.elements.map { element in originals[element.canonical]?.popFirst().map { before[$0] } ?? element })
     }
 }
 

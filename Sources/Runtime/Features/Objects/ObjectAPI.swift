@@ -13,15 +13,15 @@ package protocol ObjectOperations: Sendable {
     /// - Parameter callID: nil for a new one.
     /// - Returns: the call's id, and what came of it; nil when `wait` is over.
     func callObject(
-        _ object: String, _ key: String, _ method: String, input: JSONValue, callID: String?, wait: Duration
+        _ object: String, _ key: String, _ method: String, input: JSONText, callID: String?, wait: Duration
     ) async throws -> (id: String, answer: ObjectCall.Answer?)
     /// - Returns: nil if it was never called.
-    func objectState(_ object: String, _ key: String) async throws -> JSONValue?
+    func objectState(_ object: String, _ key: String) async throws -> JSONText?
 }
 
 extension WorkflowRouter: ObjectOperations {
     package func callObject(
-        _ object: String, _ key: String, _ method: String, input: JSONValue, callID: String?, wait: Duration
+        _ object: String, _ key: String, _ method: String, input: JSONText, callID: String?, wait: Duration
     ) async throws -> (id: String, answer: ObjectCall.Answer?) {
         let (id, request) = (callID ?? randomName(), ObjectCall(method: method, input: input))
         let answer = try await call(object, version: nil, key, request, callID: id, timeout: wait)
@@ -40,16 +40,17 @@ enum ObjectRoutes {
             else {
                 throw Problem.notFound("object '\(call[0])' of key '\(call[1])' was never called")
             }
-            return .json(.object(["state": state]))
+            return .json(JSONText.object(["state": WorkflowJSON.document(state.bytes)]).bytes)
         },
         Route(
             "POST /v1/objects/{object}/{key}/{method}", .writer, "callObject",
             "Calls a method of a durable object. Returns 202 until it has replied.", shard: .object,
-            query: ["wait?": .duration], body: ["input?": .any, "id?": .text],
+            resend: .withID, query: ["wait?": .duration], body: ["input?": .any, "id?": .text],
             answers: [200: .json(["id": .text, "output": .any]), 202: .json(["id": .text])]
         ) { call in
+            _ = try call.body.value("input")
             let (id, answer) = try await call.node.feature((any ObjectOperations).self).callObject(
-                call[0], call[1], call[2], input: call.body.value("input"), callID: call.body.string("id"),
+                call[0], call[1], call[2], input: call.body.document("input"), callID: call.body.string("id"),
                 wait: call.wait(default: .seconds(10)))
             guard let answer else { return .json(.object(["id": .string(id)]), status: 202) }
             if let failure = answer.failure {
@@ -57,7 +58,8 @@ enum ObjectRoutes {
                     ? WorkflowError(.unknownMethod, failure.message)
                     : WorkflowError(.rejected, "method '\(call[2])' threw: \(failure)", failure: failure)
             }
-            return .json(.object(["id": .string(id), "output": answer.output ?? .null]))
+            let output = WorkflowJSON.document((answer.output ?? .null).bytes)
+            return .json(JSONText.object(["id": .string(id), "output": output]).bytes)
         },
     ]
 }

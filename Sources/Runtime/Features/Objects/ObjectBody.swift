@@ -53,7 +53,7 @@ struct ObjectBody<State: Codable & Sendable> {
     /// Pauses the object if this code cannot read its state, or if a member of it seems renamed.
     /// - Returns: nil if this code's type has all members, or if an operator has accepted their loss.
     private func checkState(_ json: [UInt8]) async throws -> KeptMembers? {
-        let (recorded, subject) = (try JSONText(parsing: json), "the state of object '\(object.name)'")
+        let (recorded, subject) = (try JSONText(verbatim: json), "the state of object '\(object.name)'")
         let decoded: JSONText
         do {
             decoded = try await execution.withoutDeliveries { try await reencode(recorded) }
@@ -73,17 +73,25 @@ struct ObjectBody<State: Codable & Sendable> {
     /// Returns a state as this code's type sees it.
     private func reencode(_ state: JSONText) async throws -> JSONText {
         if let reencode = object.reencode { return try await reencode(state) }
-        return try JSONText(parsing: encodeValue(JSONCoding.decode(State.self, from: state.bytes), "the state"))
+        return try JSONText(verbatim: encodeValue(JSONCoding.decode(State.self, from: state.bytes), "the state"))
     }
 
     /// Adds the members to a method's new state, unless the decoder migrates them. It would do that again at each call.
     private func keep(_ members: inout KeptMembers?, in json: [UInt8]) async throws -> [UInt8] {
         guard let kept = members else { return json }
-        let state = try JSONText(parsing: json)
+        let state = try JSONText(verbatim: json)
         let restored = kept.added(to: state)
         var isKept = false
-        if restored != state, let seen = try? await reencode(restored) { isKept = try await seen == reencode(state) }
+        if restored != state, let seen = try? await reencode(restored) {
+            isKept = try await seen.canonical == reencode(state).canonical
+        }
         try Task.checkCancellation()
+        if !isKept, restored != state {
+            execution.environment.logger.log(
+                .warning,
+                "the state of \(execution.key) loses the members that this code's type lacks, because its decoder "
+                    + "migrates or refuses them", execution.metadata)
+        }
         members = isKept ? KeptMembers(recorded: restored, decoded: state) : nil
         return isKept ? restored.bytes : json
     }
@@ -132,7 +140,7 @@ struct ObjectBody<State: Codable & Sendable> {
     }
 
     private func firstState(in input: [UInt8]) throws -> [UInt8] {
-        try JSONText(parsing: input).members["state"]?.bytes
+        try JSONText(verbatim: input).members["state"]?.bytes
             ?? encodeValue(object.initial, "the initial state of object '\(object.name)'")
     }
 

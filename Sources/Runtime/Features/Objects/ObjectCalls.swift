@@ -21,10 +21,10 @@ extension WorkflowRouter {
     }
 
     /// - Returns: nil where there is no such object.
-    package func objectState(_ object: String, _ key: String) async throws -> JSONValue? {
+    package func objectState(_ object: String, _ key: String) async throws -> JSONText? {
         do {
             let id = ObjectNames.id(object, key)
-            return try JSONValue(parsing: try await query(id, name: ObjectCall.read.name, input: Array("null".utf8)))
+            return try JSONText(verbatim: try await query(id, name: ObjectCall.read.name, input: Array("null".utf8)))
         } catch let error as WorkflowError where error.code == .notFound {
             return nil
         }
@@ -91,7 +91,7 @@ extension WorkflowContext {
         var policy = RetryPolicy(attempts: nil)
         (policy.hasGracePeriod, policy.wrapsLastError) = (false, false)
         let stepCall = StepCall(
-            remote: name ?? "\(object).\(method.name)", policy: policy, arguments: Array("\(shared.id) ".utf8) + input)
+            remote: name ?? "\(object).\(method.name)", policy: policy, target: shared.id, input: input)
         let awaitsMethod = isDefinedHere || execution.isStrict
         let answer = try await step(stepCall) { step in
             // An operator's retry of a rejected call needs a new ID, or the object would repeat its answer.

@@ -21,7 +21,11 @@ public struct Schedule: Codable, Hashable, Sendable {
     /// The workflow's version. Nil uses the newest version at each firing.
     public var version: UInt32?
     /// The input of each run.
-    public var input: JSONValue = .null
+    public var input: JSONValue = .null {
+        didSet { inputText = nil }
+    }
+    /// The input as a client wrote it, if that is not its canonical form.
+    var inputText: String?
     /// The attributes of each run, by which you can filter lists.
     public var attributes: [String: String] = [:]
     /// A cron expression: minute, hour, day of the month, month and day of the week.

@@ -69,7 +69,7 @@ enum ScheduleRoutes {
         },
         Route(
             "PUT /v1/schedules/{name}", .operator, "replaceSchedule", "Replaces a schedule's timing and workflow.",
-            shard: .name, body: schedule, returns: description
+            shard: .name, resend: .never, body: schedule, returns: description
         ) { call in
             let schedule = try ScheduleJSON.schedule(call.body)
             return .json(ScheduleJSON.value(try await call.schedules.changeSchedule(call[0], .replace(schedule))))
@@ -111,6 +111,9 @@ package enum ScheduleJSON {
         schedule.cron = try body.string("cron")
         schedule.version = try body.version("version")
         schedule.input = try body.value("input")
+        if case let text = body.document("input").bytes, text != schedule.input.canonicalBytes {
+            schedule.inputText = String(decoding: text, as: UTF8.self)
+        }
         schedule.attributes = try body.texts("attributes") ?? [:]
         schedule.timeZone = try body.string("timeZone") ?? schedule.timeZone
         guard schedule.cron != nil || schedule.timeZone == "UTC" else { throw .badRequest("timeZone requires cron") }

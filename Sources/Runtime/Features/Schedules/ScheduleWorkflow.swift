@@ -154,7 +154,8 @@ package struct ScheduleKeeper {
             }
             let (key, id, _) = try await context.execution.startChild(
                 WorkflowType(schedule.workflow, version: version ?? 1), name: "firing-\(firing)",
-                id: state.workflowID(of: firing), schedule.input.canonicalBytes, schedule.attributes,
+                id: state.workflowID(of: firing),
+                schedule.inputText.map { Array($0.utf8) } ?? schedule.input.canonicalBytes, schedule.attributes,
                 schedule.overlap == .allow ? nil : .abandon, options: schedule.options?.unlessDefault)
             if schedule.overlap != .allow { state.running = ScheduleState.Running(child: key, workflowID: id) }
             state.fired += 1

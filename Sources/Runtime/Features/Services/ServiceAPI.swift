@@ -70,6 +70,7 @@ enum ServiceRoutes {
             returns: blueprint, handler: apply),
         Route(
             "POST /v1/services/plan", .reader, "planBlueprint", "Returns what applying a blueprint would change.",
+            resend: .always,
             body: file, traits: .parsesBody, returns: ["steps": .list(.text)]
         ) { call in
             let (state, observation) = try await call.node.serviceOperations.fleetServices()

@@ -51,7 +51,7 @@ extension WorkflowContext {
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }
         let ledger = OwnerLedger()
         do {
-            let call = StepCall(remote: step ?? name, policy: policy, arguments: Array("\(name) ".utf8) + input)
+            let call = StepCall(remote: step ?? name, policy: policy, target: name, input: input)
             let output = try await self.step(call) { [offer] step in
                 let bytes = try await perform(offer, input: input, in: step, ledger)
                 do {

@@ -50,7 +50,11 @@ extension HostedExecution {
     }
 
     private func mismatch(_ item: Frame) throws {
-        let options = try item.options("ifStrict", "compare", "inBranch")
+        let options = try item.options("ifStrict", "compare", "inBranch", "handling")
+        if try options.flag("handling") == true {
+            let error = thrown(item)
+            return state.withLock { $0.handles.handled[item.call] = error }
+        }
         if let subject = try options.text("compare") {
             // The list nests one level deeper than its values, which may be too deep.
             guard let values = try? item.value.elements.map(\.bytes) else { return }
@@ -129,9 +133,7 @@ extension HostedExecution {
             (reply, failure) = (Frame(kind: .failure, call: item.call, payload: payload), error)
         }
         if let observation = execution.executor.observation, observation != .owed { reply.flags.insert(.heard) }
-        let keepsTurn =
-            item.kind == .patched && reply.payload == JSONText.bool(false).bytes
-            && execution.keepsTurn(atPatch: item.name)
+        let keepsTurn = item.kind == .patched && failure == nil && execution.keepsTurn(atPatch: item.name)
         let finishing = state.withLock { state -> UnsafeContinuation<Void, Never>? in
             let call = state.tree.remove(item.call)
             if let failure {
@@ -235,11 +237,13 @@ extension HostedExecution {
         guard let scope = state.withLock({ $0.tree.scopes[item.scope]?.compensation }) else {
             throw ProtocolError("its scope is not an open compensating scope")
         }
-        let options = try item.options("key", "retry")
+        let options = try item.options("key", "retry", "from")
+        let caller = try options.count("from").map { UInt32(clamping: $0) }
+        let branch = caller.flatMap { caller in state.withLock { $0.tree.scopes[caller]?.branch } }
         let policy = try options.retry() ?? RetryPolicy(attempts: nil)
         let body: @Sendable (StepContext) async throws -> Void = { _ = try await self.attempt($0, of: item.call) }
         scope.undo(
             hosted: item.name, key: options["key"].map { key in Result { try Self.label(key) } }, retry: policy,
-            arguments: item.payload.isEmpty ? nil : item.payload, body)
+            arguments: item.payload.isEmpty ? nil : item.payload, in: branch, body)
     }
 }

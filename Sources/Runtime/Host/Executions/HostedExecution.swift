@@ -38,6 +38,8 @@ final class HostedExecution: Sendable {
     /// The objects that later frames refer to by call number.
     struct Handles {
         var failures: [UInt32: any Error] = [:]
+        /// The errors whose handlers make these steps, until the steps start.
+        var handled: [UInt32: any Error] = [:]
         /// Steps that have run and failed, until their reply is made.
         var failedSteps: Set<UInt32> = []
         var awaitables: [UInt32: @Sendable (Duration?) async throws -> JSONText?] = [:]

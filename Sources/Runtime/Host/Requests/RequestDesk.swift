@@ -10,6 +10,8 @@ struct HostRequest: Sendable {
     var target: String
     var body: [UInt8] = []
     var traceparent: String?
+    /// Whether the response has values as they were written.
+    var isVerbatim = true
 
     init(_ method: String, _ target: String) { (self.method, self.target) = (method, target) }
 
@@ -20,19 +22,29 @@ struct HostRequest: Sendable {
         }
         self.init(String(parts[0]), String(parts[1]))
         (body, traceparent) = (frame.payload, try frame.options("traceparent").text("traceparent"))
+        isVerbatim = frame.flags.contains(.verbatim)
     }
 
     var frame: Frame {
         let options = traceparent.map { JSONValue.object(["traceparent": .string($0)]).canonicalBytes }
-        return Frame(kind: .request, name: "\(method) \(target)", options: options ?? [], payload: body)
+        return Frame(
+            kind: .request, flags: isVerbatim ? .verbatim : [], name: "\(method) \(target)", options: options ?? [],
+            payload: body)
     }
+
+    var headers: [(name: String, value: String)] {
+        (traceparent.map { [("traceparent", $0)] } ?? []) + (isVerbatim ? [HTTPRequest.verbatimHeader] : [])
+    }
+
+    /// Nil for the library's own requests, and for paths that only a proxy or a newer node serves.
+    var route: Route? { try? RouteTable.all.route(method, http.segments) }
 
     var http: HTTPRequest {
         get throws {
             guard var request = HTTPRequest(method: method, target: target, body: body) else {
                 throw FrameOptions.invalid("\(target.cut(100)) is not percent-encoded UTF-8 without NUL")
             }
-            if let traceparent { request.headers = [("traceparent", traceparent)] }
+            request.headers = headers
             return request
         }
     }
@@ -48,6 +60,7 @@ protocol RequestTarget: Sendable {
     /// The time since a moment of the target's choice.
     var elapsed: Duration { get }
     func sleep(for duration: Duration) async throws
+    func random() -> UInt64
 }
 
 private let origin = ContinuousClock.now
@@ -55,6 +68,7 @@ private let origin = ContinuousClock.now
 extension RequestTarget {
     var elapsed: Duration { origin.duration(to: .now) }
     func sleep(for duration: Duration) async throws { try await Task.sleep(for: duration) }
+    func random() -> UInt64 { .random(in: 0 ... .max) }
 }
 
 extension Node: RequestTarget {
@@ -71,6 +85,7 @@ extension Node: RequestTarget {
 struct RequestDesk: Sendable {
     /// How long a request is retried while no node serves it.
     private static let retryTime: Duration = .seconds(30)
+    private static let repeatablePaths = ["/host/payloads", "/host/payloads/load", DeployCheckRequest.path]
     static let historyPath = "/host/history/"
 
     let tasks = NumberedTasks()
@@ -79,10 +94,18 @@ struct RequestDesk: Sendable {
     init(_ pipe: HostPipe) { self.pipe = pipe }
 
     func serve(_ frame: Frame, by target: any RequestTarget) throws(ProtocolError) {
+        let isVerbatim = pipe.isVerbatim.withLock { $0 }
         try tasks.start(frame.call) {
             do {
+                var request = try HostRequest(frame)
+                request.isVerbatim = isVerbatim
+                var isRepeatable = request.method == "GET" || Self.repeatablePaths.contains(request.target)
+                if let resend = request.route?.resend {
+                    request.body = resend.identifying(request.body) { ClientID.make(target.random(), target.random()) }
+                    isRepeatable = resend.allows(request.body)
+                }
                 let response = try await Self.respond(
-                    to: HostRequest(frame), by: target, isIdempotent: frame.flags.contains(.idempotent))
+                    to: request, by: target, isIdempotent: isRepeatable || frame.flags.contains(.idempotent))
                 guard response.body.count <= Frame.sizeMax - Frame.headerSize else {
                     throw WorkflowError(.resultTooLarge, "the response takes \(response.body.count) bytes")
                 }
@@ -105,7 +128,8 @@ struct RequestDesk: Sendable {
         to request: HostRequest, by target: any RequestTarget, isIdempotent: Bool
     ) async throws -> HTTPResponse {
         guard !request.target.hasPrefix(historyPath) else {
-            return try await wholeHistory(of: request.target.dropFirst(historyPath.count), by: target)
+            return try await wholeHistory(
+                of: request.target.dropFirst(historyPath.count), by: target, isVerbatim: request.isVerbatim)
         }
         var deadline: Duration?
         for count in 0... {
@@ -114,7 +138,7 @@ struct RequestDesk: Sendable {
                 let response = try await target.respond(to: request)
                 let isTransient =
                     response.status >= 500 && ["unavailable", "stopped"].contains(ErrorJSON.code(of: response))
-                guard isTransient, isIdempotent || request.method == "GET" else { return response }
+                guard isTransient, isIdempotent else { return response }
                 outcome = .success(response)
             } catch let error as NotSent {
                 outcome = .failure(WorkflowError(.unavailable, error.reason))
@@ -127,12 +151,15 @@ struct RequestDesk: Sendable {
     }
 
     /// All pages of a history with their values, which is what a replay needs.
-    private static func wholeHistory(of id: Substring, by target: any RequestTarget) async throws -> HTTPResponse {
+    private static func wholeHistory(of id: Substring, by target: any RequestTarget, isVerbatim: Bool) async throws
+        -> HTTPResponse
+    {
         var (events, after) = ([JSONText](), "")
         while true {
-            let request = HostRequest("GET", "/v1/workflows/\(id)/history?values=1&limit=1000\(after)")
+            var request = HostRequest("GET", "/v1/workflows/\(id)/history?values=1&limit=1000\(after)")
+            request.isVerbatim = isVerbatim
             let response = try await respond(to: request, by: target, isIdempotent: true)
-            guard response.status == 200, var page = (try? JSONText(parsing: response.body))?.members else {
+            guard response.status == 200, var page = (try? JSONText(verbatim: response.body))?.members else {
                 return response
             }
             events += page["events"]?.elements ?? []

@@ -12,6 +12,12 @@ struct SharedDirectory: Sendable {
     /// - Returns: nil if another process has the lock.
     func lock() throws -> (any FileLock)? {
         let files = PosixFileSystem()
+        // Root's files would keep the owner's program from starting.
+        if let owner = files.ownerOtherThanRoot(of: "\(path)/\(Self.lockName)") {
+            throw NodeError(
+                .dataUnusable,
+                "the data in \(path) belongs to user \(owner); run this program as that user, not as root")
+        }
         do throws(FileError) {
             try files.createDirectory(path)
             return try files.lock("\(path)/\(Self.lockName)")
@@ -24,15 +30,20 @@ struct SharedDirectory: Sendable {
     /// Serves the other processes until the task is cancelled.
     /// - Parameter ready: the first frame that each of them gets.
     func serve(_ target: any RequestTarget, ready: Frame) async throws {
-        let listener = try LocalSocket.listen(Self.socketName, in: path)
-        try await withTaskCancellationHandler {
-            try await withThrowingDiscardingTaskGroup { group in
+        try await withThrowingDiscardingTaskGroup { group in
+            while !Task.isCancelled {
+                let listener = try LocalSocket.listen(Self.socketName, in: path)
+                // A cleaner of temporary files may remove the socket.
+                group.addTask {
+                    while FileStamp("\(path)/\(Self.socketName)") != nil,
+                        (try? await Task.sleep(for: .seconds(1))) != nil
+                    {}
+                    listener.shutDown()
+                }
                 while let socket = try await onThread("flotilla-accept", listener.accept) {
                     group.addTask { try? await Self.serve(FrameSocket(socket), target, ready) }
                 }
             }
-        } onCancel: {
-            listener.shutDown()
         }
     }
 
@@ -55,9 +66,9 @@ struct SharedDirectory: Sendable {
         }
     }
 
-    /// - Returns: nil if no node listens.
-    func connect() -> Forwarder? {
-        try? Forwarder(socket: FrameSocket(LocalSocket.connect(to: Self.socketName, in: path)))
+    /// - Throws: `FileError` if no node listens.
+    func connect() throws -> Forwarder {
+        try Forwarder(socket: FrameSocket(LocalSocket.connect(to: Self.socketName, in: path)))
     }
 }
 

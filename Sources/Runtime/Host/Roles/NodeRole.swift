@@ -1,4 +1,6 @@
+import FlotillaAPI
 import FlotillaCommands
+import FlotillaFeatures
 import FlotillaIO
 import FlotillaNode
 import FlotillaRaft
@@ -8,6 +10,9 @@ import FlotillaWorkflows
 
 /// The host is a node of a fleet.
 final class NodeRole: HostRole, RequestTarget {
+    /// How long opening may take before the log says what it waits for.
+    private static let (silence, warningInterval) = (Duration.seconds(5), Duration.seconds(30))
+
     private let configuration: NodeConfiguration
     private let workflows: [WorkflowDefinition]
     private let services: [FleetService]
@@ -32,23 +37,49 @@ final class NodeRole: HostRole, RequestTarget {
 
     func respond(to request: HostRequest) async throws -> HTTPResponse {
         guard let target = current.withLock({ $0 }) else { throw NotSent(reason: "the node is not ready") }
-        return try await target.respond(to: request)
+        let response = try await target.respond(to: request)
+        guard target is Forwarder, response.status >= 400, lacksOwnCode(request, response) else { return response }
+        throw NotSent(
+            reason: "another process runs the node, and its code lacks this workflow or version; stop that process")
+    }
+
+    /// During a rolling restart, the node may be an old process. The start succeeds once a new one has taken over.
+    private func lacksOwnCode(_ request: HostRequest, _ response: HTTPResponse) -> Bool {
+        guard ErrorJSON.code(of: response) == WorkflowError.Code.unknownWorkflow.rawValue,
+            let route = request.route, let segments = try? request.http.segments
+        else { return false }
+        let body = try? JSONValue(parsing: request.body)
+        let object = route.shard == .object ? route.arguments(in: segments).first.map(ObjectID.type) : nil
+        let name = object ?? (body?["type"] ?? body?["workflow"])?.text
+        return workflows.contains {
+            $0.type.name == name && [nil, .null, .integer(Int64($0.type.version))].contains(body?["version"])
+        }
     }
 
     func run(_ session: HostSession) async throws {
         defer { current.withLock { $0 = nil } }
         guard let shared else { return try await runNode(session) }
+        var warnAt = ContinuousClock.now + Self.silence
         while true {
             try Task.checkCancellation()
             if let lock = try shared.lock() {
                 defer { lock.unlock() }
                 return try await runNode(session)
             }
-            if let forwarder = shared.connect() {
+            do {
+                let forwarder = try shared.connect()
                 await forwarder.run { [self] ready in
                     current.withLock { $0 = forwarder }
                     configuration.logger.info("another process runs the node of \(shared.path); requests go to it")
                     session.pipe.send(ready)
+                }
+                warnAt = .now + Self.silence
+            } catch {
+                if warnAt <= .now {
+                    configuration.logger.warning(
+                        "waiting for the process that has locked \(shared.path): it is still starting, or its socket is not accessible",
+                        ["error": "\(error)"])
+                    warnAt = .now + Self.warningInterval
                 }
             }
             try await Task.sleep(for: .milliseconds(20))
@@ -61,6 +92,7 @@ final class NodeRole: HostRole, RequestTarget {
             do {
                 return try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { await self.serve(node, session) }
+                    group.addTask { try? await self.explainWait(for: node) }
                     group.addTask { await self.watchForStalls(node, session.pipe) }
                     defer { group.cancelAll() }
                     try await node.run()
@@ -86,6 +118,17 @@ final class NodeRole: HostRole, RequestTarget {
             try await shared?.serve(node, ready: ready(isNode: false))
         } catch {
             configuration.logger.warning("other processes cannot share this node", ["error": "\(error)"])
+        }
+    }
+
+    private func explainWait(for node: Node) async throws {
+        try await Task.sleep(for: Self.silence)
+        while current.withLock({ ($0 as? Node) !== node }) {
+            let peers = configuration.join.isEmpty ? "its peers" : configuration.join.joined(separator: ", ")
+            configuration.logger.warning(
+                "waiting until the node is ready: it reads its data, and needs a majority of the fleet; check that \(peers) can be reached, and open the nodes of a fleet concurrently"
+            )
+            try await Task.sleep(for: Self.warningInterval)
         }
     }
 

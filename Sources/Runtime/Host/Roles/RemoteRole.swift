@@ -89,7 +89,7 @@ final class RemoteRole: HostRole, RequestTarget {
             throw FrameOptions.invalid("\(error)")
         }
         outgoing.headers.append(("Content-Type", "application/json"))
-        if let traceparent = request.traceparent { outgoing.headers.append(("traceparent", traceparent)) }
+        outgoing.headers += request.headers
         (outgoing.connectTimeout, outgoing.timeout) = (.seconds(3), HTTPAPI.resultWaitMax + .seconds(35))
         outgoing.answerBytesMax = Frame.sizeMax - Frame.headerSize
         func tryNextNode() { failures.withLock { if $0 == place { $0 += 1 } } }

@@ -31,6 +31,7 @@ struct SimulationRequests: RequestTarget {
     }
 
     var elapsed: Duration { .nanoseconds((try? simulation.world.now.nanoseconds) ?? 0) }
+    func random() -> UInt64 { (try? simulation.world.nextSeed()) ?? 0 }
     func sleep(for duration: Duration) async throws { try await simulation.world.sleep(for: duration) }
 
     private var node: Node {

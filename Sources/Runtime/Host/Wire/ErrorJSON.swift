@@ -29,7 +29,7 @@ enum ErrorJSON {
         hasAlreadyRun: Bool = false
     ) -> [UInt8] {
         var members: [String: JSONText] = ["code": .string(code), "message": .string(message)]
-        members["failure"] = failure.map(WorkflowJSON.value)
+        members["failure"] = failure.map(WorkflowJSON.verbatim)
         if isOwn { members["isOwn"] = .bool(true) }
         if hasAlreadyRun { members["hasAlreadyRun"] = .bool(true) }
         return JSONText.object(members).bytes
@@ -37,7 +37,7 @@ enum ErrorJSON {
 
     /// The error behind a response whose status is 400 or more.
     static func bytes(of response: HTTPResponse) -> [UInt8] {
-        let problem = (try? JSONText(parsing: response.body))?.members ?? [:]
+        let problem = (try? JSONText(verbatim: response.body))?.members ?? [:]
         var members: [String: JSONText] = [
             "code": .string(code(of: response)),
             "message": problem["detail"] ?? .string("the request failed with status \(response.status)"),
@@ -76,7 +76,7 @@ enum ErrorJSON {
 
     /// Decodes the error that the host threw. A malformed description is still an error, so this never fails.
     static func error(_ payload: [UInt8]) -> any Error {
-        let members = (try? JSONText(parsing: payload))?.members ?? [:]
+        let members = (try? JSONText(verbatim: payload))?.members ?? [:]
         func text(_ name: String) -> String? { (try? members[name]?.value)?.text }
         let message = text("message") ?? String(decoding: payload.prefix(1_000), as: UTF8.self)
         if text("code") == branchCancelled { return CancellationError() }

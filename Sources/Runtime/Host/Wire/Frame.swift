@@ -20,7 +20,7 @@ struct Frame: Sendable, Equatable {
         case timeout, shield, compensating, map
         // From an attempt or an instance.
         case heartbeat = 60
-        case store, load, serviceReady, endpoints, report, serviceLog
+        case store, load, serviceReady, endpoints, report, serviceLog, queued, started
         // From the library.
         case ready = 100
         case log, closed, response, refusal
@@ -49,7 +49,7 @@ struct Frame: Sendable, Equatable {
         static let runCancelled = Flags(rawValue: 32)
         /// On `abort`: the attempt has timed out, and nobody has cancelled its step.
         static let timedOut = Flags(rawValue: 64)
-        /// On `request`: the library may send it again.
+        /// On `request`: the library may send it again, whatever its route says.
         static let idempotent = Flags(rawValue: 128)
         /// On `enter` of a compensating scope: if it throws, the host first ends the branches that it has started.
         static let joins = Flags(rawValue: 256)
@@ -57,6 +57,8 @@ struct Frame: Sendable, Equatable {
         static let compare = Flags(rawValue: 512)
         /// On an attempt's `done`: decoding the result does not give it back.
         static let inexact = Flags(rawValue: 1024)
+        /// On a `request` between processes that share a directory: its host wants values as they were written.
+        static let verbatim = Flags(rawValue: 0x8000)
     }
 
     static let headerSize = 32

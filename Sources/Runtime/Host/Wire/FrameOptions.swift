@@ -127,10 +127,26 @@ extension Frame {
     var value: JSONText {
         get throws {
             do throws(JSONError) {
-                return payload.isEmpty ? .null : try JSONText(parsing: payload)
+                return payload.isEmpty ? .null : try JSONText(verbatim: payload)
             } catch {
                 throw WorkflowError(.unencodable, "a value cannot be recorded: \(error.message)").permanent
             }
+        }
+    }
+}
+
+extension Frame {
+    mutating func canonicalize() {
+        if !payload.isEmpty { payload = (try? JSONCoding.canonical(payload)) ?? payload }
+    }
+}
+
+extension Frame.Kind {
+    /// Whether the library sends it with a payload that can hold a user's JSON. Responses depend on their request.
+    var carriesValue: Bool {
+        switch self {
+        case .begin, .value, .failure, .rethrow, .check, .attempt, .query, .invoke, .refusal: true
+        default: false
         }
     }
 }

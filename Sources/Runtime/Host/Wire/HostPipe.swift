@@ -37,6 +37,8 @@ final class HostPipe: Sendable {
     private static let backlogMax = 8 << 20
 
     let signal: WakeSignal
+    /// Whether the host has asked for values as they were written.
+    let isVerbatim = Lock(false)
     private let state = Lock(State())
 
     init() throws(LoopError) { signal = try WakeSignal() }
@@ -52,6 +54,8 @@ final class HostPipe: Sendable {
     // MARK: The library's side
 
     func send(_ frame: Frame) {
+        var frame = frame
+        if frame.kind.carriesValue, !isVerbatim.withLock({ $0 }) { frame.canonicalize() }
         change { state in
             guard !state.isFinished, frame.kind != .log || state.output.count - state.taken < Self.backlogMax else {
                 return

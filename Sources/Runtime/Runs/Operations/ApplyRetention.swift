@@ -11,12 +11,16 @@ extension WorkflowOperation {
         package var limit: UInt32
         /// The leader's time for retention, which ignores jumps of the clock. It counts if the group's time is later.
         package var asOf = Int64.max
+        /// Whether a `ClientID` is remembered only briefly. From `FeatureLevel.release4` on.
+        package var knowsClientIDs = false
     }
 
-    package static func applyRetention(_ policy: RetentionPolicy, limit: UInt32, asOf: Int64 = .max)
+    package static func applyRetention(
+        _ policy: RetentionPolicy, limit: UInt32, asOf: Int64 = .max, knowsClientIDs: Bool = false
+    )
         -> WorkflowOperation
     {
-        .applyRetention(ApplyRetention(policy: policy, limit: limit, asOf: asOf))
+        .applyRetention(ApplyRetention(policy: policy, limit: limit, asOf: asOf, knowsClientIDs: knowsClientIDs))
     }
 }
 
@@ -31,6 +35,7 @@ extension WorkflowOperation.ApplyRetention: ReplicatedOperation {
         writer.varint(6, UInt64(bitPattern: policy.idWindow.clampedNanoseconds))
         writer.varint(7, UInt64(policy.rememberedIDsMax))
         if asOf != .max { writer.varintAlways(8, UInt64(bitPattern: asOf)) }
+        writer.bool(9, knowsClientIDs)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -47,6 +52,7 @@ extension WorkflowOperation.ApplyRetention: ReplicatedOperation {
             case 6: policy.idWindow = .nanoseconds(Int64(bitPattern: try reader.varint()))
             case 7: policy.rememberedIDsMax = Int(clamping: try reader.varint())
             case 8: asOf = Int64(bitPattern: try reader.varint())
+            case 9: knowsClientIDs = try reader.bool()
             default: throw reader.unknownField(in: "applyRetention")
             }
         }
@@ -55,10 +61,15 @@ extension WorkflowOperation.ApplyRetention: ReplicatedOperation {
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let window = policy.idWindow.clampedNanoseconds
         let expiry = window > 0 ? RememberedID.expiry(at: context.time(after: window)) : nil
+        let brief =
+            knowsClientIDs ? RememberedID.expiry(at: context.time(after: ClientID.memory.clampedNanoseconds)) : nil
         var context = context
         context.time = min(context.time, asOf)
-        let result = state.removeDue(limit: limit, rememberingUntil: expiry, context) { $0.next(by: policy) }
-        state.rememberedIDs.forget(at: context.time, cap: policy.rememberedIDsMax, limit: Int(limit))
+        let result = state.removeDue(limit: limit, rememberingUntil: expiry, clientIDsUntil: brief, context) {
+            $0.next(by: policy)
+        }
+        state.rememberedIDs.forget(
+            at: context.time, cap: policy.rememberedIDsMax, limit: Int(limit), quietUntil: brief ?? 0)
         state.changes.rememberedIDs = true
         return result
     }

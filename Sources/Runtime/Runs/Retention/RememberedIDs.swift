@@ -71,10 +71,13 @@ package struct RememberedIDs: Sendable {
     package func nextDue(cap: Int) -> Int64? { first.map { count > cap ? .min : RememberedID.time(of: $0.expiry) } }
 
     /// Removes up to `limit` IDs that have expired or exceed the cap.
-    mutating func forget(at time: Int64, cap: Int, limit: Int) {
+    /// - Parameter quietUntil: an ID that expires by then is not reported as forgotten early.
+    mutating func forget(at time: Int64, cap: Int, limit: Int, quietUntil: UInt32 = 0) {
         for _ in 0..<limit {
             guard let id = first, let due = nextDue(cap: cap), due <= time else { return }
-            if time < RememberedID.time(of: id.expiry) { cutShortUntil = max(cutShortUntil, id.expiry) }
+            if time < RememberedID.time(of: id.expiry), id.expiry > quietUntil {
+                cutShortUntil = max(cutShortUntil, id.expiry)
+            }
             remove(id.fingerprint)
         }
     }

@@ -6,9 +6,11 @@ extension WorkflowState {
     private static let recordsMax = 20_000
 
     /// Removes up to `limit` runs that are due.
-    /// - Parameter expiry: nil frees their IDs.
+    /// - Parameters:
+    ///   - expiry: nil frees their IDs.
+    ///   - brief: the latest expiry of a `ClientID`.
     mutating func removeDue(
-        limit: UInt32, rememberingUntil expiry: UInt32?, _ context: ApplyContext,
+        limit: UInt32, rememberingUntil expiry: UInt32?, clientIDsUntil brief: UInt32? = nil, _ context: ApplyContext,
         next: (FinishedRuns) -> (key: RunKey, due: Int64)?
     ) -> OperationResult {
         transfers.departed.forget(at: context.time)
@@ -17,7 +19,8 @@ extension WorkflowState {
             guard pruned < limit, records < Self.recordsMax else {
                 return OperationResult(prunedCount: pruned, hasMore: true)
             }
-            records += remove(key, group: context.group, rememberingUntil: expiry)
+            let limit = brief != nil && ClientID.names(key.workflowID.text) ? brief : nil
+            records += remove(key, group: context.group, rememberingUntil: expiry.map { min($0, limit ?? $0) })
             pruned += 1
         }
         return OperationResult(prunedCount: pruned)

@@ -4,6 +4,9 @@ private import FoundationEssentials
 package enum JSONCoding {
     package static func encode<Value: Encodable>(_ value: Value) throws -> [UInt8] {
         if let bytes = plain(value) { return bytes }
+        if Value.self is any JSONEnvelope.Type, let envelope = value as? any JSONEnvelope {
+            return try envelope.document.bytes
+        }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return Array(try encoder.encode(value))
@@ -20,7 +23,12 @@ package enum JSONCoding {
     }
 
     package static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        if Value.self == JSONText.self, let document = try JSONText(parsing: bytes) as? Value { return document }
+        if Value.self == JSONText.self, let document = try JSONText(verbatim: bytes) as? Value { return document }
+        if let envelope = type as? any JSONEnvelope.Type,
+            let value = try envelope.init(document: JSONText(verbatim: bytes)) as? Value
+        {
+            return value
+        }
         return try JSONDecoder().decode(type, from: Data(bytes))
     }
 

@@ -1,16 +1,28 @@
-/// A document in its canonical form that keeps what `JSONValue` cannot: all digits of a number, and keys that differ
-/// only in how their characters are composed.
+/// A document that keeps what `JSONValue` cannot: all digits of a number, and keys that differ only in how their characters
+/// are composed. It has no white space, and is canonical unless it was read with `init(verbatim:)`.
 package struct JSONText: Hashable, Sendable {
     package static let null = JSONText(.null)
 
     package let bytes: [UInt8]
 
+    /// Sorts the keys, and gives each number one form.
     package init(parsing bytes: [UInt8]) throws(JSONError) {
         var parser = JSONParser<JSONText>(bytes: bytes)
         self = try parser.document()
     }
 
+    /// Keeps the order of keys and the text of numbers.
+    package init(verbatim bytes: [UInt8]) throws(JSONError) {
+        var parser = JSONParser<VerbatimJSON>(bytes: bytes)
+        self = try parser.document().text
+    }
+
+    fileprivate init(valid bytes: [UInt8]) { self.bytes = bytes }
+
     package init(_ value: JSONValue) { bytes = value.canonicalBytes }
+
+    /// The form in which equal documents have equal bytes.
+    package var canonical: JSONText { (try? JSONText(parsing: bytes)) ?? self }
 
     package static func bool(_ value: Bool) -> JSONText { JSONText(.bool(value)) }
     package static func integer(_ value: Int64) -> JSONText { JSONText(.integer(value)) }
@@ -19,7 +31,7 @@ package struct JSONText: Hashable, Sendable {
     package static func array(_ elements: [JSONText]) -> JSONText { JSONText(elements: elements) }
 
     package static func object(_ members: [String: JSONText]) -> JSONText {
-        JSONText(sorted: members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) })
+        JSONText(ordered: members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) })
     }
 
     /// An object of values and of documents, whose keys differ.
@@ -27,8 +39,8 @@ package struct JSONText: Hashable, Sendable {
         object(documents.merging(values.mapValues { JSONText($0) }) { document, _ in document })
     }
 
-    /// - Parameter members: in the order of their keys, which differ.
-    private init(sorted members: [(key: String, value: JSONText)]) {
+    /// - Parameter members: their keys differ.
+    package init(ordered members: [(key: String, value: JSONText)]) {
         var bytes: [UInt8] = [UInt8(ascii: "{")]
         bytes.reserveCapacity(members.reduce(2) { $0 + $1.key.utf8.count + $1.value.bytes.count + 4 })
         for (position, (key, value)) in members.enumerated() {
@@ -43,14 +55,22 @@ package struct JSONText: Hashable, Sendable {
 
     /// Of an object; none for what is none.
     package var members: [String: JSONText] {
-        var parser = JSONParser<JSONText>(bytes: bytes)
-        return Dictionary((try? parser.members()) ?? []) { $1 }
+        Dictionary(orderedMembers) { $1 }
+    }
+
+    package var orderedMembers: [(key: String, value: JSONText)] { (try? Self.members(of: bytes)) ?? [] }
+
+    /// Reads the members of an object verbatim, without a check for duplicate keys among them.
+    /// - Returns: nil for another document.
+    package static func members(of bytes: [UInt8]) throws(JSONError) -> [(key: String, value: JSONText)]? {
+        var parser = JSONParser<VerbatimJSON>(bytes: bytes)
+        return try parser.members()?.map { ($0.key, $0.value.text) }
     }
 
     /// Of an array; none for what is none.
     package var elements: [JSONText] {
-        var parser = JSONParser<JSONText>(bytes: bytes)
-        return (try? parser.elements()) ?? []
+        var parser = JSONParser<VerbatimJSON>(bytes: bytes)
+        return (try? parser.elements())?.map(\.text) ?? []
     }
 
     /// The document as a value.
@@ -58,7 +78,7 @@ package struct JSONText: Hashable, Sendable {
     package var value: JSONValue {
         get throws(JSONError) {
             let value = try JSONValue(parsing: bytes)
-            guard value.canonicalBytes == bytes else {
+            guard case let text = value.canonicalBytes, text == bytes || text == canonical.bytes else {
                 throw JSONError(
                     .numberOutOfRange, "a number has more digits than can be preserved; send it as a string")
             }
@@ -95,12 +115,39 @@ extension JSONText: JSONOutput {
     }
 
     package init(members: [(key: String, value: JSONText)]) throws(JSONError) {
+        self.init(ordered: try Self.sorted(members))
+    }
+
+    /// - Throws: for a key that appears twice.
+    fileprivate static func sorted<Value>(_ members: [(key: String, value: Value)]) throws(JSONError) -> [(
+        key: String, value: Value
+    )] {
         let sorted = members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
         for (one, next) in zip(sorted, sorted.dropFirst()) where one.key.utf8.elementsEqual(next.key.utf8) {
             throw JSONError(.duplicateKey, "key '\(next.key)' appears twice in one object")
         }
-        self.init(sorted: sorted)
+        return sorted
     }
+}
+
+private struct VerbatimJSON: JSONOutput {
+    let text: JSONText
+
+    init(_ scalar: JSONValue, digits: String?) {
+        text = digits.map { JSONText(valid: Array($0.utf8)) } ?? JSONText(scalar)
+    }
+    init(elements: [VerbatimJSON]) { text = .array(elements.map(\.text)) }
+
+    init(members: [(key: String, value: VerbatimJSON)]) throws(JSONError) {
+        if members.count > 1 { _ = try JSONText.sorted(members) }
+        text = JSONText(ordered: members.map { ($0.key, $0.value.text) })
+    }
+}
+
+/// A value with a user's document inside. `JSONCoding` keeps that document verbatim, which `Codable` cannot.
+package protocol JSONEnvelope {
+    init(document: JSONText) throws
+    var document: JSONText { get throws }
 }
 
 /// A number by its digits, so that equal ones are equal however they are written.

@@ -6,7 +6,8 @@ private import FoundationEssentials
 extension JSONCoding {
     /// Encodes a value so that equal sets and dictionaries have equal bytes, at any depth.
     package static func encodeOrdered<Value: Encodable>(_ value: Value) throws -> [UInt8] {
-        Ordered<Value>.isLeaf ? try encode(value) : try encode(Ordered(value: value))
+        Ordered<Value>.isLeaf || Value.self is any JSONEnvelope.Type
+            ? try encode(value) : try encode(Ordered(value: value))
     }
 }
 

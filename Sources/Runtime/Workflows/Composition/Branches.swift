@@ -105,7 +105,7 @@ extension WorkflowContext {
         _ body: @escaping @Sendable (_ index: Int) async throws -> Void
     ) async throws -> BranchResults<Void> {
         let fanOut = try FanOut(execution, name, concurrency: concurrency, failures: failures, successes: successes)
-        if let items { try await fanOut.check(items) }
+        if let items { try await fanOut.check(items.canonical) }
         return try await fanOut.run(labels.enumerated().map { ($1, $0) }, body)
     }
 

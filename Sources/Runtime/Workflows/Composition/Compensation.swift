@@ -21,9 +21,15 @@ public final class CompensationScope: Sendable {
 
     private let undos = Lock<[Undo]>([])
     private let outer: CompensationScope?
+    private let prefix: String
     fileprivate let firstStep = Lock<FirstStep?>(nil)
 
-    fileprivate init(in outer: CompensationScope?) { self.outer = outer }
+    fileprivate init(in branch: BranchScope) { (outer, prefix) = (branch.compensation, branch.prefix) }
+
+    /// The items of a map register their undo steps in any order, so the item tells closures of one name apart.
+    private func arguments(ofUndoIn branch: BranchScope) -> [UInt8]? {
+        branch.prefix == prefix ? nil : Array(branch.prefix.utf8)
+    }
 
     func note(_ step: FirstStep) {
         firstStep.withLock { $0 = $0 ?? step }
@@ -41,7 +47,8 @@ public final class CompensationScope: Sendable {
         _ name: String, retry: RetryPolicy = RetryPolicy(attempts: nil),
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
-        undos.withLock { $0.append(Undo(name: name, policy: retry, body: body)) }
+        let undo = Undo(name: name, policy: retry, arguments: arguments(ofUndoIn: .current), body: body)
+        undos.withLock { $0.append(undo) }
     }
 
     /// Registers a keyed undo step. Use it in a loop over a dictionary or a set, as with `WorkflowContext.step`.
@@ -57,8 +64,10 @@ public final class CompensationScope: Sendable {
     /// - Parameter key: as `BranchScope.text(ofKey:)` returns it.
     package func undo(
         hosted name: String, key: Result<String, any Error>?, retry: RetryPolicy, arguments: [UInt8]?,
+        in branch: BranchScope?,
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
+        let arguments = arguments ?? branch.flatMap(self.arguments(ofUndoIn:))
         undos.withLock { $0.append(Undo(name: name, key: key, policy: retry, arguments: arguments, body: body)) }
     }
 
@@ -96,7 +105,8 @@ extension WorkflowContext {
     public func compensating<Result>(
         _ body: (CompensationScope) async throws -> Result
     ) async throws -> Result {
-        let scope = CompensationScope(in: BranchScope.current.compensation)
+        let scope = CompensationScope(in: .current)
+        let start = execution.state.withLock { $0.scheduler.position.ofWaits }
         do {
             return try await BranchScope.with({ $0.compensation = scope }, { try await body(scope) })
         } catch {
@@ -104,6 +114,7 @@ extension WorkflowContext {
             guard !execution.isOver else { throw error }
             let isBranchCancelled = error is CancellationError || Task.isCancelled
             if isBranchCancelled, execution.semantics == .v1 || mutated(.skipsCancelledCompensation) { throw error }
+            if execution.enclosingStep == nil { try execution.checkUndoSteps(since: start, after: error) }
             let undos = scope.take()
             throw undos.isEmpty ? error : try await compensate(undos, of: scope, after: error)
         }

@@ -51,9 +51,7 @@ extension RunExecution {
         holdMessages(true)
         defer { if state.withLock({ $0.lifecycle.continuation == nil }) { holdMessages(false) } }
         let announce: @Sendable () -> Void = { [self] in
-            do { if continuation.type == recorded.type { try checkContinuation() } } catch {
-                return fail(record, error)
-            }
+            do { try checkContinuation() } catch { return fail(record, error) }
             var announcement = continuation
             (announcement.input, announcement.announcement) = ([], step.occurrence)
             submit(
@@ -115,7 +113,9 @@ extension RunExecution {
         try await receiptsAreRecorded()
         let continuation = try self.continuation(input, version: version, keeping: kept)
         // An unknown version is refused without a record, so the history may rightly continue after such a call.
-        if continuation.type == recorded.type { try checkContinuation() }
+        if continuation.type == recorded.type || environment.context.definitions[continuation.type] != nil {
+            try checkContinuation()
+        }
         try await propose(continuation)
     }
 
@@ -132,7 +132,7 @@ extension RunExecution {
             random: (environment.random(), environment.random()))
         return CompositionOperation.Continuation(
             run: address, type: WorkflowType(recorded.type.name, version: version ?? recorded.type.version),
-            input: try environment.codec.encode(JSONCoding.canonical(input)), formerID: formerID, kept: kept)
+            input: try environment.codec.encode(environment.recordedForm(of: input)), formerID: formerID, kept: kept)
     }
 
     private func propose(_ continuation: CompositionOperation.Continuation) async throws -> Never {

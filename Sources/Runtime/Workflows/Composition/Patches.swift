@@ -16,41 +16,67 @@ extension WorkflowContext {
     public func patched(_ id: String) async throws -> Bool { try await execution.isPatched(id) }
 }
 
-extension RunExecution {
-    private static func unpatched(_ id: String) -> ReplayMarker {
-        ReplayMarker(.unpatched, RecordKey(.step, StepKey(id, 0)))
-    }
+/// A run's answer to `patched`.
+struct PatchAnswer {
+    var isTaken: Bool
+    /// The caller gets the answer before other branches continue. Their calls then have the order that they have in code
+    /// without the `patched` call. Versions before 0.3.0 waited, and their histories must still replay.
+    var isImmediate: Bool
+}
 
-    /// Whether the answer false reaches a hosted function before the calls of its other branches start. The code that made the
-    /// history did not wait there. Earlier versions did wait, and the calls that they recorded afterwards have that order.
+extension RunExecution {
+    /// Whether the answer reaches a hosted function before the calls of its other branches start.
     package func keepsTurn(atPatch id: String) -> Bool {
-        recorded.steps[StepKey(StepKey.patchPrefix + id, 0)] == nil
-            ? followsRelease4 : recorded.steps[Self.unpatched(id).key] != nil
+        state.withLock { $0.patches[ByteText(StepKey.patchPrefix + id)]?.isImmediate } ?? followsRelease4
     }
 
     package func isPatched(_ id: String) async throws -> Bool {
         try checkName(id)
         // One answer for the run, however often it asks.
         let step = StepKey(StepKey.patchPrefix + id, 0)
-        if let known = state.withLock({ $0.patches[step.name] }) { return known }
+        if let known = state.withLock({ $0.patches[step.name] }) { return known.isTaken }
         let known: Bool? = try recorded.steps[step].map { try decode($0.value, "patch '\(id)'") }
         // A step always runs the deployed code, and its calls record nothing.
         guard enclosingStep == nil else { return known ?? true }
         // What is recorded behind this place was recorded by code without the change.
-        let isNew = hasCaughtUp && state.withLock { $0.claims.startedCalls.isEmpty }
+        let followsRelease4 = self.followsRelease4
+        let isNew =
+            hasCaughtUp && state.withLock { $0.claims.startedCalls.isEmpty && !(followsRelease4 && $0.isInOldTurn) }
         let hasFinished = recorded.status.isFinished || notes?.isComplete == true
         guard !isDryRun || known != nil || isNew && !hasFinished else { return false }
-        var answer = false
-        if semantics == .v1 || known ?? isNew {
-            answer = try await value(at: step) { _ in isNew }
+        var answer = PatchAnswer(
+            isTaken: known ?? isNew,
+            isImmediate: recorded.steps[step].map { $0.fingerprint == Fingerprint.immediatePatch } ?? followsRelease4)
+        if semantics == .v1 || answer.isTaken && !answer.isImmediate {
+            answer.isTaken = try await value(at: step) { _ in isNew }
         } else if known == nil {
-            // The old code did not wait here. Waiting would let another branch overtake this one and win its race.
-            if isForeign, followsRelease4 { record(Self.unpatched(id)) }
-            submit(false, as: step)
+            if !isDryRun { try record(answer, as: step) }
         } else {
             claim(RecordKey(.step, step))
+            state.withLock { $0.matcher.claim(RecordKey(.step, step)) }
         }
         state.withLock { $0.patches[step.name] = answer }
-        return answer
+        return answer.isTaken
+    }
+
+    /// Does not wait. No call starts before a taken patch is committed, so that older code cannot run the other side too.
+    private func record(_ answer: PatchAnswer, as step: StepKey) throws {
+        let (record, value) = (RecordKey(.step, step), try encode(answer.isTaken, "the answer of a patch"))
+        let isLast = executor.isLastJob
+        state.withLock { state in
+            let isAlone = isLast && state.scheduler.calls.count == 0 && state.foreign?.function.allowsShortcut != false
+            // No earlier owner can have run the steps that follow.
+            if answer.isTaken, isAlone { state.scheduler.noteDelivery(after: recorded.interruptedAt) }
+            state.matcher.claim(record, stamp: answer.isImmediate ? Fingerprint.immediatePatch : nil)
+            if answer.isTaken { state.scheduler.beginRead() }
+        }
+        defer { close(record) }
+        guard answer.isTaken else { return submit(.recordStep(address, step, value: value)) }
+        submit(
+            .recordStep(address, step, value: value), refused: { [self] in stop(afterLostRecords: $0) },
+            done: { [self] _ in
+                state.withLock { $0.scheduler.endRead() }
+                executor.wake()
+            })
     }
 }

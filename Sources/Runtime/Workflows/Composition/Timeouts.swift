@@ -98,13 +98,23 @@ extension RunExecution {
         let observation = executor.observation
         defer { restore(observation) }
         let preference: any TaskExecutor = enclosingStep == nil ? executor : environment.context.pool
-        return try await LentClosure.lend(body) { lent in
-            // A child task would inherit the cancellation. This task is awaited here, and cancelled if the execution stops.
-            let task = Task(executorPreference: preference) {
-                await BranchScope.with({ $0.isShielded = true }) { await lent.run() }
-            }
+        return try await BranchScope.with(
+            { $0.isShielded = true }, { try await inTask(on: preference, body, onCancel: { _ in }) })
+    }
+
+    /// Runs `body` in a task that does not inherit the caller's cancellation. It is cancelled if the execution stops.
+    func inTask<Result>(
+        on preference: any TaskExecutor, _ body: () async throws -> Result,
+        onCancel: @Sendable (Task<Void, Never>) -> Void
+    ) async throws -> Result {
+        try await LentClosure.lend(body) { lent in
+            let task = Task(executorPreference: preference) { await lent.run() }
             let handler = onStop { task.cancel() }
-            await task.value
+            await withTaskCancellationHandler {
+                await task.value
+            } onCancel: {
+                onCancel(task)
+            }
             if let handler { removeStopHandler(handler) }
         }
     }

@@ -20,8 +20,8 @@ extension RunListener {
 }
 
 extension RunExecution {
-    /// Set while a function in another language reports a difference. Such a function can be held without being unwound,
-    /// so its running steps get their grace period.
+    /// Set while a difference is reported by a caller that holds the function instead of unwinding it. The running steps
+    /// then get their grace period.
     @TaskLocal package static var holdsFunction = false
 
     /// Stops the execution, whose run is then paused.
@@ -30,6 +30,39 @@ extension RunExecution {
         state.withLock { $0.scheduler.isFrozen = true }
         haltAfterGracePeriod()
         return CancellationError()
+    }
+
+    /// Checks a call that is about to start. If that pauses the run, the call waits for the execution to stop.
+    /// - Returns: whether it may start.
+    func mayStart(_ check: () throws -> Void) -> Bool {
+        (try? Self.$holdsFunction.withValue(true, operation: check)) != nil
+    }
+
+    /// Takes back the start of a step that may not start, and waits for the execution to stop.
+    func hold(_ step: RecordKey) async -> CancellationError {
+        state.withLock { _ = $0.scheduler.remove(step) }
+        await withUnsafeContinuation { waiter in _ = onStop { waiter.resume() } }
+        return CancellationError()
+    }
+
+    /// The node or the worker is stopping.
+    package func noteShutdown() { state.withLock { $0.lifecycle.isShuttingDown = true } }
+
+    /// The program may be closing its pools and connections, so a failure during a shutdown is not recorded. The step
+    /// stays in doubt, and runs again as after a crash.
+    /// - Throws: `CancellationError` once the execution has stopped, if the failure is dropped.
+    func dropIfShuttingDown(_ error: any Error, of step: StepKey) async throws {
+        guard state.withLock({ $0.lifecycle.isShuttingDown }), (error as? WorkflowError)?.isPermanent != true else {
+            return
+        }
+        environment.logger.log(
+            .info,
+            "step \(step) of run \(key) has failed during the shutdown, and will run again: \(WorkflowFailure(error))",
+            metadata)
+        state.withLock { $0.scheduler.endGracePeriod(of: RecordKey(.step, step)) }
+        executor.wake()
+        await withUnsafeContinuation { waiter in _ = onStop { waiter.resume() } }
+        throw CancellationError()
     }
 
     fileprivate func haltAfterGracePeriod() {
@@ -70,6 +103,7 @@ extension WorkflowEngine {
         }
         var busy: [any RunListener] = []
         for listener in listeners {
+            listener.execution.noteShutdown()
             if listener.freeze() { busy.append(listener) } else { _ = listener.execution.halt(.drained) }
         }
         if hasPeers, !busy.isEmpty, let registration, environment.context.featureLevel.agreed >= FeatureLevel.release3 {

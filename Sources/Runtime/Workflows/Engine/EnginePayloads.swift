@@ -3,8 +3,8 @@ import FlotillaIO
 package import FlotillaRuns
 import FlotillaValues
 
-// Payloads of clients as they are recorded. The state machine compares bytes; where the codec has changed since the
-// first time, or a key has, the same value has other ones, and what it says is compared here.
+// Payloads of clients as they are recorded. The state machine compares bytes. An equal value can have other bytes,
+// because of the codec, a key or the way it was written, so the values of a conflict are compared here.
 
 extension WorkflowEngine {
     /// - Parameter bytes: JSON, or what a run's body has encoded before.
@@ -15,13 +15,13 @@ extension WorkflowEngine {
             throw WorkflowError(.inputTooLarge, "\(what) takes \(bytes.count) bytes, the limit is \(limit)")
         }
         guard !isEncoded else { return bytes }
-        let canonical: [UInt8]
+        let json: [UInt8]
         do throws(JSONError) {
-            canonical = try JSONCoding.canonical(bytes)
+            json = try environment.recordedForm(of: bytes)
         } catch {
             throw WorkflowError(.invalidInput, "\(what) is not JSON: \(error.message)")
         }
-        return try environment.codec.encode(canonical)
+        return try environment.codec.encode(json)
     }
 
     /// Behind a conflict.
@@ -71,7 +71,16 @@ extension WorkflowEngine {
     }
 
     private func says(_ recorded: [UInt8], as payload: [UInt8]) -> Bool {
-        guard let plain = try? environment.codec.decode(payload) else { return false }
-        return (try? environment.codec.decode(recorded)) == plain
+        guard let new = try? environment.codec.decode(payload), let old = try? environment.codec.decode(recorded)
+        else { return false }
+        return old == new || (try? JSONCoding.canonical(old) == JSONCoding.canonical(new)) == true
+    }
+}
+
+extension EngineEnvironment {
+    /// Returns an input or a message as it is recorded. Earlier versions compare and deliver those bytes as they are.
+    func recordedForm(of json: [UInt8]) throws(JSONError) -> [UInt8] {
+        guard context.featureLevel.agreed >= FeatureLevel.release4 else { return try JSONCoding.canonical(json) }
+        return try JSONText(verbatim: json).bytes
     }
 }

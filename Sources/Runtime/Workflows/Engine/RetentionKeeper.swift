@@ -54,7 +54,9 @@ package final class RetentionKeeper: Sendable {
         guard ask(for: oldest, of: group, asked, now) else { return .asked }
         let operation: WorkflowOperation =
             remembers
-            ? .applyRetention(policy, limit: UInt32(portion), asOf: wallNow.nanoseconds)
+            ? .applyRetention(
+                policy, limit: UInt32(portion), asOf: wallNow.nanoseconds,
+                knowsClientIDs: level >= FeatureLevel.release4)
             : .pruneFinished(keeping: policy.finished, limit: UInt32(portion))
         return .ask(operation.encoded)
     }

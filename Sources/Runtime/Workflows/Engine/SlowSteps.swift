@@ -42,11 +42,14 @@ extension RunExecution {
     }
 
     fileprivate func recordSlowSteps() {
-        let (slow, hasMore) = state.withLock { state in
-            let found = state.scheduler.takeSlowSteps()
-            state.isWatched = found.hasMore
-            return found
+        let (slow, idleAt, hasMore) = state.withLock { state in
+            let (slow, hasMore) = state.scheduler.takeSlowSteps()
+            let position = state.idlePosition
+            let idleAt = state.idle.sweep(at: position)
+            state.isWatched = hasMore || state.idle.isPending
+            return (slow, idleAt, state.isWatched)
         }
+        if let idleAt { record(IdlePositions.marker(idleAt)) }
         for step in slow where recorded.begunAt(of: step) == nil {
             submit(.recordProgress(address, step, attempt: 1, value: []))
         }

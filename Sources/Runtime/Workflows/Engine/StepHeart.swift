@@ -18,6 +18,8 @@ package final class StepHeart: Sendable {
         /// Nothing is recorded before.
         var recordsAgainAt: MonotonicTime
         var hasEnded = false
+        /// Nil while the attempt waits for a thread of its host.
+        var startedAt: MonotonicTime?
         /// How often the attempt has used each name for a call inside the step.
         var innerCounts: [ByteText: UInt64] = [:]
     }
@@ -35,7 +37,7 @@ package final class StepHeart: Sendable {
         self.attempt = attempt
         self.progressBefore = progressBefore
         let now = execution.environment.loop.now
-        state = Lock(State(beatAt: now, recordsAgainAt: now))
+        state = Lock(State(beatAt: now, recordsAgainAt: now, startedAt: now))
     }
 
     /// Made when it is asked for: most steps have no use for it.
@@ -119,9 +121,18 @@ package final class StepHeart: Sendable {
         state.withLock { $0.recordedCount < $0.toldCount ? $0.told : nil }
     }
 
+    /// The wait for a thread counts toward neither the attempt's timeout nor that of its heartbeats.
+    package func setQueued(_ isQueued: Bool) {
+        let now = execution.environment.loop.now
+        state.withLock { ($0.startedAt, $0.beatAt) = (isQueued ? nil : now, now) }
+    }
+
+    /// The current time while the attempt is queued.
+    var startedAt: MonotonicTime { state.withLock { $0.startedAt } ?? execution.environment.loop.now }
+
     /// Since when nothing was heard of it.
     package var silentSince: MonotonicTime {
-        state.withLock { $0.callCount > 0 ? execution.environment.loop.now : $0.beatAt }
+        state.withLock { $0.callCount > 0 || $0.startedAt == nil ? execution.environment.loop.now : $0.beatAt }
     }
 }
 

@@ -58,7 +58,7 @@ extension RunExecution {
     }
 
     /// The function has used the records already, so it cannot be told of the error. It has to be replayed.
-    private func stop(afterLostRecords error: any Error) {
+    func stop(afterLostRecords error: any Error) {
         _ = stopping(error)
         guard !isOver else { return }
         environment.logger.log(.error, "run \(key) is replayed, because its records were refused: \(error)", metadata)

@@ -80,6 +80,7 @@ package final class RunExecution: Sendable {
                 scheduler: ReplayScheduler(recorded, cancellation: cancellation, isReplay: isReplay),
                 claims: RecordClaims(recorded), unclaimed: Self.recordsToCheck(of: recorded, key, in: environment),
                 matcher: CallMatcher(recorded), eviction: EvictionState(at: environment.loop.now)))
+        if recorded.lastPlace != 0 { state.withLock { $0.idle = IdlePositions(recorded) } }
         if let time = recorded.awaitedChildren.map(\.since).max() { state.withLock { $0.awaitedChildAt = time } }
         let address = RunAddress(workflowID: key.workflowID.text, runID: recorded.runID)
         mark = isReplay ? nil : environment.context.traps.mark(recorded, address, in: environment.group)

@@ -51,6 +51,22 @@ struct ApplyRetentionTests {
         #expect(left(bench) == [])
     }
 
+    @Test(
+        "the IDs of client libraries make room for others first, and only in a fleet that knows them",
+        arguments: [false, true])
+    func clientIDs(areKnown: Bool) throws {
+        let generated = (1...4).map { ClientID.make($0, $0 << 40) }
+        var bench = try bench(["order"] + generated)
+        let policy = RetentionPolicy(finished: Self.none, failed: Self.none, rememberedIDsMax: 2)
+        try bench.apply([.applyRetention(policy, limit: 1, knowsClientIDs: areKnown)])
+        bench.time += 2_000_000_000
+        try bench.apply([.applyRetention(policy, limit: 100, knowsClientIDs: areKnown)])
+        let ids = bench.machine.state.rememberedIDs
+        #expect(ids.count == 2 && ids.contains(key("order"), at: bench.time) == areKnown)
+        #expect(ids.isWindowCutShort(at: bench.time) != areKnown)
+        #expect(!ClientID.names("00000000-0000-8001-8000-010000000000"))
+    }
+
     @Test("the operation of released versions counts failures with the others, frees the IDs and adds no bytes")
     func released() throws {
         var bench = try bench(["a", "f1", "b", "f2"])

@@ -64,6 +64,7 @@ struct BorrowedBody: Sendable {
             group.addTask { (try? await execution.stop.wait()).flatMap { _ in Int64??.none } }
             group.addTask {
                 guard (try? await release.wait()) != nil else { return nil }
+                execution.noteShutdown()
                 execution.drain()
                 // The first task ends the group when the steps have finished.
                 try? await Promise<Void>().wait()

@@ -18,7 +18,7 @@ enum GraphRoutes {
             "POST /v1/graphs", .writer, "runGraph",
             "Starts a task graph (DAG). Returns 200 if a run with this ID and graph already exists. "
                 + "With dryRun, only validates the graph and returns 204.",
-            shard: .creation(.init()),
+            shard: .creation(.init()), resend: .withID,
             body: [
                 "graph": TaskGraph.schema, "input?": .any, "id?": .newRunID, "attributes?": .map(.text),
                 "namespace?": .text, "dryRun?": .flag,

@@ -83,15 +83,17 @@ extension RunExecution {
         let observesCancellation = policy?.isCancelledWithRun == true && listens(step)
         var inner = scope
         if semantics == .v2 { inner = BranchScope(step: StepScope(context, runs: call.runs)) }
+        func run() async -> Result<[UInt8], any Error> {
+            call.staysOnExecutor
+                ? await outcomeInPlace(
+                    of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
+                : await self.outcome(
+                    of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
+        }
+        let mayNeedUndo = scope.compensation != nil && !scope.isShielded && semantics == .v2
         mark?.enter()
         let outcome = await TrapMark.$part.withValue(step.name.text) {
-            await BranchScope.$current.withValue(inner) {
-                call.staysOnExecutor
-                    ? await self.outcomeInPlace(
-                        of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
-                    : await self.outcome(
-                        of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
-            }
+            await BranchScope.$current.withValue(inner) { mayNeedUndo ? await sparing(step, run) : await run() }
         }
         mark?.leave()
         heart.end()
@@ -102,6 +104,24 @@ extension RunExecution {
         case .failure(let error): report(step, context, from: wallStart, error)
         }
         return (outcome, StepEffort(attempt: UInt32(clamping: attempt), duration: duration))
+    }
+
+    /// Runs an attempt of a saga's step. In a cancelled run, the first branch that ends cancels the others. Their running
+    /// steps get the grace period first, because an interrupted step registers no undo.
+    private func sparing(
+        _ step: StepKey, _ attempt: () async -> Result<[UInt8], any Error>
+    ) async -> Result<[UInt8], any Error> {
+        do {
+            return try await inTask(on: executor, attempt) { [self] task in
+                guard state.withLock({ $0.scheduler.cancellation.runningSteps?.contains(step) == true }) else {
+                    return task.cancel()
+                }
+                let (loop, grace) = (environment.loop, environment.limits.stepGracePeriod)
+                loop.execute { _ = loop.schedule(at: loop.now.advanced(by: grace)) { task.cancel() } }
+            }
+        } catch {
+            return .failure(error)
+        }
     }
 
     /// Whether the cancellation of the run concerns the step. It does not if the step is cleanup.
@@ -154,6 +174,7 @@ extension RunExecution {
             // The body hears of it in this backoff.
             return try await nextAttempt(at: step, soon)
         }
+        if call.runs != .atMostOnce { try await dropIfShuttingDown(error, of: step) }
         var error = error
         if call.runs == .atMostOnce, call.policy != nil, (error as? WorkflowError)?.code == .stepTimedOut {
             error = Self.unknownOutcome(of: step, "timed out")

@@ -20,6 +20,8 @@ extension RunExecution {
         var (left, deadline) = (limit, Int64?.none)
         while true {
             let condition = count(name, counter: .conditions)
+            try checkUnmet(condition.name)
+            try checkExpired(condition, limit: limit)
             if deadline == nil, let limit {
                 let end = environment.loop.wallNow.nanoseconds.addingReportingOverflow(limit.clampedNanoseconds)
                 deadline =
@@ -28,8 +30,7 @@ extension RunExecution {
             }
             // A value that is recorded twice is to be checked again. Earlier versions recorded it once, and did not.
             let copies = holds != nil && followsRelease4 ? 2 : 1
-            // A predicate that never held in this execution has been edited, and then the record decides. But a stale record
-            // is that of an earlier condition, which the code has dropped.
+            // A stale record is that of an earlier condition, which the code has dropped.
             let isStale = isStale(RecordKey(.step, ConditionKey(name, condition.occurrence).step))
             let (hasHeld, observer) = (Lock(isStale), Promise<Void>())
             let observe: @Sendable () -> Void = { if predicate() != nil { hasHeld.withLock { $0 = true } } }
@@ -39,9 +40,17 @@ extension RunExecution {
             }
             defer { watchers.remove(observer) }
             let values = try await wait(for: condition, within: left, copies: copies, predicate)
+            if values.count > 1, holds != nil, !hasHeld.withLock({ $0 }) { try noteUnmet(condition) }
             guard values.count > 1, hasHeld.withLock({ $0 }), try await holds?() == false else { return values.first }
             left = deadline.map { .nanoseconds(max(0, $0 &- environment.loop.wallNow.nanoseconds)) }
         }
+    }
+
+    private func checkExpired(_ condition: StepKey, limit: Duration?) throws {
+        let key = ConditionKey(condition.name.text, condition.occurrence)
+        guard let value = recorded.steps[key.step]?.value, try readable(value) == Array("[]".utf8) else { return }
+        let next = ConditionKey(condition.name.text, condition.occurrence + 1).step
+        try checkExpired(RecordKey(.step, key.step), as: key.ask, next: RecordKey(.step, next), limit: limit)
     }
 
     /// - Returns: the recorded list, which is empty if the time was over.

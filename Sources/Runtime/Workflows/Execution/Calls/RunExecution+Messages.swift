@@ -19,6 +19,8 @@ extension RunExecution {
         defer { finish("\(box.kind)", box.name) }
         let ask = count(box.text.text, counter: .receives)
         let record = RecordKey(.receipt, ask)
+        let next = RecordKey(.receipt, StepKey(ask.name.text, ask.occurrence + 1))
+        if !hasEnd { try checkExpired(record, as: ask, next: next, limit: limit?.length) }
         if let known = recorded.messages?.asks[ask], let deadline = known.deadline, !isAhead(known.recordedAt) {
             limit?.keep(deadline)
         }
@@ -114,6 +116,7 @@ extension RunExecution {
         else {
             return
         }
+        if isStrict, recorded.messages?.asks[ask] == nil { record(ReplayMarker(.received, RecordKey(.step, ask))) }
         state.withLock { $0.receipts.open() }
         let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.release2
         submit(

@@ -23,6 +23,8 @@ package final class WaitLimit: Sendable {
 
     package init(_ duration: Duration) { self.duration = max(0, duration.clampedNanoseconds) }
 
+    var length: Duration { .nanoseconds(duration) }
+
     func keep(_ recorded: Int64) { deadline.withLock { $0 = $0 ?? recorded } }
 
     /// The first call starts the clock, unless an earlier execution has.

@@ -11,8 +11,8 @@ extension RunExecution {
     package func signal(_ id: String, name: String, _ value: [UInt8]) async throws {
         try checkOutsideStep("a signal to '\(id)'")
         // Signals that are sent at the same time to different runs are told apart.
-        let value = try JSONCoding.canonical(value)
-        let step = try stepKey("$signal/\(id)/\(name)", arguments: value)
+        let value = try environment.recordedForm(of: value)
+        let step = try stepKey("$signal/\(id)/\(name)", arguments: JSONCoding.canonical(value))
         _ = try await closing(step) {
             let content = OutboxMessage.Content.signal(name: name, value: try environment.codec.encode(value))
             return try await outcome(
@@ -31,7 +31,8 @@ extension RunExecution {
         let name = BranchScope.name(name)
         try begin("child", name, counter: .steps)
         defer { finish("child", name) }
-        let step = try stepKey(ChildKey.start(name), arguments: Array("\(type.name) \(id ?? "") ".utf8) + input)
+        let step = try stepKey(
+            ChildKey.start(name), arguments: Fingerprint.arguments("\(type.name) \(id ?? "")", input))
         return try await closing(step) {
             if let id { return try await startChild(type, id, as: step, input, attributes, policy, options) }
             return try await startUnnamedChild(type, as: step, input, attributes, policy, options)
@@ -68,7 +69,7 @@ extension RunExecution {
                 .resultTooLarge, "the input of child '\(id)' takes \(input.count) bytes, the limit is \(limit)")
         }
         let content = OutboxMessage.Content.startChild(
-            type: type, input: try environment.codec.encode(JSONCoding.canonical(input)),
+            type: type, input: try environment.codec.encode(environment.recordedForm(of: input)),
             attributes: try RunAttributes(checking: attributes))
         var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
         message.options = options

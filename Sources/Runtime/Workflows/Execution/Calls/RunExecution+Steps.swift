@@ -29,14 +29,16 @@ package struct StepCall {
 
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
+    /// An error of the function's own that the step cleans up after. In a replay, it counts like `undoCause`.
+    package var handledError: (any Error)?
 
     var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
 }
 
 extension StepCall {
     /// A step that runs a task on a worker, or calls an object.
-    package init(remote name: String, policy: RetryPolicy, arguments: [UInt8]) {
-        self.init(name: name, policy: policy, arguments: arguments)
+    package init(remote name: String, policy: RetryPolicy, target: String, input: [UInt8]) {
+        self.init(name: name, policy: policy, arguments: Fingerprint.arguments(target, input))
     }
 
     /// A step of a function in another language.
@@ -96,19 +98,17 @@ extension RunExecution {
         let addedAt = positionIfAdded(record)
         defer { addedAt.map(noteEnd) }
         var traits = traits(of: call, step, scope)
-        if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause) }
-        var reply = try await schedule(record, .step, traits: traits)
-        var thrown: (any Error)?
-        if case .begin = reply {
-            if Task.isCancelled, laterRecord != nil {
-                // An error in the middle of the replay cancelled this branch. A record of that would outlast a rollback.
-                state.withLock { _ = $0.scheduler.remove(record) }
-                throw CancellationError()
+        if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause ?? call.handledError) }
+        let (reply, thrown) = try await watchingCancellation(of: record) { () -> (PendingCall.Reply, (any Error)?) in
+            let reply = try await schedule(record, .step, traits: traits)
+            guard case .begin = reply else {
+                if Task.isCancelled { try checkWait(for: record, until: state.withLock { $0.scheduler.waitedUntil }) }
+                return (reply, nil)
             }
-            if let position { try admit(record, madeAt: position, undoing: call.undoCause) }
-            if call.arguments != nil, state.withLock({ $0.matcher.noteStart(of: record) }) { try checkMatches() }
-            (reply, thrown) = try await attempts(at: step, call, scope) { try await body($0, step) }
-            if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
+            try await admit(step: record, traits, hasFingerprint: call.arguments != nil)
+            let end = try await attempts(at: step, call, scope) { try await body($0, step) }
+            if case .cancelled = end.0 { restore(.atPosition) } else { restore(observation) }
+            return end
         }
         if case .outcome = reply { hasOutcome = true }
         switch reply {
@@ -127,6 +127,19 @@ extension RunExecution {
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }
+    }
+
+    /// Decides whether a step without an outcome may run.
+    private func admit(step: RecordKey, _ traits: PendingCall.Traits, hasFingerprint: Bool) async throws {
+        if Task.isCancelled, recordAfterError != nil {
+            // An error in the middle of the replay cancelled this branch. A record of that would outlast a rollback.
+            state.withLock { _ = $0.scheduler.remove(step) }
+            throw CancellationError()
+        }
+        if let position = traits.madeAt, !mayStart({ try admit(step, madeAt: position, undoing: traits.undoCause) }) {
+            throw await hold(step)
+        }
+        if hasFingerprint, state.withLock({ $0.matcher.noteStart(of: step) }) { try checkMatches() }
     }
 
     private func traits(of call: StepCall, _ step: StepKey, _ scope: BranchScope) -> PendingCall.Traits {

@@ -27,16 +27,16 @@ extension RunExecution {
         until deadline: Int64?, observesCancellation: Bool
     ) async -> Result<[UInt8], any Error> {
         let left = deadline.map { Duration.nanoseconds(max(0, $0 - environment.loop.wallNow.nanoseconds)) }
-        let limit = policy?.attemptTimeout.map { min($0, left ?? $0) } ?? left
-        guard limit != nil || policy?.heartbeatTimeout != nil || observesCancellation else {
+        let limits = AttemptLimits(attempt: policy?.attemptTimeout, heartbeat: policy?.heartbeatTimeout, total: left)
+        guard !limits.isEmpty || observesCancellation else {
             do { return .success(try await body(context)) } catch { return .failure(error) }
         }
-        guard limit.map({ $0 > .zero }) ?? true else {
+        guard limits.attempt.map({ $0 > .zero }) ?? true, left != .zero else {
             return .failure(WorkflowError(.stepTimedOut, "attempt \(context.attempt) came too late to begin"))
         }
         func watched(_ body: @escaping Attempt) async -> Result<[UInt8], any Error> {
             await self.watched(
-                body, context, limit, policy?.heartbeatTimeout, observesCancellation: observesCancellation)
+                body, context, limits, observesCancellation: observesCancellation)
         }
         return await withoutActuallyEscaping(body, do: watched)
     }
@@ -50,7 +50,7 @@ extension RunExecution {
     }
 
     private func watched(
-        _ body: @escaping Attempt, _ context: StepContext, _ limit: Duration?, _ heartbeatLimit: Duration?,
+        _ body: @escaping Attempt, _ context: StepContext, _ limits: AttemptLimits,
         observesCancellation: Bool
     ) async -> Result<[UInt8], any Error> {
         let lent = Lent(body: body)
@@ -63,9 +63,7 @@ extension RunExecution {
                     do { return .stopped(try await end()) } catch { return .body(.failure(error)) }
                 }
             }
-            if limit != nil || heartbeatLimit != nil {
-                watch { try await self.timeout(of: context, limit, heartbeatLimit) }
-            }
+            if !limits.isEmpty { watch { try await self.timeout(of: context, limits) } }
             if observesCancellation { watch { try await self.cancellation() } }
             let first = await group.next()
             group.cancelAll()
@@ -79,6 +77,15 @@ extension RunExecution {
             case nil: preconditionFailure("the body is a task of the group")
             }
         }
+    }
+
+    private struct AttemptLimits {
+        var attempt: Duration?
+        var heartbeat: Duration?
+        /// What is left of the step's time for all attempts.
+        var total: Duration?
+
+        var isEmpty: Bool { attempt == nil && heartbeat == nil && total == nil }
     }
 
     private enum AttemptEnd: Sendable {
@@ -96,13 +103,13 @@ extension RunExecution {
     }
 
     /// Waits until the attempt has taken too long, or has told nothing for too long.
-    private func timeout(
-        of context: StepContext, _ limit: Duration?, _ heartbeatLimit: Duration?
-    ) async throws -> WorkflowError {
-        let loop = environment.loop
-        let end = limit.map { loop.now.advanced(by: $0) }
+    private func timeout(of context: StepContext, _ limits: AttemptLimits) async throws -> WorkflowError {
+        let (loop, heartbeatLimit) = (environment.loop, limits.heartbeat)
+        let totalEnd = limits.total.map { loop.now.advanced(by: $0) }
         while true {
             let now = loop.now
+            var (limit, end) = (limits.attempt, limits.attempt.map { context.heart.startedAt.advanced(by: $0) })
+            if let totalEnd, end.map({ totalEnd < $0 }) ?? true { (limit, end) = (limits.total, totalEnd) }
             if let limit, let end, now >= end {
                 return WorkflowError(.stepTimedOut, "attempt \(context.attempt) took longer than \(limit)")
             }

@@ -39,8 +39,10 @@ extension RunExecution {
     }
 
     private func thrown(_ error: any Error) -> [UInt8]? {
+        // The error of another language has its message three times, beside its value.
+        let limit = WorkflowLimits.failureMessageBytesMax * (error is WorkflowError ? 5 : 1)
         guard let thrown = ThrownError(error), let bytes = try? JSONCoding.encode(thrown),
-            bytes.count <= WorkflowLimits.failureMessageBytesMax, self.error(thrown: bytes) != nil
+            bytes.count <= limit, self.error(thrown: bytes) != nil
         else { return nil }
         return try? environment.codec.encode(bytes)
     }
@@ -88,7 +90,7 @@ extension RunExecution {
             return try JSONCoding.decode(ThrownError.self, from: bytes).error
         } catch {
             // A Swift node has recorded it, and another language has its own type of that name.
-            if isForeign, let value = try? JSONText(parsing: bytes).members["value"] {
+            if isForeign, let value = try? JSONText(verbatim: bytes).members["value"] {
                 return WorkflowError(foreign: failed.failure.type, failed.failure.message, value: value.bytes)
             }
             throw mismatch(

@@ -23,7 +23,7 @@ struct CallMatcher {
         case rematch(ReplayMarker)
         /// The record at the call's position was made before the call could have been.
         case pause(RecordKey)
-        /// In strict mode: the record at the call's position has another fingerprint.
+        /// The record at the call's position has another fingerprint, in strict mode or after too many repairs.
         case differs(RecordKey)
         /// Another call has continued this call's unfinished step, and used its idempotency key.
         case usurped(RecordKey)
@@ -31,11 +31,12 @@ struct CallMatcher {
         case misused(RecordKey)
     }
 
-    private struct Record {
+    struct Record {
         var fingerprint: UInt64
         var time: Int64
         /// The step has begun, and the call that takes the record runs it again.
         var isUnfinished = false
+        var firedAt = Int64.max
     }
 
     /// Counts the equal calls since the last time that none was open. A call stays open if it took a record by
@@ -54,32 +55,30 @@ struct CallMatcher {
 
     /// Calls that are inserted before a reserved record are counted under their name with this suffix.
     private static let insertedSuffix = "[$new]"
-    /// Durations that keep changing are jitter, and must not drop one timer after another.
-    private static let droppedTimersMax = 8
 
-    private var unclaimed: [RecordKey: Record] = [:]
+    var unclaimed: [RecordKey: Record] = [:]
     /// The records of each fingerprint, in order. Claimed ones are removed lazily.
-    private var records: [UInt64: ArraySlice<RecordKey>] = [:]
+    var records: [UInt64: ArraySlice<RecordKey>] = [:]
     /// The time of each step name's latest record.
     private var latest: [ByteText: Int64] = [:]
-    private var markers: [ReplayMarker: Int64] = [:]
-    private let baseline: Int64
+    private(set) var markers: [ReplayMarker: Int64] = [:]
+    let baseline: Int64
     /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
     private var hasAcceptedPassing = false
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
-    private var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
+    private(set) var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
     private var newCallCount = 0
     /// The unfinished steps that went by position, and whether their new call has started.
     private var continued: [RecordKey: Bool] = [:]
     private var jumps: [ByteText: Jump] = [:]
-    private var insertedCursors: [ByteText: UInt64] = [:]
+    /// By the first key of each name.
+    private var insertedCursors: [RecordKey: UInt64] = [:]
     private var takenInserted: Set<RecordKey> = []
-    /// Timers that a sleep took by position, by the later timer that has the sleep's fingerprint.
-    private var doubtfulTimers: [RecordKey: RecordKey] = [:]
+    var timers = Timers()
     private var ordinals: [UInt64: Ordinals] = [:]
     /// The fingerprints of the calls that have not returned, and the entry of `ordinals` that each one holds.
-    private var open: [RecordKey: (fingerprint: UInt64, call: UInt64?)] = [:]
+    var open: [RecordKey: (fingerprint: UInt64, call: UInt64?)] = [:]
 
     /// Whether the history has fingerprints.
     private(set) var hasRecords = false
@@ -97,6 +96,7 @@ struct CallMatcher {
         Self.visitRecords(of: run) { key, record in if record.fingerprint != 0 { names.insert(key.key.name) } }
         guard !names.isEmpty else { return }
         hasRecords = true
+        timers = Timers(run, reservedCount: markers.keys.count { $0.kind == .reserved && $0.call.kind == .sleep })
         Self.visitRecords(of: run) { key, record in
             let name = key.key.name
             if names.contains(name) || names.contains(Self.inserted(name)) { add(key, record) }
@@ -117,7 +117,10 @@ struct CallMatcher {
         }
         run.attempts.visit { step($0, $1.fingerprint, $1.failedAt, isUnfinished: $1.nextAt != nil) }
         run.steps.visit { step($0, $1.fingerprint, $1.recordedAt) }
-        run.timers.visit { visit(RecordKey(.sleep, $0), Record(fingerprint: $1.fingerprint, time: $1.startedAt)) }
+        run.timers.visit { key, timer in
+            let record = Record(fingerprint: timer.fingerprint, time: timer.startedAt, firedAt: timer.firedAt ?? .max)
+            visit(RecordKey(.sleep, key), record)
+        }
     }
 
     private static func inserted(_ name: ByteText) -> ByteText { ByteText(name.text + insertedSuffix) }
@@ -176,17 +179,18 @@ struct CallMatcher {
     /// A step, a child or a signal that is not in the history is about to start.
     mutating func noteNewCall() { newCallCount += 1 }
 
-    /// A call without a fingerprint has taken a key. If it is an undo step, its record says so.
-    mutating func claim(_ key: RecordKey, isUndo: Bool) {
+    /// A call without a fingerprint has taken a key.
+    /// - Parameter stamp: is recorded in place of a fingerprint, until the call is closed.
+    mutating func claim(_ key: RecordKey, stamp: UInt64? = nil) {
         if hasRecords { unclaimed[key] = nil }
-        if isUndo { open[key] = (Fingerprint.unknownUndo, nil) }
+        if let stamp { open[key] = (stamp, nil) }
     }
 
     mutating func hasUnclaimedRecord(of call: UInt64) -> Bool {
         first(Fingerprint.mix(call, ordinal: ordinals[call]?.next ?? 0)) != nil
     }
 
-    private mutating func first(_ fingerprint: UInt64) -> RecordKey? {
+    mutating func first(_ fingerprint: UInt64) -> RecordKey? {
         guard !unclaimed.isEmpty else {
             // The replay is over, and the tables of a long history are large.
             if !records.isEmpty { (unclaimed, records) = ([:], [:]) }
@@ -199,29 +203,29 @@ struct CallMatcher {
         return nil
     }
 
-    private func has(_ kind: ReplayMarker.Kind, _ key: RecordKey) -> Bool {
+    func has(_ kind: ReplayMarker.Kind, _ key: RecordKey) -> Bool {
         !markers.isEmpty && markers[ReplayMarker(kind, key)] != nil
     }
 
     /// Returns nil if the run has the marker already.
-    private mutating func mark(_ kind: ReplayMarker.Kind, _ key: RecordKey) -> ReplayMarker? {
+    mutating func mark(_ kind: ReplayMarker.Kind, _ key: RecordKey) -> ReplayMarker? {
         guard !has(kind, key) else { return nil }
         markers[ReplayMarker(kind, key)] = .max
         return ReplayMarker(kind, key)
     }
 
     /// Whether a call that is made at `position` comes too late to be the record's call.
-    private func isStale(_ record: Record, at position: Int64) -> Bool {
+    func isStale(_ record: Record, at position: Int64) -> Bool {
         baseline < record.time && record.time < position
     }
 
     /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.
-    private func isGuarded(_ key: RecordKey, _ record: Record) -> Bool {
+    func isGuarded(_ key: RecordKey, _ record: Record) -> Bool {
         isStrict && record.fingerprint != 0 && record.time > max(baseline, markers[ReplayMarker(.edited, key)] ?? .min)
     }
 
     /// Whether an operator has accepted that calls pass over this record, if they come too late for it.
-    private func isAccepted(passing key: RecordKey) -> Bool {
+    func isAccepted(passing key: RecordKey) -> Bool {
         hasAcceptedPassing && unclaimed[key]?.time ?? .max < baseline
     }
 
@@ -278,7 +282,7 @@ extension CallMatcher {
             while unclaimed[key]?.time ?? .max < position { key.key.occurrence += 1 }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
-        guard isOpen(key, record, to: call) else { return .take(insert(call, before: cursor.name, at: position)) }
+        guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
         if isStale(record, at: position) { return .pause(key) }
         return isGuarded(key, record) ? .differs(key) : .take(key.key)
     }
@@ -300,70 +304,16 @@ extension CallMatcher {
     }
 
     /// Inserted calls have occurrences of their own. Those of the name may belong to steps in doubt.
-    private mutating func insert(_ call: UInt64, before name: ByteText, at position: Int64) -> StepKey {
-        var key = RecordKey(.step, StepKey(Self.inserted(name).text, insertedCursors[name] ?? 0))
+    mutating func insert(_ call: UInt64, before reserved: RecordKey, at position: Int64) -> StepKey {
+        let first = RecordKey(reserved.kind, StepKey(Self.inserted(reserved.key.name).text, 0))
+        var key = first
+        key.key.occurrence = insertedCursors[first] ?? 0
         while takenInserted.contains(key)
             || unclaimed[key].map({ !isOpen(key, $0, to: call) || isStale($0, at: position) }) == true
         {
             key.key.occurrence += 1
         }
-        insertedCursors[name] = key.key.occurrence + 1
+        insertedCursors[first] = key.key.occurrence + 1
         return key.key
-    }
-}
-
-// MARK: Timers
-
-extension CallMatcher {
-    /// Durations with jitter equal each other by chance, so a sleep passes only timers that are proven to be dropped.
-    mutating func matchTimer(_ fingerprint: UInt64, cursor: inout StepKey, at position: Int64) -> Decision {
-        var key = RecordKey(.sleep, cursor)
-        let isAccepted = isAccepted(passing: key)
-        while let record = unclaimed[key], record.fingerprint != 0 {
-            let (differs, isStale) = (record.fingerprint != fingerprint, isStale(record, at: position))
-            // Equal timers stay in order, because a loop over a set has its steps in another order in each replay.
-            let isDropped =
-                differs && (has(.dropped, key) || isAccepted && record.time < position)
-                || differs && isStale && timer(fingerprint, after: key, since: position) != nil
-            guard isDropped else {
-                if differs, isStale { return .pause(key) }
-                if differs, isGuarded(key, record), timer(fingerprint, after: key, since: position) == nil {
-                    return .differs(key)
-                }
-                break
-            }
-            key.key.occurrence += 1
-        }
-        cursor.occurrence = key.key.occurrence + 1
-        open[key] = (fingerprint, nil)
-        guard hasRecords else { return .take(key.key) }
-        doubtfulTimers[key] = nil
-        let recorded = unclaimed.removeValue(forKey: key)?.fingerprint ?? 0
-        guard recorded != 0, recorded != fingerprint else { return .take(key.key) }
-        if let equal = timer(fingerprint, after: key, since: position), doubtfulTimers[equal] == nil {
-            doubtfulTimers[equal] = key
-        }
-        return .take(key.key, marker: isStrict ? nil : mark(.edited, key), match: .byPosition)
-    }
-
-    private mutating func timer(_ fingerprint: UInt64, after key: RecordKey, since position: Int64) -> RecordKey? {
-        // The cursor and the position only advance, so the timers before them are never needed again.
-        while let timer = first(fingerprint) {
-            if timer > key, unclaimed[timer]?.time ?? .min >= position { return timer }
-            records[fingerprint]?.removeFirst()
-        }
-        return nil
-    }
-
-    var hasDoubtfulTimers: Bool { !doubtfulTimers.isEmpty }
-    /// Whether a call may have taken the record of another.
-    var hasDoubts: Bool { hasDoubtfulTimers || !takenByPosition.isEmpty }
-
-    /// Call this when the function does something new. A timer that is unclaimed then belongs to an earlier sleep.
-    func droppedTimer() -> ReplayMarker? {
-        guard let timer = doubtfulTimers.values.min(),
-            markers.keys.count(where: { $0.kind == .dropped }) < Self.droppedTimersMax
-        else { return nil }
-        return ReplayMarker(.dropped, timer)
     }
 }

@@ -9,6 +9,8 @@ enum Fingerprint {
 
     /// Stands for an undo step whose function and arguments are unknown. It equals no call's fingerprint.
     static let unknownUndo: UInt64 = 1
+    /// Marks the record of a patch whose caller did not wait for it.
+    static let immediatePatch: UInt64 = 4
 
     /// The lowest bit tells undo steps from others, which never take each other's records.
     static func of(_ name: String, arguments: [UInt8], salt: [UInt8] = [], isUndo: Bool = false) -> UInt64 {
@@ -98,5 +100,12 @@ extension WorkflowOperation {
             self = .relation(.send(operation))
         default: break
         }
+    }
+}
+
+extension Fingerprint {
+    /// Describes a call by its target and its input. The order of the input's keys may differ between processes.
+    static func arguments(_ target: String, _ input: [UInt8]) -> [UInt8] {
+        Array("\(target) ".utf8) + ((try? JSONCoding.canonical(input)) ?? input)
     }
 }

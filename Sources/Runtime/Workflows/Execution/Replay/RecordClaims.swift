@@ -17,7 +17,7 @@ struct RecordClaims {
 
     mutating func claim() { claimedCount += 1 }
 
-    mutating func reach(_ call: RecordKey) {
-        if hadStartedCalls { startedCalls.remove(call) }
-    }
+    /// - Returns: whether it is one of the started calls.
+    @discardableResult
+    mutating func reach(_ call: RecordKey) -> Bool { hadStartedCalls && startedCalls.remove(call) != nil }
 }

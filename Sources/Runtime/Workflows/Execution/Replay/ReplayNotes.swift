@@ -35,6 +35,12 @@ package final class ReplayNotes: Sendable {
         addition.withLock { $0 = $0 ?? text }
     }
 
+    func note(continuing step: RecordKey) {
+        let text =
+            "a call with other arguments would continue the unfinished step \(step.key), with its idempotency key"
+        addition.withLock { $0 = $0 ?? text }
+    }
+
     /// The first recorded data that the code would ignore.
     var loss: String? { firstLoss.withLock { $0 } }
     private let firstLoss = Lock<String?>(nil)

@@ -21,13 +21,15 @@ extension RunExecution {
     /// Decides whether a call that is not in the history may start.
     /// - Parameters:
     ///   - position: where the function made the call.
-    ///   - cause: the error that an undo step compensates for.
+    ///   - cause: the error that an undo step or another cleanup step follows.
     /// - Throws: `CancellationError` if the run is paused.
     func admit(_ call: RecordKey, madeAt position: Int64, undoing cause: (any Error)? = nil) throws {
         try checkMatches()
         let later = laterRecord ?? state.withLock { $0.unclaimed.firstPassed(after: position) }
-        if let cause, let later, !mutated(.failsDuringReplay) {
-            throw pause(afterError: cause, before: later, "would start the undo step \(call.key)")
+        if let cause, let later = later ?? recordAfterError, !mutated(.failsDuringReplay) {
+            let fingerprint = state.withLock { $0.matcher.fingerprint(of: call) }
+            let role = fingerprint == 0 || Fingerprint.isUndo(fingerprint) ? "undo" : "cleanup"
+            throw pause(afterError: WorkflowFailure(cause), before: later, "would start the \(role) step \(call.key)")
         }
         if let patch = state.withLock({ $0.unclaimed.passedPatch(at: position) ?? $0.unclaimed.skippedPatch }) {
             try pause(passing: patch, at: call)
@@ -36,6 +38,10 @@ extension RunExecution {
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         guard let later else { return markIfAccepted(call, madeAt: position) }
+        // The call may be the old side of a patch whose new side is that later record.
+        if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
+            try pause(passing: patch, at: call)
+        }
         if hasEffect, call.kind == .step,
             let moved = state.withLock({ $0.movedBranches.record(repeatedBy: call.key, among: $0.unclaimed) })
         {
@@ -81,6 +87,19 @@ extension RunExecution {
         }
     }
 
+    /// Removes the steps that have not started and are new before the end of the history. No earlier owner has run them.
+    func withoutAddedSteps(_ steps: [StepKey]) -> [StepKey] {
+        guard laterRecord != nil || state.withLock({ $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) })
+        else { return steps }
+        return state.withLock { state in
+            steps.filter { step in
+                let record = RecordKey(.step, step)
+                guard let call = state.scheduler.calls[record], case .new = call.phase else { return true }
+                return call.traits.madeAt == nil || state.scheduler.position.isAdded(record)
+            }
+        }
+    }
+
     /// Call this when such a call has ended. If it was cancelled, the function does not reach the steps that are recorded
     /// after it, and so would not register their undo steps.
     func noteEnd(ofCallAddedAt position: Int64) {
@@ -95,6 +114,17 @@ extension RunExecution {
         throw pause(
             "the run was cancelled at a call that this code has added before the recorded step \(step.key)",
             accepting: "ends the run without undoing the steps from there on")
+    }
+
+    /// Pauses the run if a saga that began at `start` would compensate without a step that it may have to undo.
+    func checkUndoSteps(since start: Int64, after error: any Error) throws {
+        guard !isContinuing, let step = state.withLock({ $0.unclaimed.firstEffect(after: start) }), laterRecord == nil
+        else { return }
+        try checkFailedBranch()
+        throw pause(
+            "this code would compensate without having called the recorded step \(step.key), and so without its undo "
+                + "step: \("\(WorkflowFailure(error))".cut(600))",
+            accepting: "compensates for the other steps")
     }
 
     /// Logs a marker's warning and records it for `describe`, once for the run.
@@ -124,7 +154,9 @@ extension RunExecution {
     /// Decides whether the function may return.
     func checkReturn() throws {
         try checkCompensation("returns")
+        try checkOutlastedWait()
         guard let later = laterRecord else { return }
+        notes?.note(loss: "this code returns before the recorded \(later.kind) \(later.key)")
         guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
         throw pause(
             "in strict mode, this code returns before the recorded \(later.kind) \(later.key)",
@@ -137,7 +169,8 @@ extension RunExecution {
         let patch = marker.name.text.dropFirst(StepKey.patchPrefix.count)
         throw pause(
             "the run took the patch '\(patch)', and this code starts \(call.kind) \(call.key) without asking for it",
-            remedy: "deploy the code that has the patch", accepting: "starts the call")
+            remedy: "deploy the code that has the patch",
+            accepting: "starts the call, so that the run may take both sides of the patch")
     }
 
     /// Pauses the run if the function continues where an earlier execution began to compensate.
@@ -182,8 +215,8 @@ extension RunExecution {
     /// Pauses the run if its function has failed before the end of the history.
     /// - Returns: whether it did.
     func pausesForEarlyFailure(_ error: any Error) -> Bool {
-        guard !isOver, let later = laterRecord, !mutated(.failsDuringReplay) else { return false }
-        _ = pause(afterError: error, before: later, "would fail")
+        guard !isOver, let later = recordAfterError, !mutated(.failsDuringReplay) else { return false }
+        _ = pause(afterError: WorkflowFailure(error), before: later, "would fail")
         return true
     }
 
@@ -192,7 +225,7 @@ extension RunExecution {
         guard let later = laterRecord else { return }
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",
-            accepting: "drops the rest of the history")
+            accepting: "drops the rest of the history, whose steps can then run again")
     }
 
     private static let undecodableInputType = WorkflowFailure(WorkflowError(.undecodableInput, "")).type
@@ -205,16 +238,16 @@ extension RunExecution {
             if case .failure(let failure)?? = notes?.end.value, failure.type == Self.undecodableInputType {
                 throw pause("the run's input does not decode: \(failure.message)", accepting: "fails the run")
             }
-            if case .failure(let failure)?? = notes?.end.value, let later = laterRecord {
-                throw pause(
-                    "the run would fail during replay, before the recorded \(later.kind) \(later.key): \(failure)",
-                    accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
+            if case .failure(let failure)?? = notes?.end.value, let later = recordAfterError {
+                throw pause(afterError: failure, before: later, "would fail")
             }
             if case .cancelled?? = notes?.end.value { try checkCancelledEnd() }
             if case .success?? = notes?.end.value { try checkReturn() }
             for call in state.withLock({ $0.scheduler.unresolved }) {
+                try checkWait(for: call, until: .max)
                 if call.key.isContinuing { try checkContinuation() }
                 if call.key.isValue { try admit(value: call.key) }
+                if state.withLock({ $0.matcher.noteStart(of: call) }) { notes?.note(continuing: call) }
                 if let start = positionBeforeTimeouts { try checkTimeouts(of: call, since: start, hasEnded: false) }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
                 else { continue }
@@ -257,11 +290,19 @@ extension RunExecution {
     /// Keeps the stack of an error in another language, in case that error pauses the run.
     package func note(stack: String) { state.withLock { $0.lifecycle.errorStack = stack } }
 
-    private func pause(afterError error: any Error, before later: RecordKey, _ effect: String) -> CancellationError {
-        let failure = "\(WorkflowFailure(error))".cut(600)
+    private func pause(afterError error: WorkflowFailure, before later: RecordKey, _ effect: String)
+        -> CancellationError
+    {
+        let isWait = ReplayMarker(later.key)?.kind == .idle
+        let record = isWait ? "wait for another branch" : "\(later.kind) \(later.key)"
+        let accepting =
+            state.withLock { $0.unclaimed.firstUndo } == nil
+            ? "lets the error take effect, and the steps from that record on are never undone"
+            : "lets the error take effect, although other undo steps have run already"
         return pause(
-            "the run \(effect) during replay, before the recorded \(later.kind) \(later.key): \(failure)",
-            accepting: "lets the error take effect", stack: state.withLock { $0.lifecycle.errorStack })
+            "the run \(effect) during replay, before the recorded \(record): \("\(error)".cut(600))",
+            accepting: accepting,
+            stack: state.withLock { $0.lifecycle.errorStack })
     }
 
     package func pause(

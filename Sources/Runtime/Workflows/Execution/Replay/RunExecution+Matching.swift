@@ -52,7 +52,7 @@ extension RunExecution {
             let isUndo = isUndo && followsRelease4
             return state.withLock { state in
                 let step = state.names.next(name, .steps)
-                state.matcher.claim(RecordKey(.step, step), isUndo: isUndo)
+                state.matcher.claim(RecordKey(.step, step), stamp: isUndo ? Fingerprint.unknownUndo : nil)
                 return step
             }
         }
@@ -69,7 +69,24 @@ extension RunExecution {
     func timerKey(_ name: String, _ setting: WorkflowOperation.TimerSetting, isTimeout: Bool) throws -> StepKey {
         guard usesFingerprints else { return count(name, counter: .timers) }
         let fingerprint = Fingerprint.of(name, setting, isTimeout: isTimeout)
-        return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2) }
+        let marker = state.withLock { state -> ReplayMarker? in
+            let (key, position) = (
+                RecordKey(.sleep, state.names.cursor(name, .timers)), state.scheduler.position.ofWaits
+            )
+            // A timer that was started after a step which the function has yet to call belongs to a later call.
+            guard state.matcher.hasRecords, let time = state.matcher.doubt(fingerprint, at: key, position),
+                state.unclaimed.hasEffect(after: position, rightBefore: time)
+            else { return nil }
+            return state.matcher.reserve(key)
+        }
+        if let marker { record(marker) }
+        let isInOrder = state.withLock { state in
+            let key = RecordKey(.sleep, state.names.cursor(name, .timers))
+            // Only a timer from before the position needs the answer, which takes a search.
+            return state.matcher.unclaimed[key]?.time ?? .max < state.scheduler.position.ofWaits
+                && !state.hasReorderedLoop
+        }
+        return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2, isInOrder: isInOrder) }
     }
 
     func close(_ call: RecordKey, hasOutcome: Bool = true) {
@@ -111,12 +128,14 @@ extension RunExecution {
         case .pause(let record):
             self.record(ReplayMarker(.passed, record), beforeStop: true)
             throw pause(
-                "the recorded \(record.kind) \(record.key) had other \(kind == .sleep ? "times" : "arguments") than "
-                    + "this code's call, and came earlier in the run",
+                "the recorded \(record.kind) \(record.key) "
+                    + (kind == .sleep
+                        ? "came earlier in the run than this code's timer"
+                        : "had other arguments than this code's call, and came earlier in the run"),
                 accepting: "drops that record and makes the call")
         case .differs(let record):
             throw pause(
-                "in strict mode, the recorded \(record.kind) \(record.key) had "
+                "\(isStrict ? "in strict mode, " : "")the recorded \(record.kind) \(record.key) had "
                     + "\(kind == .sleep ? "another duration" : "another function or other arguments") than this code's call",
                 remedy: "roll back, or guard the change with 'patched'", accepting: "gives the call that record")
         case .misused(let record):
@@ -165,6 +184,7 @@ extension RunExecution {
         if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) { try pause(passing: patch, at: call) }
         if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
         try checkFailedBranch()
+        try checkOutlastedWait()
         let shifted = state.withLock { $0.unclaimed.takeShiftedValue(at: $0.scheduler.position.ofWaits, $0.names) }
         if let shifted { try noteShift(of: shifted.key) }
     }

@@ -19,14 +19,26 @@ extension RunExecution {
         if isStale(record), state.withLock({ $0.unclaimed.has(record) }) { try noteShift(of: value) }
     }
 
-    /// Decides whether such a value may be drawn. If no outcome has followed the previous one, this may be that call, whose
-    /// record an added one has taken.
+    /// Decides whether such a value may be drawn. Before the end of the history, it may replace one that steps have used.
     func admit(value: StepKey) throws {
-        guard value.occurrence > 0, let previous = recorded.steps[StepKey(value.name.text, value.occurrence - 1)],
-            state.withLock({ $0.scheduler.position.ofWaits < previous.recordedAt }), let later = laterRecord
-        else { return }
-        notes?.note(newCall: RecordKey(.step, value), before: later)
-        try noteShift(of: value)
+        guard let next = laterRecord else { return }
+        let record = RecordKey(.step, value)
+        // If no outcome has followed the previous one, this may be that call, whose record an added one has taken.
+        if value.occurrence > 0, let previous = recorded.steps[StepKey(value.name.text, value.occurrence - 1)],
+            state.withLock({ $0.scheduler.position.ofWaits < previous.recordedAt })
+        {
+            notes?.note(newCall: record, before: next)
+            return try noteShift(of: value)
+        }
+        guard let later = state.withLock({ $0.unclaimed.firstSource(after: $0.scheduler.position.ofWaits) }) else {
+            return
+        }
+        notes?.note(newCall: record, before: later)
+        guard isStrict else { return warn(ReplayMarker(.drawn, record)) }
+        throw pause(
+            "in strict mode, this code draws the value \(value), which is new before the recorded \(later.kind) "
+                + "\(later.key)", remedy: "roll back, or guard the call with 'patched'",
+            accepting: "draws it, so later steps may get another value than earlier ones")
     }
 
     func noteShift(of value: StepKey) throws {
@@ -34,6 +46,63 @@ extension RunExecution {
         guard isStrict, recorded.steps[marker.key] == nil else { return warn(marker) }
         throw pause("in strict mode, \(marker.warning ?? "")", accepting: "matches the calls by position")
     }
+
+    // MARK: Conditions
+
+    /// Call this if a record says that a condition held, and its predicate did not. The predicate may have been edited.
+    /// If other conditions share its name, the record may also be theirs.
+    func noteUnmet(_ condition: StepKey) throws {
+        let step = ConditionKey(condition.name.text, condition.occurrence).step
+        guard let time = recorded.steps[step]?.recordedAt, time > recorded.replayBaseline else { return }
+        state.withLock { $0.unmetConditions[condition.name] = condition }
+        let next = ConditionKey(condition.name.text, condition.occurrence + 1)
+        if isStrict || recorded.steps[next.step] != nil || recorded.messages?.asks[next.ask] != nil {
+            try checkUnmet(condition.name)
+        }
+    }
+
+    func checkUnmet(_ name: ByteText) throws {
+        guard let condition = state.withLock({ $0.unmetConditions.isEmpty ? nil : $0.unmetConditions[name] })
+        else { return }
+        throw pause(
+            "the recorded condition \(condition) held, and this code's predicate is false; it was edited, or "
+                + "conditions of that name were removed or reordered", accepting: "continues as if it held")
+    }
+
+    // MARK: Waits that have expired
+
+    /// Decides whether a wait may take a record that says that its time was over.
+    /// - Parameters:
+    ///   - next: the record of the next wait of that name.
+    ///   - limit: the call's own limit.
+    func checkExpired(_ wait: RecordKey, as ask: StepKey, next: RecordKey, limit: Duration?) throws {
+        guard followsRelease4, let known = recorded.messages?.asks[ask], let deadline = known.deadline,
+            let endedAt = wait.kind == .receipt ? known.recordedAt : recorded.steps[wait.key]?.recordedAt,
+            endedAt >= deadline, endedAt > recorded.replayBaseline, wait.kind == .step || known.outcome == .timedOut
+        else { return }
+        if state.withLock({ endedAt < $0.scheduler.position.ofWaits && !$0.hasReorderedLoop }) {
+            throw pause(
+                "the recorded wait \(ask) had expired earlier in the run than this code's wait begins",
+                accepting: "ends this code's wait at once, as expired")
+        }
+        // The recorded wait began after the latest outcome, so its limit was at most this long.
+        let longest = Duration.nanoseconds(deadline &- deliveredTime) + .milliseconds(10)
+        if let limit, limit > longest { state.withLock { $0.outlastedWait = (wait, next) } }
+    }
+
+    /// Pauses the run if a longer wait has taken an expired record, and the code has not reached the next wait of that name.
+    func checkOutlastedWait() throws {
+        guard
+            let wait = state.withLock({ state in
+                state.outlastedWait.flatMap { state.unclaimed.has($0.next) ? $0.wait : nil }
+            })
+        else { return }
+        throw pause(
+            "the recorded wait \(wait.key) had a shorter limit than this code's, which ends as expired before a later "
+                + "recorded wait of that name", accepting: "ends this code's wait at once, as expired")
+    }
+
+    // MARK: Messages
 
     private static let earlyReceipt = ReplayMarker(.stale, RecordKey(.step, StepKey("early", 0)))
 
@@ -71,4 +140,9 @@ extension RunExecution {
             "the recorded wait \(ask) came earlier in the run than this code's, which would get its message again",
             accepting: "delivers that message again")
     }
+}
+
+extension ExecutionState {
+    /// A loop over a set takes its steps' records in another order in each replay, so its waits seem to come too late.
+    var hasReorderedLoop: Bool { matcher.hasJumps || unclaimed.hasKeyedStep(before: scheduler.position.ofWaits) }
 }

@@ -35,6 +35,9 @@ struct UnclaimedRecords {
     /// The calls that took a record by position right after such a marker, by that marker.
     private var replacements: [StepKey: RecordKey] = [:]
 
+    /// The steps and children, latest first, once a timer has needed them.
+    private var effects: [(key: RecordKey, value: Int64)]?
+
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
             && (interruptedAt == nil && failedBranch == nil || passed.isEmpty)
@@ -93,7 +96,8 @@ struct UnclaimedRecords {
         }
         run.messages?.asks.visit { key, wait in
             guard let condition = ConditionKey(ask: key) else {
-                add(.receipt, key, wait.recordedAt)
+                let taken = run.steps[ReplayMarker(.received, RecordKey(.step, key)).key]
+                add(.receipt, key, taken?.recordedAt ?? wait.recordedAt)
                 return
             }
             if run.steps[condition.step] == nil, !run.isArchived(condition.step) {
@@ -139,6 +143,14 @@ struct UnclaimedRecords {
         return Self.earliest(of: left.filter { names.cursor($0.key.key.name.text, .steps).occurrence > 0 })
     }
 
+    func hasKeyedStep(before position: Int64) -> Bool {
+        [times, passed].contains { records in
+            records.contains {
+                $0.value < position && $0.key.isEffect && $0.key.key.name.text.utf8.last == UInt8(ascii: "]")
+            }
+        }
+    }
+
     func hasExempt(after position: Int64) -> Bool { exempt.contains { $0.value > position } }
 
     mutating func takeExempt() -> [RecordKey] {
@@ -173,9 +185,36 @@ struct UnclaimedRecords {
 
     /// The earliest step that the cancellation of an added call has kept the function from reaching.
     var firstUnreached: RecordKey? {
-        guard let interruptedAt else { return nil }
-        let left = times.merging(passed) { time, _ in time }
-        return Self.earliest(of: left.filter { $0.key.kind == .step && $0.value > interruptedAt })
+        interruptedAt.flatMap { Self.earliest(of: steps(after: $0)) }
+    }
+
+    /// The earliest unclaimed step or child of the user's after a position.
+    func firstEffect(after position: Int64) -> RecordKey? {
+        Self.earliest(of: steps(after: position).filter { $0.key.isEffect })
+    }
+
+    /// The earliest unclaimed step or drawn value after a position. A new value may have replaced it.
+    func firstSource(after position: Int64) -> RecordKey? {
+        Self.earliest(of: steps(after: position).filter { $0.key.isEffect || $0.key.key.isValue })
+    }
+
+    /// Whether the last step or child before `time` is unclaimed and later than `position`, even if it was accepted.
+    mutating func hasEffect(after position: Int64, rightBefore time: Int64) -> Bool {
+        if effects == nil {
+            effects = times.merging(exempt) { time, _ in time }.filter(\.key.isEffect).sorted {
+                ($0.value, $0.key) > ($1.value, $1.key)
+            }
+        }
+        // Timers are matched in order, so the earlier records are not needed again.
+        while let count = effects?.count, count > 1, effects?[count - 2].value ?? .max < time { effects?.removeLast() }
+        guard let (record, recordedAt) = effects?.last, position < recordedAt, recordedAt < time else { return false }
+        return times[record] != nil || exempt[record] != nil
+    }
+
+    /// The unclaimed steps after a position, also those that the replay has passed.
+    private func steps(after position: Int64) -> [RecordKey: Int64] {
+        let left = position < passedUntil ? times.merging(passed) { time, _ in time } : times
+        return left.filter { $0.key.kind == .step && $0.value > position }
     }
 
     var hasFailedBranch: Bool { failedBranch != nil }
@@ -184,9 +223,7 @@ struct UnclaimedRecords {
 
     func stepAfterFailedBranch(until end: Int64) -> (step: RecordKey, error: String)? {
         guard let (error, start) = failedBranch else { return nil }
-        let left = times.merging(passed) { time, _ in time }.filter { record, time in
-            record.kind == .step && start < time && time <= end && !record.key.isPatchMarker
-        }
+        let left = steps(after: start).filter { $0.value <= end && !$0.key.key.isPatchMarker }
         return Self.earliest(of: left).map { ($0, error) }
     }
 
@@ -215,6 +252,12 @@ struct UnclaimedRecords {
         replacements.filter { patches[RecordKey(.step, $0.key)] != nil }.min { $0.key < $1.key }.map { ($0, $1) }
     }
 
+    /// Returns the earliest patch before a position that the code has not asked for, if a step after that position is unclaimed.
+    func firstPatch(until position: Int64) -> StepKey? {
+        guard let patch = Self.earliest(of: patches.filter { $0.value <= position }) else { return nil }
+        return firstEffect(after: position) == nil ? nil : patch.key
+    }
+
     /// Returns a patch that the position has passed together with its first step.
     var skippedPatch: StepKey? {
         followers.filter { patches[$0.key] != nil && passed[$0.value] != nil }.keys.min()?.key
@@ -230,6 +273,10 @@ struct UnclaimedRecords {
         else { return nil }
         return marker.key
     }
+}
+
+extension RecordKey {
+    fileprivate var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
 }
 
 extension StepKey {

@@ -58,7 +58,7 @@ struct PendingCall {
     /// Counts the calls in the order of their making.
     let number: UInt64
     let kind: Kind
-    let traits: Traits
+    var traits: Traits
     var phase = Phase.new
     var outcome: RecordedOutcome?
     /// Starts the call. Nil for a step.

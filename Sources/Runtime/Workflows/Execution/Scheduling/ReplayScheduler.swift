@@ -23,7 +23,7 @@ struct ReplayScheduler {
     /// The calls that have no outcome and have not started.
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
-    /// The number of outcomes that are being read from the archive, and whose positions are not known yet.
+    /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
     /// Outcomes that were recorded during this execution, before the function made their calls.
     private var early: [RecordKey: RecordedOutcome] = [:]
@@ -41,6 +41,9 @@ struct ReplayScheduler {
     /// The same for steps and waits alone. Other records may be written behind, before their time is known.
     private(set) var waitedUntil = Int64.min
     var position: HistoryPosition
+    /// Whether the function has made a call since the latest delivery, and whether the history has one of those calls.
+    private var hasCallInTurn = true
+    var hasOldCallInTurn = false
     /// No message is delivered, because the function has passed its state to the next execution.
     var isHoldingMessages = false
     /// The function has announced its continuation, and only cleans up.
@@ -69,6 +72,7 @@ extension ReplayScheduler {
         traits: PendingCall.Traits = PendingCall.Traits()
     ) -> PendingCall.Reply? {
         if cancellation.position != nil { cancellation.version1.reach(key) }
+        hasCallInTurn = true
         var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
         if key.kind == .receipt { known = inbox.wait(key.key) }
         if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages {
@@ -95,12 +99,18 @@ extension ReplayScheduler {
     /// Whether no call, read or cancellation is pending.
     var isEmpty: Bool { calls.count == 0 && openReads == 0 && !cancellation.isPending && !isFrozen }
 
+    /// The position, if the function only waits for calls that it made before it.
+    var positionWithoutCalls: Int64? {
+        hasCallInTurn || isFrozen || calls.count == 0 || new.first != nil ? nil : waitedUntil
+    }
+
     /// The function has continued past a new record, whose position is not known yet.
     mutating func noteDelivery(after time: Int64) {
         deliveredUntil = max(deliveredUntil, time == .max ? time : time + 1)
     }
 
     private mutating func noteDelivery(at place: EventPosition, _ kind: PendingCall.Kind = .wait) {
+        (hasCallInTurn, hasOldCallInTurn) = (false, false)
         guard place.time != .max else { return }
         deliveredUntil = max(deliveredUntil, place.time)
         if kind != .record { waitedUntil = max(waitedUntil, place.time) }
@@ -248,6 +258,8 @@ extension ReplayScheduler {
         calls.visit { _, call in found = found || call.isRunningStep && call.traits.hasGracePeriod }
         return found
     }
+
+    mutating func endGracePeriod(of step: RecordKey) { calls.update(step) { $0.traits.hasGracePeriod = false } }
 
     /// Whether a step has begun an attempt that is not recorded.
     var hasRunningStep: Bool {

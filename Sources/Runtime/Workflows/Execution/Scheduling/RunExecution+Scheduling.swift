@@ -48,21 +48,16 @@ extension RunExecution {
         if let start = work, let position = positionIfNew(record) {
             if kind == .wait, !ChildKey.isEnd(record.key), !record.key.isContinuing { traits.madeAt = position }
             work = { [self, isChecked = traits.madeAt != nil] in
-                do {
+                let isAdmitted = mayStart {
                     try isChecked ? admit(record, madeAt: position) : checkMatches()
                     if record.key.isValue { try admit(value: record.key) }
-                } catch {
-                    return fail(record, error)
                 }
-                start()
+                if isAdmitted { start() }
             }
         }
         if let start = work, kind == .wait, let position = positionBeforeTimeouts {
             work = { [self] in
-                do { try checkTimeouts(of: record, since: position, hasEnded: false) } catch {
-                    return fail(record, error)
-                }
-                start()
+                if mayStart({ try checkTimeouts(of: record, since: position, hasEnded: false) }) { start() }
             }
         }
         let known = try await claimOutcome(of: record)
@@ -138,7 +133,7 @@ extension RunExecution {
     /// Returns the replay's position if a call is not in the history and records are left to claim.
     func positionIfNew(_ call: RecordKey) -> Int64? {
         state.withLock { state in
-            guard !state.unclaimed.isEmpty || state.matcher.hasDoubts,
+            guard !state.unclaimed.isEmpty || state.matcher.hasDoubts || state.positionOfLaterWait != nil,
                 !state.claims.startedCalls.contains(call),
                 call.kind != .sleep || recorded.timers[call.key] == nil
             else { return nil }
@@ -149,7 +144,7 @@ extension RunExecution {
     /// Returns the outcome of a call if the history has it, and marks the record as claimed.
     private func claimOutcome(of record: RecordKey) async throws -> RecordedOutcome? {
         let childEnd = state.withLock { state in
-            state.claims.reach(record)
+            if state.claims.reach(record) { state.scheduler.hasOldCallInTurn = true }
             state.unclaimed.claim(record)
             return record.kind == .step ? state.childEnds[record.key] : nil
         }
@@ -163,7 +158,9 @@ extension RunExecution {
         }
         var known = recorded.outcome(of: record)
         if known == nil { known = try await archivedOutcome(of: record) }
-        if known != nil || record.kind == .sleep && recorded.timers[record.key] != nil { claim(record) }
+        guard known != nil || record.kind == .sleep && recorded.timers[record.key] != nil else { return nil }
+        claim(record)
+        state.withLock { $0.scheduler.hasOldCallInTurn = true }
         return known
     }
 
@@ -219,13 +216,14 @@ extension RunExecution: RunExecutorHost {
             }
             for waiter in waiters { waiter.resume(returning: reply) }
         case .work(let work): work()
-        case .recordCancellation(let steps): recordCancellation(steps)
+        case .recordCancellation(let steps): recordCancellation(withoutAddedSteps(steps))
         case .recordVersion1Cancellation(let call): recordCancellation(Version1Cancellation.name(of: call))
         case .drained:
             _ = halt(.drained)
             return false
         case .none:
             if recorded.replayBaseline > .min { narrowBaseline() }
+            watchIdlePosition()
             return false
         case .settled:
             notes?.end.fulfill(nil)

@@ -23,7 +23,7 @@ struct ExecutionState {
 
     var queries: [ByteText: QueryAnswer] = [:]
     /// The answers of `patched`, which has one answer per ID.
-    var patches: [ByteText: Bool] = [:]
+    var patches: [ByteText: PatchAnswer] = [:]
     /// How children ended, because the function may ask again.
     var childEnds: [StepKey: [UInt8]] = [:]
     /// The waits for children that began up to this position are on record.
@@ -32,6 +32,11 @@ struct ExecutionState {
     var joiningSince: Int64?
     /// A wait that the history has as open has got its message.
     var hasEndedLastWait = false
+    /// An expired wait whose record went to a call with a longer limit, and the next recorded wait of its name.
+    var outlastedWait: (wait: RecordKey, next: RecordKey)?
+    /// By name, the conditions that a record has ended although their predicates were false.
+    var unmetConditions: [ByteText: StepKey] = [:]
+    var idle = IdlePositions()
     var movedBranches = MovedBranches()
     var tokens = TokenMask()
     /// The markers that this execution has recorded, of those that a run gets only once.

@@ -66,12 +66,17 @@ import Testing
     }
 
     @Test(
-        "an error after the last record compensates, also after steps were added or removed",
+        "an error after the last record compensates, also after an added step, and after a removed one once that is accepted",
         arguments: [[Line.step("pack")], [], [.step("added"), .step("pack")]])
     func realFailure(lines: [Line]) async throws {
         try await play(order([.step("pack"), .wait, .bug])) { simulation in
             try await deploy(order(lines + [.wait, .bug]), simulation)
             try await simulation.signal("run", Semantics.proceed, 1)
+            if lines.isEmpty {
+                await simulation.advance(by: .seconds(2))
+                #expect(try await pauseReason(simulation).contains("without having called the recorded step pack"))
+                try await accept(simulation)
+            }
             #expect(try await simulation.status() == .failed)
         }
         #expect(world.effects.filter { $0 != "added" } == ["charge card", "pack", "refund card"])

@@ -185,4 +185,42 @@ import Testing
         }
         #expect(world.effects == ["child"])
     }
+
+    @Test("a retried fork starts a child of its own in place of a failed one that it has inherited")
+    func retriedFork() async throws {
+        let child = Semantics.workflow("child") { try await world.step("child", $0, failures: 1) }
+        let code = Workflow("subject", version: 1) { (_: NoInput, context: WorkflowContext) -> String in
+            async let sibling: Void = world.step("sibling", context, seconds: 1)
+            let started = try await context.child(child)
+            do {
+                _ = try await started.result()
+            } catch {
+                try await sibling
+                throw error
+            }
+            try await sibling
+            return started.workflowID
+        }
+        try await Semantics.play(code, besides: [child]) { simulation in
+            _ = try await simulation.ask { try await $0.fork("run", from: "sibling", id: "fork") }
+            #expect(try await simulation.status(of: "fork") == .failed)
+            try await simulation.control("fork", .retry)
+            #expect(try await simulation.result(of: "fork", as: String.self) == "fork/child/0")
+        }
+        #expect(world.effects == ["child failed", "sibling", "sibling", "child"])
+    }
+
+    @Test("a step that fails while its node stops runs again, and its saga is not undone")
+    func failureDuringShutdown() async throws {
+        let code = Semantics.workflow { context in
+            try await world.book("room", context) { try await world.step("ship", context, seconds: 5, failures: 1) }
+        }
+        try await Semantics.play(code) { simulation in
+            await simulation.stop(1)
+            simulation.restart(1)
+            try await simulation.untilFormed()
+            #expect(try await simulation.status(after: 10) == .completed)
+        }
+        #expect(world.effects == ["charge room", "ship failed", "ship"])
+    }
 }

@@ -1,0 +1,136 @@
+import Flotilla
+import FlotillaIO
+import FlotillaRuns
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+/// Deploys after which a wait or a value could take the record of another with the same name.
+@Suite struct RemovedWaitTests: Deploying {
+    private let world = Semantics.World()
+    private static let paid = WorkflowSignal<Int>("paid")
+
+    @Test("a sleep does not take the timer of a removed one with the same duration, and starts once that is accepted")
+    func equalSleep() async throws {
+        @Sendable func code(hasFirst: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasFirst { try await context.sleep(for: .seconds(20)) }
+                try await world.step("reserve", context)
+                _ = try await context.receive(Semantics.proceed)
+                try await context.sleep(for: .seconds(20))
+                try await world.step("charge", context)
+            }
+            return [workflow]
+        }
+        try await play(code(hasFirst: true)) { simulation in
+            await simulation.advance(by: .seconds(25))
+            try await deploy(code(hasFirst: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(1))
+            #expect(try await pauseReason(simulation).contains("came earlier in the run than this code's timer"))
+            try await accept(simulation)
+            #expect(world.effects == ["reserve"])
+            #expect(try await simulation.status(after: 25) == .completed)
+        }
+    }
+
+    @Test("a recorded timeout keeps its own deadline after an earlier one with the same duration is removed")
+    func equalTimeout() async throws {
+        @Sendable func code(hasFirst: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let charge: @Sendable () async throws -> Void = { try await world.step("charge", context) }
+                if hasFirst { try await context.withTimeout(.seconds(60), charge) } else { try await charge() }
+                try await context.sleep(for: .seconds(50))
+                try await context.withTimeout(.seconds(60)) { _ = try await context.receive(Semantics.proceed) }
+            }
+            return [workflow]
+        }
+        try await play(code(hasFirst: true)) { simulation in
+            await simulation.advance(by: .seconds(52))
+            try await deploy(code(hasFirst: false), simulation)
+            #expect(try await simulation.status(after: 20) == .running)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
+    /// Reminds after each of the short waits, and cancels the order after a long one.
+    private func dunning(_ limits: [Int?], isCondition: Bool) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            func wait(_ seconds: Int) async throws {
+                if isCondition {
+                    _ = try await context.condition("paid", within: .seconds(seconds)) { false }
+                } else {
+                    _ = try await context.receive(Self.paid, within: .seconds(seconds))
+                }
+            }
+            try await world.step("invoice", context)
+            for limit in limits {
+                if let limit { try await wait(limit) }
+                try await world.step("remind", context)
+            }
+            try await wait(100)
+            try await world.step("cancel", context)
+        }
+        return [workflow]
+    }
+
+    @Test(
+        "a long wait does not expire with the record of a removed one", arguments: [[nil, nil], [5]], [false, true])
+    func expiredWait(limits: [Int?], isCondition: Bool) async throws {
+        try await play(dunning([5, 5], isCondition: isCondition)) { simulation in
+            await simulation.advance(by: .seconds(15))
+            try await deploy(dunning(limits, isCondition: isCondition), simulation)
+            #expect(try await pauseReason(simulation).contains("ends this code's wait at once, as expired"))
+        }
+        #expect(world.effects == ["invoice", "remind", "remind"])
+    }
+
+    @Test("waits that have expired stay expired after their limits are raised", arguments: [false, true])
+    func longerLimits(isCondition: Bool) async throws {
+        try await play(dunning([5, 5], isCondition: isCondition)) { simulation in
+            await simulation.advance(by: .seconds(15))
+            try await deploy(dunning([60, 60], isCondition: isCondition), simulation)
+            #expect(try await simulation.status(after: 100) == .completed)
+        }
+        #expect(world.effects == ["invoice", "remind", "remind", "cancel"])
+    }
+
+    @Test(
+        "a false condition does not pass with the record of another of its name", arguments: [[false, true], [false]])
+    func reorderedConditions(predicates: [Bool]) async throws {
+        @Sendable func code(_ predicates: [Bool]) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                for holds in predicates { try await context.condition("ready") { holds } }
+                try await world.step("ship", context)
+            }
+            return [workflow]
+        }
+        try await play(code([true, false])) { simulation in
+            #expect(try await check(code(predicates), simulation) == [.pauses])
+            try await deploy(code(predicates), simulation)
+            #expect(try await pauseReason(simulation).contains("this code's predicate is false"))
+        }
+        #expect(world.effects.isEmpty)
+    }
+
+    @Test("a renamed uuid pauses a strict run, and gives another run a warning", arguments: [false, true])
+    func renamedValue(isStrict: Bool) async throws {
+        @Sendable func code(_ name: String) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                _ = try await context.uuid(name)
+                try await world.step("charge", context)
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [isStrict ? workflow.strict() : workflow.definition]
+        }
+        try await play(code("")) { simulation in
+            try await deploy(code("payment"), simulation)
+            let text = try await isStrict ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("$uuid/payment") && text.contains("new before"))
+        }
+    }
+}
