@@ -11,6 +11,7 @@ from typing import Any
 import branch_workflows
 import message_workflows
 import order_workflows
+import portable_workflows
 import step_workflows
 
 import flotilla
@@ -21,7 +22,7 @@ async def main(role: str, words: list[str]) -> None:
     for word in words:
         name, equals, value = word.removeprefix("--").partition("=")
         settings[name] = value if equals else True
-    modules = (branch_workflows, message_workflows, order_workflows, step_workflows)
+    modules = (branch_workflows, message_workflows, order_workflows, portable_workflows, step_workflows)
     definitions = [
         each
         for module in modules

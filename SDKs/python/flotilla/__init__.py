@@ -7,7 +7,8 @@ from ._attempts import StepContext, current_step
 from ._blocking import BlockingClient, BlockingNode, BlockingRun
 from ._children import Child, call, child, graph, start_child, task
 from ._client import Client
-from ._failures import error
+from ._converters import converter
+from ._error_classes import error
 from ._guard import allow_io
 from ._logging import get_logger, is_replaying, logger
 from ._messages import Awakeable, Query, Signal, Update, UpdateRequest, awakeable, condition
@@ -71,6 +72,7 @@ from .errors import (
     StepFailed,
     StepTimedOut,
     Stopped,
+    TaskFailure,
     TimedOut,
     TooManyWorkflows,
     Unavailable,
@@ -170,6 +172,7 @@ __all__ = [
     "Task",
     "TaskCancelled",
     "TaskError",
+    "TaskFailure",
     "TimedOut",
     "TooManyWorkflows",
     "Unavailable",
@@ -201,6 +204,7 @@ __all__ = [
     "compensating",
     "condition",
     "continue_as_new",
+    "converter",
     "current_run",
     "current_step",
     "emit",

@@ -6,10 +6,11 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _failures
+from . import _django, _failures
 from . import _frames as frames
 from ._calls import Call
-from ._decoding import Decoder, convert, decoder, is_exact, parse
+from ._codec import Codec
+from ._decoding import convert, decoder, parse
 from ._encoding import encode
 from ._execution import Execution, running
 from ._loop import log
@@ -30,8 +31,8 @@ class Invocation(NamedTuple):
     is_async: bool
     retry: "Retry | None"
     context: Context
-    #: Decodes the result. Nothing reads that of an undo step.
-    decode: Decoder | None
+    #: Nothing reads the result of an undo step.
+    result: Codec | None
 
 
 class Attempt(Work):
@@ -59,11 +60,14 @@ class Attempt(Work):
         """Starts the function with the context variables of its caller."""
         context = self.invocation.context.copy()
         context.run(current.set, self)
-        self.start(self.invocation.function, self.invocation.is_async, context)
+        function, is_async = self.invocation.function, self.invocation.is_async
+        self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
 
-    def flags_of(self, result: object, payload: bytes) -> int:
-        decode = self.invocation.decode
-        return 0 if decode is None or is_exact(decode, result, payload) else frames.INEXACT
+    def encode(self, result: object) -> tuple[bytes, int]:
+        if (codec := self.invocation.result) is None:
+            return encode(result), 0
+        payload, is_exact = codec.check(result, is_internal=True)
+        return payload, 0 if is_exact or b"{" not in payload else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         if not self.is_answered and not isinstance(problem, asyncio.CancelledError):

@@ -33,6 +33,8 @@ class Call(asyncio.Future[None]):
     #: Starts the code of a scope that this call has opened.
     enter: Callable[[int], None] | None = None
     enter_flags = 0
+    #: The `cause` of the tasks of such a scope.
+    cause: Exception | None = None
     #: The traceback of the step's last attempt, if that ran in this execution.
     traceback: str | None = None
 

@@ -8,10 +8,11 @@ from . import _frames as frames
 from ._decoding import Decoder, decoder, parse
 from ._encoding import Duration, duration, encode, present
 from ._execution import required
-from ._objects import Method, identify_method
+from ._objects import Method, identify_method, method_codec
+from ._sent_values import encode_in_run
 from ._steps import Retry
 from ._typing import JSON, TypeForm, Value
-from ._workflows import StartOptions, Workflow, identify
+from ._workflows import StartOptions, Workflow, identify, input_codec
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -78,7 +79,8 @@ async def start_child(
         whenParentEnds=settings.get("when_parent_ends"),
         options=start._json() if start else None,
     )
-    call = required("start_child").call(frames.CHILD, name, members, encode(input))
+    payload = await encode_in_run(input_codec(workflow, version), input, is_internal=True)
+    call = required("start_child").call(frames.CHILD, name, members, payload)
     started = parse(await call.reply())
     return Child(started["id"], started["runId"], call.number, decode)
 
@@ -113,7 +115,8 @@ async def call(
     execution = required("call")
     owner, version, label, decode = identify_method(method, returns)
     members = _encoding.options(object=owner, version=version, key=key, step=name)
-    payload = await execution.call(frames.CALL_OBJECT, label, members, encode(input)).reply()
+    given = await encode_in_run(method_codec(method), input, is_internal=True)
+    payload = await execution.call(frames.CALL_OBJECT, label, members, given).reply()
     return await execution.decode(decode, payload, f"the output of {owner}.{label}")
 
 

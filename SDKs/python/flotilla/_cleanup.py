@@ -6,6 +6,7 @@ import itertools
 import sys
 import types
 
+from . import _failures
 from ._loop import WorkflowLoop
 
 _TESTS = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
@@ -19,6 +20,25 @@ def is_running() -> bool:
             return True
         frame = frame.f_back
     return False
+
+
+def handled_error() -> Exception | None:
+    """Returns the error that the current task cleans up after, or the likely bug that it handles."""
+    problem = sys.exception()
+    if not isinstance(problem, Exception) or problem.__traceback__ is None:
+        return None
+    frame: types.FrameType | None = sys._getframe(1)
+    # The application may run its own loop inside a handler.
+    while frame is not problem.__traceback__.tb_frame:
+        if frame is None or frame.f_code is WorkflowLoop.drain.__code__:
+            return None
+        frame = frame.f_back
+    return problem if _failures.bug(problem) is not None or (is_own(problem) and is_running()) else None
+
+
+def is_own(problem: Exception) -> bool:
+    """Whether workflow code has raised an error by itself, and not because of a recorded failure or a timeout."""
+    return not _failures.origin(problem, last_expired=1)[0]
 
 
 @functools.lru_cache(maxsize=1_024)

@@ -3,17 +3,16 @@
 from collections.abc import AsyncIterator, Iterable, Mapping
 from datetime import datetime
 from typing import Any, TypedDict, TypeVar, Unpack, overload
-from uuid import uuid4
 
 from . import _failures
 from ._decoding import decoder, parse
 from ._encoding import present
 from ._fleet import FleetRequests
 from ._messages import Signal
-from ._objects import Method, Object, identify_method
-from ._runs import Run
+from ._objects import Method, Object, identify_method, method_codec
+from ._runs import Run, signal_members
 from ._session import WAIT, Document, addresses, decoded, members, path
-from ._workflows import StartOptions, Workflow, identify
+from ._workflows import StartOptions, Workflow, identify, input_codec
 from .errors import Unavailable
 
 S = TypeVar("S")
@@ -90,17 +89,16 @@ class Client(FleetRequests):
         name, version = identify(workflow, settings.get("version"))
         decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
         id, options, signal = settings.get("id"), settings.get("options"), settings.get("signal")
-        body = {"type": name, "id": str(uuid4()) if id is None else id, "input": input} | present(
+        body = {"type": name, "input": input_codec(workflow, version).plain(input, is_internal=True)} | present(
+            id=id,
             version=version,
             attributes=settings.get("attributes"),
             options=options._json() if options else None,
-            signal={"name": getattr(signal[0], "name", signal[0]), "value": signal[1]} if signal else None,
         )
-        # With these, a repeated request could send a second signal or start a second run.
-        is_idempotent = signal is None and (options is None or options.reuse_id in (None, "never"))
-        started = await self.request(
-            "POST", "/v1/workflows", body, idempotent=is_idempotent, traceparent=settings.get("traceparent")
-        )
+        if signal:
+            label, value = signal_members(*signal)
+            body["signal"] = {"name": label} | value
+        started = await self.request("POST", "/v1/workflows", body, traceparent=settings.get("traceparent"))
         return Run(self, started["id"], decode)
 
     @overload
@@ -124,7 +122,7 @@ class Client(FleetRequests):
 
     async def resolve(self, token: str, value: object) -> None:
         """Completes an awakeable with a value."""
-        await self.request("POST", path("awakeables", token), {"value": value}, idempotent=True)
+        await self.request("POST", path("awakeables", token), {"value": value})
 
     async def reject(self, token: str, reason: str | Exception) -> None:
         """Completes an awakeable, so that the workflow gets `Rejected`."""
@@ -132,11 +130,11 @@ class Client(FleetRequests):
         if not isinstance(reason, str):
             described = parse(_failures.describe(reason))
             rejection = {"type": described["type"], "message": described["message"]}
-        await self.request("POST", path("awakeables", token), {"reject": rejection}, idempotent=True)
+        await self.request("POST", path("awakeables", token), {"reject": rejection})
 
     async def heartbeat(self, token: str) -> None:
         """Reports that the work behind an awakeable is still in progress."""
-        await self.request("POST", path("awakeables", token, "heartbeat"), idempotent=True)
+        await self.request("POST", path("awakeables", token, "heartbeat"))
 
     @overload
     async def call(self, method: Method[In, Out], key: str, input: In, *, id: str | None = None) -> Out: ...
@@ -157,9 +155,13 @@ class Client(FleetRequests):
     ) -> Any:
         """Calls a durable object's method. A repeat with the same `id` returns the first call's output."""
         owner, _, name, decode = identify_method(method, returns)
-        target, body = path("objects", owner, key, name), {"input": input, "id": id or uuid4().hex}
+        target, body = (
+            path("objects", owner, key, name),
+            {"input": method_codec(method).plain(input, True)} | present(id=id or None),
+        )
         while True:
-            answer = await self.request("POST", target, body, query={"wait": WAIT}, idempotent=True)
+            answer = await self.request("POST", target, body, query={"wait": WAIT})
+            body["id"] = answer["id"]
             if "output" in answer:
                 return decoded(decode, answer["output"], f"the output of {owner}.{name}")
 

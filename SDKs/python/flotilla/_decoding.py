@@ -4,9 +4,9 @@ import base64
 import collections
 import dataclasses
 import enum
-import inspect
+import itertools
 import json
-import sys
+import re
 import types
 import typing
 from collections import abc
@@ -18,10 +18,12 @@ from pathlib import PurePath
 from typing import Any, TypeVar, get_args, get_origin
 from uuid import UUID
 
+from . import _converters, _pydantic
+from ._converters import decoders as _decoders
+
 Decoder = Callable[[Any], Any]
 
-_parse = json.JSONDecoder().decode
-_decoders: dict[tuple[object, str], Decoder] = {}
+_json = json.JSONDecoder()
 # Classes that are defined inside functions must not accumulate.
 _DECODERS_MAX = 2_000
 _accepts_null = ContextVar("flotilla.accepts_null", default=False)
@@ -32,6 +34,12 @@ _COLLECTIONS: dict[object, Callable[[Any], object]] = {
     frozenset: frozenset,
     collections.deque: collections.deque,
 }
+_MAPPINGS: dict[object, Callable[[Any], object]] = {
+    **dict.fromkeys([dict, abc.Mapping, abc.MutableMapping], lambda value: value),
+    collections.OrderedDict: collections.OrderedDict,
+    collections.Counter: collections.Counter,
+    collections.defaultdict: lambda value: collections.defaultdict(None, value),
+}
 _WRAPPERS: tuple[object, ...] = (typing.Annotated, typing.Required, typing.NotRequired, typing.Final)
 
 
@@ -39,9 +47,33 @@ class DecodingError(ValueError):
     """A JSON value does not match a type."""
 
 
+class _Digits(float):
+    """A number of another language that a float would round or rescale. Only a `Decimal` reads its text."""
+
+    text: str
+
+
+_NUMBERS = (int, float, _Digits)
+
+
+def _number(text: str) -> float:
+    if repr(value := float(text)) != text:
+        value = _Digits(value)
+        value.text = text
+    return value
+
+
 def parse(payload: bytes) -> Any:
     """Parses JSON. An empty payload is None."""
-    return _parse(payload.decode()) if payload else None
+    if not payload:
+        return None
+    text = payload.decode()
+    # `decode` looks for whitespace with two regular expressions, which take longer than a small value does.
+    if text[0] > " ":
+        value, end = _json.raw_decode(text)
+        if end == len(text):
+            return value
+    return _json.decode(text)
 
 
 def convert(decode: Decoder, value: Any) -> Any:
@@ -112,6 +144,8 @@ def _build(hint: Any) -> Decoder:
         return lambda value: None
     if hint is object or isinstance(hint, TypeVar | str | typing.ForwardRef):
         return unchanged
+    if origin in (typing.Annotated, typing.Union, types.UnionType) and _needs_pydantic(origin, arguments):
+        return _pydantic.decoder(hint)
     if origin in _WRAPPERS:
         return decoder(arguments[0])
     if isinstance(hint, typing.NewType):
@@ -128,47 +162,79 @@ def _build(hint: Any) -> Decoder:
     if origin is tuple:
         items = [decoder(argument) for argument in arguments]
         return _from((list,), hint, lambda value: tuple(item(each) for item, each in zip(items, value, strict=True)))
-    if origin in (dict, abc.Mapping, abc.MutableMapping, collections.OrderedDict):
-        key, item = (_key(arguments[0]), decoder(arguments[1])) if arguments else (unchanged, unchanged)
-        make = origin if origin is collections.OrderedDict else unchanged
+    if origin in _MAPPINGS:
+        key, item = (_key(arguments[0]), decoder([*arguments, Any][1])) if arguments else (unchanged, unchanged)
+        make = _MAPPINGS[origin]
         return _from((dict,), hint, lambda value: make({key(name): item(each) for name, each in value.items()}))
-    return _class(origin, arguments) if isinstance(origin, type) else unchanged
+    return _class(origin, hint) if isinstance(origin, type) else unchanged
 
 
-def _class(kind: Any, arguments: tuple[Any, ...]) -> Decoder:
+def _needs_pydantic(origin: object, arguments: tuple[Any, ...]) -> bool:
+    """Whether pydantic chooses among the members of a union. Other members keep Flotilla's encodings."""
+    if origin is typing.Annotated:
+        return _pydantic.is_in(arguments[0]) and any(hasattr(each, "discriminator") for each in arguments[1:])
+    members = [each for each in arguments if each is not types.NoneType]
+    return (
+        len(members) > 1
+        and all(_pydantic.is_in(each) or each in (str, int, float, bool) for each in members)
+        and any(map(_pydantic.is_in, members))
+    )
+
+
+def _class(kind: Any, hint: object) -> Decoder:
+    if converter := _converters.find(kind):
+        return converter.decode
     if kind in (str, bool):
         return _from((kind,), kind)
     if kind is int:
-        return _from((int, float), kind, _whole)
+        return _from(_NUMBERS, kind, _whole)
     if kind is float:
-        return _from((int, float), kind, float)
-    if hasattr(kind, "model_validate_json"):
-        # In JSON mode, strict models accept dates and enums too.
-        return lambda value: kind.model_validate_json(json.dumps(value))
-    if dataclasses.is_dataclass(kind) or hasattr(kind, "__required_keys__") or hasattr(kind, "_fields"):
-        return _Record(kind, arguments)
+        return _from(_NUMBERS, kind, float)
+    if is_record(kind):
+        return _Record(kind, get_args(hint))
+    if _pydantic.owns(kind) and not issubclass(kind, enum.Enum):
+        return _pydantic.decoder(hint)
     if issubclass(kind, enum.Enum):
         return typing.cast(Decoder, kind)
     if issubclass(kind, date | time):
         return _from((str,), kind, kind.fromisoformat)
     if kind is timedelta:
-        return _from((int, float), kind, lambda value: timedelta(seconds=value))
+        return _from((str, *_NUMBERS), kind, _duration)
     if kind is Decimal:
-        return _from((str, int, float), kind, lambda value: Decimal(str(value)))
+        # The hook slows all parsing, so only programs with decimals get it.
+        global _json
+        _json = json.JSONDecoder(parse_float=_number)
+        return _from((str, *_NUMBERS), kind, lambda value: Decimal(getattr(value, "text", None) or str(value)))
     if issubclass(kind, bytes | bytearray):
         return _from((str,), kind, lambda value: kind(base64.b64decode(value, validate=True)))
     if issubclass(kind, UUID | PurePath | str):
         return _from((str,), kind, kind)
     if issubclass(kind, int | float):
-        return _from((int, float), kind, kind)
+        return _from(_NUMBERS, kind, kind)
     if issubclass(kind, dict | list):
         return _from((dict, list), kind, kind)
-    raise TypeError(f"{kind.__qualname__} cannot be decoded from JSON; use a dataclass or a pydantic model")
+    raise _converters.refusal(kind)
+
+
+def is_record(kind: object) -> bool:
+    """Whether a class is a dataclass, a TypedDict or a NamedTuple."""
+    return dataclasses.is_dataclass(kind) or hasattr(kind, "__required_keys__") or hasattr(kind, "_fields")
+
+
+def _duration(value: str | float) -> timedelta:
+    """Reads seconds, or the ISO 8601 text that Java writes."""
+    if not isinstance(value, str):
+        return timedelta(seconds=value)
+    match = re.fullmatch(r"(-?)P(?:(\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?\d+(?:\.\d+)?)S)?)?", value)
+    if match is None or not any(match.groups()[1:]):
+        raise _mismatch("timedelta", value)
+    days, hours, minutes, seconds = (float(part or 0) for part in match.groups()[1:])
+    return timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds) * (-1 if match[1] else 1)
 
 
 def _whole(value: float) -> int:
     # A larger float has lost digits.
-    if type(value) is float and (value != int(value) or abs(value) > 2**53):
+    if isinstance(value, float) and (value != int(value) or abs(value) > 2**53):
         raise _mismatch("int", value)
     return int(value)
 
@@ -199,10 +265,15 @@ def _literal(hint: object, choices: tuple[Any, ...]) -> Decoder:
 def _union(hint: object, members: tuple[Any, ...]) -> Decoder:
     choices = [decoder(member) for member in members if member is not types.NoneType]
     plain = {member for member in members if member in (str, int, float, bool, types.NoneType)}
+    # `Plan | str` has the values of `Plan`, whereas `Path | str` would make a path of every string.
+    first: dict[tuple[type, object], object] = {}
+    for choice in itertools.chain(*map(_choices, itertools.takewhile(lambda each: each not in plain, members))):
+        if type(written := choice.value if isinstance(choice, enum.Enum) else choice) in (str, int, float, bool):
+            first.setdefault((type(written), written), choice)
 
     def decode(value: Any) -> Any:
         if type(value) in plain:
-            return value
+            return first.get((type(value), value), value)
         ranked = choices
         if type(value) is dict:
             # A class with few fields also accepts the JSON of one with more.
@@ -218,6 +289,23 @@ def _union(hint: object, members: tuple[Any, ...]) -> Decoder:
     return decode
 
 
+def _choices(hint: object) -> tuple[Any, ...]:
+    """Returns the values of an enum or a literal. Calling an enum instead would run its `_missing_`."""
+    if isinstance(hint, enum.EnumType):
+        return tuple(hint.__members__.values())
+    return get_args(hint) if get_origin(hint) is typing.Literal else ()
+
+
+def _bindings(kind: Any, arguments: tuple[Any, ...]) -> dict[object, object]:
+    """Returns the types of a generic class's variables, and of those of its bases."""
+    own: dict[object, object] = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
+    inherited: dict[object, object] = {}
+    for base in vars(kind).get("__orig_bases__", kind.__bases__):
+        if is_record(origin := get_origin(base) or base):
+            inherited |= _bindings(origin, tuple(_substitute(each, own) for each in get_args(base)))
+    return inherited | own
+
+
 def _substitute(hint: Any, bindings: Mapping[object, object]) -> object:
     if isinstance(hint, TypeVar):
         return bindings.get(hint, Any)
@@ -226,11 +314,11 @@ def _substitute(hint: Any, bindings: Mapping[object, object]) -> object:
 
 
 class _Record:
-    """Decodes a dataclass, a TypedDict or a NamedTuple. It ignores unknown members, so that types can evolve."""
+    """Decodes a dataclass, a TypedDict or a NamedTuple. Only a TypedDict keeps unknown members."""
 
     def __init__(self, kind: Any, arguments: tuple[Any, ...]) -> None:
         self._kind = kind
-        self._bindings = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
+        self._bindings = _bindings(kind, arguments)
         self._resolved: dict[str, Decoder] | None = None
         self._optional: list[str] = []
         self._late: list[str] = []
@@ -241,6 +329,7 @@ class _Record:
         if self._resolved is None:
             names = {self._kind.__name__: self._kind}
             hints = typing.get_type_hints(self._kind, localns=names)
+            marked = typing.get_type_hints(self._kind, localns=names, include_extras=True)
             if dataclasses.is_dataclass(self._kind):
                 fields = dataclasses.fields(self._kind)
                 hints = {field.name: hints[field.name] for field in fields}
@@ -252,14 +341,13 @@ class _Record:
                 ]
             elif hasattr(self._kind, "__required_keys__"):
                 # That attribute misses the marks in annotations that are strings.
-                marked = typing.get_type_hints(self._kind, localns=names, include_extras=True)
                 self._required = {
                     name
                     for name, hint in marked.items()
                     if get_origin(hint) is typing.Required
                     or (name in self._kind.__required_keys__ and get_origin(hint) is not typing.NotRequired)
                 }
-            self._resolved = {name: decoder(_substitute(hint, self._bindings)) for name, hint in hints.items()}
+            self._resolved = {name: decoder(_substitute(marked[name], self._bindings)) for name in hints}
         return self._resolved
 
     def distance(self, value: dict[str, Any]) -> int:
@@ -273,7 +361,7 @@ class _Record:
         if type(value) is not dict:
             raise _mismatch(kind.__name__, value)
         # Swift omits a member that is nil.
-        members = dict.fromkeys(self._optional)
+        members = dict(value) if issubclass(kind, dict) else dict.fromkeys(self._optional)
         for name, decode in fields.items():
             if name in value:
                 try:
@@ -283,73 +371,10 @@ class _Record:
         if missing := self._required - members.keys():
             raise DecodingError(f"{kind.__name__} lacks {', '.join(sorted(missing))}")
         late = {name: members.pop(name) for name in self._late if name in members}
+        for name, field in getattr(kind, "__pydantic_fields__", {}).items():
+            if name in members and isinstance(field.validation_alias, str):
+                members[field.validation_alias] = members.pop(name)
         record = kind(**members)
         for name, member in late.items():
             object.__setattr__(record, name, member)
         return record
-
-
-async def _async_placeholder() -> None: ...
-
-
-def _placeholder() -> None: ...
-
-
-def _is_placeholder(function: object) -> bool:
-    """Whether a function's whole code is `...`, so that it returns None whatever its annotation says."""
-    code = getattr(function, "__code__", None)
-    empty = (_placeholder.__code__, _async_placeholder.__code__)
-    return code is not None and any((code.co_code, code.co_consts) == (each.co_code, each.co_consts) for each in empty)
-
-
-class Annotation:
-    """One annotation of a function. It is resolved at first use, since it may name a class that is defined later."""
-
-    def __init__(self, function: Callable[..., Any], name: str | None) -> None:
-        self._function = inspect.unwrap(function)
-        self._name = name
-        self._decode: Decoder | None = None
-        self._locals: dict[str, Any] = {}
-        if "<locals>" in getattr(function, "__qualname__", "") and isinstance(self._written(), str):
-            frame: types.FrameType | None = sys._getframe(1)
-            while frame and frame.f_globals.get("__package__") == __package__:
-                frame = frame.f_back
-            self._locals = dict(frame.f_locals) if frame else {}
-
-    def _written(self) -> object:
-        try:
-            return getattr(self._function, "__annotations__", {}).get(self._name, Any)
-        except NameError:
-            # From Python 3.14 on, reading annotations evaluates them.
-            return None
-
-    @property
-    def decode(self) -> Decoder:
-        """The annotation's decoder. Raises `TypeError` if it cannot have one."""
-        if self._decode is None:
-            try:
-                written = getattr(self._function, "__annotations__", {}).get(self._name, Any)
-                holder = types.SimpleNamespace(__annotations__={"value": written})
-                scope = getattr(self._function, "__globals__", {})
-                hint = typing.get_type_hints(holder, scope, self._locals)["value"]
-            except NameError as error:
-                raise TypeError(
-                    f"an annotation of {self._function.__qualname__} is needed to decode values, but {error}; "
-                    "import that name at run time"
-                ) from None
-            if get_origin(hint) in (abc.Awaitable, abc.Coroutine):
-                hint = get_args(hint)[-1]
-            if self._name == "return" and _is_placeholder(self._function):
-                hint = None
-            self._decode, self._locals = decoder(hint), {}
-        return self._decode
-
-
-def is_exact(decode: Decoder, value: object, payload: bytes) -> bool:
-    """Whether decoding a value's JSON cannot lose members, as it does for a subclass or a dict with further keys."""
-    if type(value) is str or b"{" not in payload:
-        return True
-    try:
-        return bool(convert(decode, parse(payload)) == value)
-    except Exception:
-        return False

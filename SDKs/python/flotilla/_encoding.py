@@ -5,24 +5,29 @@ import dataclasses
 import enum
 import functools
 import json
+import math
 from collections import deque
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
 from typing import Any
 from uuid import UUID
 
+from . import _converters, _pydantic
 from .errors import InvalidInput, Unencodable
 
 #: Seconds, or a `timedelta`.
 Duration = float | timedelta
 
 _SECONDS_MAX = 36_500 * 86_400
+_MASK = b'"**********"'
 
 
-def _simplify(value: Any) -> Any:
+def _simplify(value: Any, by_alias: bool = True, omits_unset: bool = False) -> Any:
     """Converts the outermost layer of a value that `json` does not know."""
+    if converter := _converters.find(type(value)):
+        return converter.encode(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if isinstance(value, enum.Enum):
@@ -42,59 +47,93 @@ def _simplify(value: Any) -> Any:
         return dict(value)
     if isinstance(value, deque | range):
         return list(value)
-    if hasattr(type(value), "__pydantic_serializer__"):
-        dumped = value.model_dump(mode="json", by_alias=True, round_trip=True)
-        model: type = type(value)
-        if _has_sets(model):
-            _sort_sets(dumped, value.model_dump(by_alias=True, round_trip=True, warnings=False))
-        return dumped
-    raise TypeError(f"{type(value).__qualname__} has no JSON form; use a dataclass or a pydantic model")
+    if _pydantic.owns(type(value)):
+        return _pydantic.dump(value, by_alias, omits_unset, encode)
+    raise _converters.refusal(type(value))
 
 
-@functools.lru_cache(maxsize=1_024)
-def _has_sets(model: type) -> bool:
-    return "set'" in repr(getattr(model, "__pydantic_core_schema__", ""))
-
-
-def _sort_sets(dumped: Any, original: Any) -> None:
-    """Sorts the lists of a model's JSON that stand for sets. Those of integers have a stable order already."""
-    if type(dumped) is dict and isinstance(original, dict) and len(dumped) == len(original):
-        for inner in zip(dumped.values(), original.values(), strict=True):
-            _sort_sets(*inner)
-    elif type(dumped) is list and isinstance(original, list | tuple | deque):
-        for inner in zip(dumped, original, strict=False):
-            _sort_sets(*inner)
-    elif type(dumped) is list and isinstance(original, Set) and not all(type(each) is int for each in original):
-        dumped.sort(key=encode)
-
-
-def _with_plain_keys(value: Any) -> Any:
-    if value is None or isinstance(value, str | int | float):
+def _with_plain_keys(value: Any, simplify: Callable[[Any], Any], path: str = "") -> Any:
+    if value is None or isinstance(value, str | int) or (isinstance(value, float) and math.isfinite(value)):
         return value
     if isinstance(value, dict):
-        return {_with_plain_keys(key): _with_plain_keys(item) for key, item in value.items()}
+        return {
+            _with_plain_keys(key, simplify, path): _with_plain_keys(item, simplify, f"{path}.{key}")
+            for key, item in value.items()
+        }
     if isinstance(value, list | tuple):
-        return [_with_plain_keys(item) for item in value]
-    return _with_plain_keys(_simplify(value))
-
-
-_dump = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_simplify).encode
-
-
-def encode(value: object) -> bytes:
-    """Returns a value's JSON, or raises `Unencodable`."""
-    if value is None:
-        return b"null"
+        return [_with_plain_keys(item, simplify, f"{path}[{index}]") for index, item in enumerate(value)]
     try:
-        if type(value) is int:
-            return b"%d" % value
-        try:
-            return _dump(value).encode()
-        except TypeError:
-            # `json` has no hook for keys such as enums and dates.
-            return _dump(_with_plain_keys(value)).encode()
+        if isinstance(value, float):
+            raise ValueError(f"JSON has no {value}; use None or a string")
+        simple = simplify(value)
     except Exception as error:
-        raise Unencodable(f"a value of type {type(value).__qualname__} cannot be encoded: {error}") from None
+        raise ValueError(f"at {path.lstrip('.')}: {error}" if path else str(error)) from None
+    return _with_plain_keys(simple, simplify, path)
+
+
+@functools.cache
+def encoder(
+    by_alias: bool = True, omits_unset: bool = False, refuses_secrets: bool = True
+) -> Callable[[object], bytes]:
+    """Returns a function like `encode`. The arguments concern pydantic's models."""
+    simplify = functools.partial(_simplify, by_alias=by_alias, omits_unset=omits_unset)
+    dump = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=simplify).encode
+
+    def encode(value: object) -> bytes:
+        if value is None:
+            return b"null"
+        try:
+            if type(value) is int:
+                return b"%d" % value
+            try:
+                payload = dump(value).encode()
+            except (TypeError, ValueError):
+                # `json` has no hook for keys such as enums and dates, and its errors name no member.
+                payload = dump(_with_plain_keys(value, simplify)).encode()
+            if refuses_secrets and _MASK in payload:
+                _refuse_secrets(value, payload)
+            return payload
+        except Exception as error:
+            raise Unencodable(f"a value of type {type(value).__qualname__} cannot be encoded: {error}") from None
+
+    return encode
+
+
+#: Returns a value's JSON, or raises `Unencodable`.
+encode = encoder()
+
+
+def members_of(value: Any) -> dict[str, Any] | None:
+    """Returns the fields of a dataclass, a NamedTuple or a pydantic model by name."""
+    kind = type(value)
+    if dataclasses.is_dataclass(kind):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind) if field.compare}
+    if hasattr(kind, "model_validate_json"):
+        # Other private attributes are locks, clients and the like.
+        private = (getattr(value, "__pydantic_private__", None) or {}).items()
+        data = {name: item for name, item in private if isinstance(item, str | int | float | list | dict | None)}
+        return {name: getattr(value, name, None) for name in kind.model_fields} | (value.model_extra or {}) | data
+    return (
+        dict(zip(kind._fields, value, strict=False)) if isinstance(value, tuple) and hasattr(kind, "_fields") else None
+    )
+
+
+def _refuse_secrets(value: Any, payload: bytes, path: str = "") -> None:
+    """Raises if pydantic has written asterisks for a secret, unless a serializer has written the secret itself."""
+    if hasattr(type(value), "get_secret_value"):
+        secret = value.get_secret_value()
+        text = secret.decode(errors="replace") if isinstance(secret, bytes) else secret
+        if json.dumps(text, ensure_ascii=False, default=str).encode() not in payload:
+            raise ValueError(
+                f"{path.lstrip('.') or 'it'} is a {type(value).__qualname__}, which would arrive as asterisks; "
+                "pass the secret's name and look it up in the step, or declare a str and encrypt payloads"
+            )
+    elif (members := value if isinstance(value, Mapping) else members_of(value)) is not None:
+        for name, item in members.items():
+            _refuse_secrets(item, payload, f"{path}.{name}")
+    elif isinstance(value, list | tuple | deque | Set):
+        for index, item in enumerate(value):
+            _refuse_secrets(item, payload, f"{path}[{index}]")
 
 
 def present(**members: object) -> dict[str, Any]:

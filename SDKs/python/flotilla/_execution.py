@@ -2,11 +2,12 @@
 
 import asyncio
 import functools
+import sys
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _defaults, _failures, _refusals
+from . import _cleanup, _defaults, _failures, _refusals
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -18,12 +19,13 @@ from .errors import FlotillaError, RunCancelled, TimedOut, WorkflowCodeError, Wr
 if TYPE_CHECKING:
     from ._attempts import Invocation
     from ._host import Host
-    from ._workflows import RunInfo
+    from ._workflows import RunInfo, Workflow
 
 # `asyncio.sleep` is recognized by the callback that it passes to `call_later`.
 _WAKE_SLEEPER = vars(asyncio.futures)["_set_result_unless_cancelled"]
 _IF_STRICT = options(ifStrict=True)
 _IN_BRANCH = options(inBranch=True)
+_HANDLING = options(handling=True)
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
 
@@ -32,6 +34,7 @@ class Execution(WorkflowLoop):
     """One pass of a workflow function from its start."""
 
     info: "RunInfo"
+    workflow: "Workflow[Any, Any]"
 
     def __init__(self, host: "Host", number: int) -> None:
         super().__init__()
@@ -59,6 +62,8 @@ class Execution(WorkflowLoop):
         self.has_failed = False
         #: Set once the engine has accepted `continue_as_new`.
         self.continuation: Continuation | None = None
+        #: In a replay, the latest error of the function's own that has ended a task or a block.
+        self._own_error: Exception | None = None
         self._scopes: dict[int, Branch] = {}
         self._start: Callable[[], Coroutine[Any, Any, Any]] | None = None
         self._main: Branch | None = None
@@ -139,7 +144,7 @@ class Execution(WorkflowLoop):
         # These form cycles, and the collector should not be needed to free a run's values.
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
             table.clear()
-        self._main = self._start = self.continuation = None
+        self._main = self._start = self.continuation = self._own_error = None
 
     # Calls
 
@@ -178,6 +183,8 @@ class Execution(WorkflowLoop):
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
         call.label = name
+        if kind >= frames.BRANCH:
+            call.cause = self.cause_of_calls(branch)
         return call
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: Context | None = None) -> Timer:  # type: ignore[override]
@@ -238,11 +245,32 @@ class Execution(WorkflowLoop):
                 frames.pack(frames.MISMATCH, 0, 0, self.number, 0, name, options(compare=subject), both)
             )
 
+    def cause_of_calls(self, branch: Branch) -> Exception | None:
+        if not self.is_replaying or self._is_silent:
+            return None
+        canceller = self._own_error if isinstance(sys.exception(), asyncio.CancelledError) else None
+        for problem in (_cleanup.handled_error(), branch.cause, canceller):
+            if problem is not None:
+                return problem
+        return None
+
+    def note_handler(self) -> None:
+        """Tells the engine if the next call, a step, is made because of an error in a replay."""
+        branch = self.branch()
+        if self.is_in_turn and not branch.owed and (problem := self.cause_of_calls(branch)) is not None:
+            # Not through `post`: the test kit must not compare a frame that only a replay sends.
+            error = _failures.describe(problem, _failures.stack(problem))
+            number = self.last_number + 1
+            self.host.output.append(frames.pack(frames.MISMATCH, number, 0, self.number, 0, "", _HANDLING, error))
+
     def pause_if_bug(self, problem: BaseException | None, is_thrown_next: bool = False) -> None:
         """Pauses a strict run, once, if an exception is a likely bug.
 
-        With `is_thrown_next`, the `THROW` frame does that if it can, because it carries the stack.
+        With `is_thrown_next`, the `THROW` frame does that if it can, because it carries the stack. Call this before the
+        exception cancels other tasks.
         """
+        if self.is_replaying and isinstance(problem, Exception) and _cleanup.is_own(problem):
+            self._own_error = problem
         if is_thrown_next and self.continuation is None and self._first_cancel is None:
             return
         if (bug := _failures.bug(problem)) is not None:
@@ -315,6 +343,7 @@ class Execution(WorkflowLoop):
     ) -> Branch:
         """Runs the code of a scope in a task of its own, and reports its end."""
         branch = self._scopes[number] = self.create_task(coroutine, context=context)
+        branch.cause = call.cause
         branch.scope, branch.has_heard, branch.is_scope = Scope(number, call.branch.scope), has_heard, True
         branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
         return branch
@@ -391,7 +420,7 @@ class Execution(WorkflowLoop):
             return self.post(frames.EXIT, payload=encode(None))
         if problem is None:
             try:
-                return self.post(frames.EXIT, payload=encode(main.result()))
+                return self.post(frames.EXIT, payload=self.workflow._output.lenient.encode(main.result()))
             except FlotillaError as error:
                 problem = error
         # A cancelled child raises `RunCancelled` too.

@@ -1,19 +1,16 @@
 """Converts exceptions to and from the errors of the protocol."""
 
 import asyncio
-import contextlib
-import dataclasses
 import os
 import signal
 import traceback
-from collections.abc import Callable, Iterator
-from typing import Any, TypeVar, cast, overload
+from collections.abc import Iterator
+from typing import Any
 
-from ._decoding import DecodingError, convert, decoder, parse
+from . import _error_classes as _classes
+from ._decoding import DecodingError, parse
 from ._encoding import encode
 from .errors import Failure, FlotillaError, RunCancelled, WorkflowCodeError
-
-E = TypeVar("E", bound=type[Exception])
 
 BRANCH_CANCELLED = "branchCancelled"
 _MESSAGE_MAX = 16_000
@@ -26,30 +23,8 @@ _BUGS = (NameError, AttributeError, ImportError, TypeError, WorkflowCodeError)
 SDK_FOLDER = os.path.dirname(__file__) + os.sep
 
 _by_code = {kind.code: kind for kind in FlotillaError.__subclasses__()}
-_by_name: dict[str, type[Exception]] = {}
-_names: dict[type[BaseException], str] = {}
-
-
-@overload
-def error(kind: E, /, *, name: str | None = None) -> E: ...
-@overload
-def error(*, name: str) -> Callable[[E], E]: ...
-def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[[E], E]:
-    """Registers an exception class, so that it can be restored from a history.
-
-    A step without a retry policy then raises it as itself. Elsewhere it is the `cause` of a `FlotillaError`.
-    The fields of a dataclass are recorded. For other classes, `args` and the public attributes are recorded as JSON.
-    """
-
-    def register(kind: E) -> E:
-        label = name or kind.__name__
-        known = _by_name.get(label, kind)
-        if (known.__module__, known.__qualname__) != (kind.__module__, kind.__qualname__):
-            raise ValueError(f"{known!r} is already registered as {label!r}; pass another name")
-        _by_name[label], _names[kind] = kind, label
-        return kind
-
-    return register if kind is None else register(kind)
+#: The errors with which Flotilla itself ends an attempt.
+_LAST_ATTEMPT = {f"WorkflowError.{code}": _by_code[code] for code in ("stepTimedOut", "unencodable", "resultTooLarge")}
 
 
 def _text(problem: BaseException) -> str:
@@ -62,52 +37,18 @@ def _text(problem: BaseException) -> str:
 
 def describe(problem: BaseException, stack: str | None = None, is_bug: bool = False) -> bytes:
     """Returns the payload for an exception. This never fails."""
-    kind = type(problem)
-    members: dict[str, object] = {"type": _names.get(kind, kind.__name__), "message": _text(problem)}
+    members: dict[str, object] = {"type": _classes.name_of(type(problem)), "message": _text(problem)}
     if stack is not None:
         members["stack"] = stack
     if is_bug:
         members["isBug"] = True
     if isinstance(problem, asyncio.CancelledError):
         members["code"] = BRANCH_CANCELLED
-    elif kind in _names:
-        value: object = problem
-        if not dataclasses.is_dataclass(kind):
-            value = {name: item for name, item in vars(problem).items() if name[0] != "_"} | {"args": problem.args}
-        # Without its value, the error is still recorded by type and message.
-        with contextlib.suppress(FlotillaError):
-            return encode(members | {"value": value})
-    elif isinstance(problem, FlotillaError):
+    elif isinstance(problem, FlotillaError) and not _classes.is_registered(problem):
         members["code"] = problem.code
+    elif (value := _classes.value_of(problem)) is not None:
+        members["value"] = value
     return encode(members)
-
-
-def _restore(cause: dict[str, Any] | None) -> BaseException | None:
-    """Returns a registered error. Raises `DecodingError` if its class has changed since it was recorded."""
-    if cause is None or (kind := _by_name.get(cause["type"])) is None:
-        return None
-    try:
-        decode = decoder(kind) if dataclasses.is_dataclass(kind) else None
-        # The parameters of __init__ often differ from `args`.
-        blank = kind.__new__(kind)
-    except (ValueError, TypeError):
-        # No value of such a class can be restored, so the first execution has not seen one either.
-        return None
-
-    def restore(value: Any) -> BaseException:
-        if decode is not None:
-            record = decode(value)
-            record.args = record.args or tuple(getattr(record, field.name) for field in dataclasses.fields(record))
-            return cast(BaseException, record)
-        members = dict(value)
-        blank.args = tuple(members.pop("args", ()))
-        vars(blank).update(members)
-        return blank
-
-    try:
-        return cast(BaseException, convert(restore, cause["value"]))
-    except DecodingError as problem:
-        raise DecodingError(f"the class {cause['type']} does not fit: {problem}") from None
 
 
 def exception(members: dict[str, Any]) -> BaseException:
@@ -123,13 +64,15 @@ def recorded(members: dict[str, Any]) -> BaseException:
     code, failure = members["code"], members.get("failure")
     if code == BRANCH_CANCELLED:
         return asyncio.CancelledError()
-    cause = _restore(failure.get("cause")) if failure else None
-    if cause is not None and members.get("isOwn"):
+    cause, is_wrapped = _classes.restore(failure.get("cause") if failure else None)
+    if cause is not None and members.get("isOwn") and not is_wrapped:
         return cause
     result = _by_code.get(code, FlotillaError)(members["message"])
     result.code, result.cause, result.has_already_run = code, cause, members.get("hasAlreadyRun", False)
     if failure:
         result.failure = Failure(failure["type"], failure["message"])
+        if code == "stepFailed" and (last := _LAST_ATTEMPT.get(failure["type"])):
+            result.cause = last(failure["message"])
     return result
 
 
@@ -159,7 +102,7 @@ def bug(problem: BaseException | None) -> BaseException | None:
         for _ in range(100):
             if link is None or vars(link).keys() & {_ORIGIN, _REPORTED}:
                 break
-            if isinstance(link, _BUGS) and type(link) not in _names:
+            if isinstance(link, _BUGS) and not _classes.is_registered(link):
                 return link
             link = link.__cause__
     return None

@@ -3,11 +3,10 @@
 from collections.abc import AsyncIterator, Mapping
 from datetime import datetime
 from typing import Any, Literal
-from uuid import uuid4
 
 from ._encoding import Duration, duration, moment, present, seconds
 from ._session import Document, Session, members, path
-from ._workflows import StartOptions, Workflow, identify
+from ._workflows import StartOptions, Workflow, identify, input_codec
 from .errors import Conflict, InvalidInput, NotFound
 
 
@@ -48,7 +47,7 @@ class FleetRequests(Session):
         body = present(
             workflow=identify(workflow, None)[0],
             version=version,
-            input=input,
+            input=input_codec(workflow, version).plain(input, is_internal=True),
             cron=cron,
             everySeconds=_whole_seconds(every),
             timeZone=time_zone,
@@ -112,8 +111,8 @@ class FleetRequests(Session):
         self, /, url: str, body: object = None, *, id: str | None = None, **fields: object
     ) -> Document:
         """Creates a job: an HTTP request that the fleet delivers. `fields` are those of the HTTP API."""
-        job = _job_members(fields) | present(url=url, body=body, id=id or str(uuid4()))
-        created: Document = await self.request("POST", path("jobs"), job, idempotent=True)
+        job = _job_members(fields) | present(url=url, body=body, id=id or None)
+        created: Document = await self.request("POST", path("jobs"), job)
         return created
 
     async def get_job(self, id: str) -> Document:

@@ -1,13 +1,17 @@
 """Detects blocking I/O in workflow code, with an audit hook."""
 
+import atexit
 import contextlib
+import ctypes
 import functools
+import inspect
 import os
 import sys
 import types
 from collections.abc import Iterator
 from contextvars import ContextVar
 
+from . import _library
 from ._execution import running
 from ._loop import WorkflowLoop
 
@@ -64,8 +68,16 @@ def _reads_time_zone(path: object, mode: object = None, *_: object) -> bool:
     return any(os.path.normpath(path).startswith(os.path.normpath(folder) + os.sep) for folder in folders)
 
 
+def _is_signal_handler(frame: types.FrameType) -> bool:
+    """A handler runs between any two instructions, and gets the frame that it has interrupted."""
+    code = frame.f_code
+    count = code.co_argcount + code.co_kwonlyargcount + bool(code.co_flags & inspect.CO_VARARGS)
+    arguments = [frame.f_locals.get(name) for name in code.co_varnames[:count]]
+    return any(each is frame.f_back for item in arguments for each in (item if type(item) is tuple else [item]))
+
+
 def _audit(event: str, arguments: tuple[object, ...]) -> None:
-    if event not in _EVENTS or (execution := running()) is None or _is_allowed.get():
+    if (execution := running()) is None or _is_allowed.get():
         return
     if event == "open" and _reads_time_zone(*arguments):
         return
@@ -78,13 +90,37 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
             return
         if package in _LAZY_PACKAGES or (package, frame.f_code.co_name) in _LAZY_FUNCTIONS:
             return
+        if _is_signal_handler(frame):
+            return
         frame = frame.f_back
     raise execution.refusal(
         f"workflow code cannot {_EVENTS[event]} ({event}), because every replay would repeat it; move it into a step"
     )
 
 
+class _Filter(ctypes.Structure):
+    """`flotilla_audit_filter` of flotilla.h."""
+
+    _fields_ = (
+        ("events", ctypes.POINTER(ctypes.c_char_p)),
+        ("function", ctypes.py_object),
+        ("interpreter", ctypes.c_void_p),
+        ("current_interpreter", ctypes.c_void_p),
+        ("call_function", ctypes.c_void_p),
+        ("release", ctypes.c_void_p),
+    )
+
+
 @functools.cache
 def install() -> None:
-    """Adds the hook, once. Python cannot remove it again."""
-    sys.addaudithook(_audit)
+    """Adds the hook, once. Python cannot remove it again, so the library filters the events before Python sees them."""
+    api = ctypes.pythonapi
+    events = (ctypes.c_char_p * (len(_EVENTS) + 1))(*(name.encode() for name in _EVENTS))
+    interpreter = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyInterpreterState_Get", api))()
+    functions = (api.PyInterpreterState_Get, api.PyObject_CallFunction, api.Py_DecRef)
+    data = _Filter(events, _audit, interpreter, *(ctypes.cast(each, ctypes.c_void_p) for each in functions))
+    # The hook outlives this module, and so must its data.
+    api.Py_IncRef(ctypes.py_object(data))
+    api.PySys_AddAuditHook(_library.load().flotilla_filter_audit_event, ctypes.byref(data))
+    # Late in the exit, the globals that `_audit` needs are gone.
+    atexit.register(events.__setitem__, 0, None)

@@ -6,7 +6,7 @@ import functools
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from . import _attempts, _failures, _guard
+from . import _attempts, _failures, _greenlets, _guard
 from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
@@ -31,8 +31,8 @@ class Host(Connection):
 
     def __init__(self, definitions: Iterable[Definition], threads: int) -> None:
         super().__init__()
-        self.context = contextvars.copy_context()
-        self.context.run(_attempts.current.set, None)
+        # Empty, because the caller that opens a node may be serving a request.
+        self.context = contextvars.Context()
         self.threads = Threads(threads)
         self.works: dict[int, Work] = {}
         self.has_new_tasks = False
@@ -44,6 +44,7 @@ class Host(Connection):
         self._workflows = {(each.name, each.version): each for each in definitions if isinstance(each, Workflow)}
         self._objects = {(each.name, each.version): each for each in definitions if isinstance(each, Object)}
         self._services = {(each.name, each.version): each for each in definitions if isinstance(each, Service)}
+        _greenlets.separate_loops()
         if self._workflows:
             _guard.install()
 
@@ -67,6 +68,7 @@ class Host(Connection):
         elif kind == frames.OVER:
             if target is not None:
                 self._executions.pop(execution).end()
+                self.threads.retire(execution)
         elif kind == frames.CANCELLING:
             if target is not None:
                 target.is_cancelled = True
@@ -105,6 +107,10 @@ class Host(Connection):
                 log.info("a query handler or an object's method has raised an exception", exc_info=problem)
             frame = frames.pack(frames.FAILED, call, payload=_failures.describe(problem))
         self.send(frame)
+
+    def has_execution(self, number: int) -> bool:
+        """Whether an execution may still call steps."""
+        return number in self._executions
 
     def remember_failure(self, workflow_id: str, problem: BaseException) -> None:
         """Keeps a run's traceback for callers of `result` in this process."""

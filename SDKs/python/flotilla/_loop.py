@@ -112,6 +112,8 @@ class Branch(asyncio.Task[Any]):
     is_in_call = False
     #: The task that has started this one while it handled the run's cancellation.
     cleaner: "Branch | None" = None
+    #: In a replay, the error whose handler has started this task.
+    cause: Exception | None = None
     was_cancelled = False
     #: The engine started this task for a scope, and decides when to cancel it.
     is_scope = False
@@ -286,6 +288,10 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def group_failed(self, problem: BaseException) -> None:
         """Receives the exception for which a `TaskGroup` is about to cancel a task."""
 
+    def cause_of_calls(self, branch: Branch) -> Exception | None:
+        """In a replay, returns the error of the function's own that the running task cleans up after."""
+        return None
+
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         problem = context.get("exception")
         if not isinstance(problem, asyncio.CancelledError) and getattr(problem, "code", None) != "cancelled":
@@ -320,8 +326,10 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         if isinstance(parent, Branch):
             branch.scope, branch.has_heard = parent.scope, parent.has_heard
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
+            branch.cause = self.cause_of_calls(parent)
         self.branches[branch.number] = branch
-        asyncio.Task.add_done_callback(branch, self.branch_ended)
+        # Not `asyncio.Task`, which nest_asyncio replaces.
+        super(Branch, branch).add_done_callback(self.branch_ended)
         return branch
 
     def branch_ended(self, branch: Branch) -> None:

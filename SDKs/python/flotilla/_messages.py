@@ -7,9 +7,11 @@ from typing import Any, Generic, Self, overload
 
 from . import _frames as frames
 from ._calls import Call
-from ._decoding import convert, decoder, name_of, parse, unchanged
-from ._encoding import Duration, duration, encode, options
+from ._codec import ANY, Codec
+from ._decoding import convert, name_of, parse, unchanged
+from ._encoding import Duration, duration, options
 from ._execution import Execution, required
+from ._sent_values import encode_in_run
 from ._typing import JSON, Reply, TypeForm, Value
 from ._workflows import input_parameter
 from .errors import TimedOut, UndecodableInput, WrongState
@@ -20,7 +22,8 @@ class _Message:
 
     def __init__(self, name: str, type: object) -> None:
         self.name = name
-        self._decode = decoder(type)
+        self._codec = Codec(type, f"the value of '{name}'")
+        self._decode = self._codec.decode
         self._type = None if self._decode is unchanged else name_of(type)
 
     def _wait(
@@ -56,7 +59,8 @@ class Signal(_Message, Generic[Value]):
 
     async def send(self, workflow_id: str, value: Value) -> None:
         """In a workflow: sends this signal to another run, exactly once."""
-        await required("send").call(frames.SIGNAL, self.name, options(id=workflow_id), encode(value)).reply()
+        payload = await encode_in_run(self._codec, value, is_internal=True)
+        await required("send").call(frames.SIGNAL, self.name, options(id=workflow_id), payload).reply()
 
     def __aiter__(self) -> Self:
         return self
@@ -68,14 +72,16 @@ class Signal(_Message, Generic[Value]):
 class UpdateRequest(Generic[Value, Reply]):
     """An update that the workflow has received. Its sender waits for `reply` or `reject`."""
 
-    def __init__(self, id: str, input: Value, call: int) -> None:
+    def __init__(self, id: str, input: Value, call: int, output: Codec = ANY) -> None:
         self.id = id
+        self._output = output
         self.input = input
         self._options = options(of=call)
 
     async def reply(self, output: Reply) -> None:
         """Answers the sender. Only the first answer counts."""
-        await required("reply").call(frames.REPLY, "", self._options, encode(output)).reply()
+        payload = await encode_in_run(self._output, output)
+        await required("reply").call(frames.REPLY, "", self._options, payload).reply()
 
     async def reject(self, reason: str) -> None:
         """Makes the sender's call raise `Rejected`."""
@@ -87,13 +93,13 @@ class Update(_Message, Generic[Value, Reply]):
 
     def __init__(self, name: str, input: TypeForm[Value] = JSON, output: TypeForm[Reply] = JSON) -> None:
         super().__init__(name, input)
-        self._decode_output = decoder(output)
+        self._output = Codec(output, f"the reply to update '{name}'")
 
     async def receive(self) -> UpdateRequest[Value, Reply]:
         """Waits for the next update. Inputs of other types are rejected."""
         call = self._wait(required("receive"), frames.RECEIVE_UPDATE, self.name, None)
         value = await self._value(call, "update")
-        return UpdateRequest(call.name.decode(), value, call.number)
+        return UpdateRequest(call.name.decode(), value, call.number, self._output)
 
     def __aiter__(self) -> Self:
         return self
@@ -107,8 +113,8 @@ class Query(Generic[Value, Reply]):
 
     def __init__(self, name: str, input: TypeForm[Value] = JSON, output: TypeForm[Reply] = JSON) -> None:
         self.name = name
-        self._decode = decoder(input)
-        self._decode_output = decoder(output)
+        self._codec = Codec(input, f"the input of query '{name}'")
+        self._output = Codec(output, f"the answer to query '{name}'")
 
     def answer(self, handler: Callable[[Value], Reply] | Callable[[], Reply]) -> None:
         """In a workflow: answers this query from now on. The handler must be short and must change nothing."""
@@ -120,10 +126,10 @@ class Query(Generic[Value, Reply]):
 
         def respond(payload: bytes) -> bytes:
             try:
-                arguments = [convert(self._decode, parse(payload))] if takes_input else []
+                arguments = [convert(self._codec.decode, parse(payload))] if takes_input else []
             except ValueError as error:
                 raise UndecodableInput(f"the input of query '{self.name}' does not decode: {error}") from None
-            return encode(context.copy().run(function, *arguments))
+            return self._output.encode(context.copy().run(function, *arguments))
 
         execution.post(frames.ANSWERS, name=self.name)
         execution.queries[self.name] = respond
@@ -178,7 +184,7 @@ async def condition(
 
     With `returns`, it waits for a value other than None instead, and records and returns that value.
     """
-    execution, decode = required("condition"), decoder(returns)
+    execution, codec = required("condition"), Codec(returns)
     if inspect.iscoroutinefunction(predicate):
         raise TypeError("the predicate of a condition cannot be async")
     context = contextvars.copy_context()
@@ -190,7 +196,7 @@ async def condition(
             value = None if failures else context.run(predicate)
             if returns is None:
                 return b"true" if value else None
-            return None if value is None else encode(value)
+            return None if value is None else codec.encode(value, is_internal=True)
         except Exception as problem:
             failures.append(problem)
             call.withdraw()
@@ -209,4 +215,4 @@ async def condition(
         call.look = None
     if not payload:
         raise TimedOut(f"condition '{name}' did not hold in time")
-    return await execution.decode(decode, payload, f"condition '{name}'")
+    return await execution.decode(codec.decode, payload, f"condition '{name}'")

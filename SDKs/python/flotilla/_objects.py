@@ -6,7 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, overload
 
-from ._decoding import Annotation, Decoder, convert, decoder, is_exact, parse
+from ._annotations import Annotation
+from ._codec import ANY, Codec
+from ._decoding import Decoder, convert, decoder, parse
 from ._encoding import encode
 from ._workflows import Input
 from .errors import InvalidInput
@@ -44,7 +46,8 @@ class Object(Generic[S]):
         self.name = name
         self.version = version
         self._initial = parse(encode(initial))
-        self._decode = decoder(type or (Any if initial is None else initial.__class__))
+        self._codec = Codec(type or (Any if initial is None else initial.__class__), f"the state of object {name}")
+        self._decode = self._codec.decode
         self._methods: dict[str, Method[Any, Any]] = {}
 
     @overload
@@ -65,12 +68,12 @@ class Object(Generic[S]):
         method, given = self._methods[name], parse(payload)
         state = State(convert(self._decode, given["state"]))
         output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))
-        value = state.value
-        if not is_exact(self._decode, value, payload := encode(value)):
+        payload, is_exact = self._codec.check(state.value)
+        if not is_exact:
             # Members that the type lacks would later look like a change of the code.
             with contextlib.suppress(ValueError):
                 payload = encode(convert(self._decode, parse(payload)))
-        return b'{"state":%b,"output":%b}' % (payload, encode(output))
+        return b'{"state":%b,"output":%b}' % (payload, method._output.lenient.encode(output))
 
 
 def identify_method(method: Method[Any, Any] | str, returns: object) -> tuple[str, int | None, str, Decoder]:
@@ -81,3 +84,8 @@ def identify_method(method: Method[Any, Any] | str, returns: object) -> tuple[st
     if not owner:
         raise InvalidInput(f"expected a method of an Object, or a name such as 'counter.add', not {method!r}")
     return owner, None, name, decoder(returns)
+
+
+def method_codec(method: Method[Any, Any] | str) -> Codec:
+    """Returns the type of a method's input, if this process knows it."""
+    return method._input.annotation.lenient if isinstance(method, Method) else ANY

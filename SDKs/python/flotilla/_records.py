@@ -10,9 +10,11 @@ from uuid import UUID, uuid4
 
 from . import _attempts
 from . import _frames as frames
+from ._codec import Codec
 from ._decoding import convert, decoder, parse
 from ._encoding import Duration, duration, encode, moment, options, seconds
 from ._execution import required, running
+from ._sent_values import encode_in_run
 from ._typing import JSON, TypeForm, Value
 from .errors import WrongState
 
@@ -115,11 +117,12 @@ class Stream(Generic[Value]):
 
     def __init__(self, name: str, type: TypeForm[Value] = JSON) -> None:
         self.name = name
-        self._decode = decoder(type)
+        self._codec = Codec(type, f"a value of stream '{name}'")
+        self._decode = self._codec.decode
 
     async def emit(self, value: Value) -> None:
         """Appends a value to this stream of the current run."""
-        await emit(value, self.name)
+        await _record("emit", frames.EMIT, self.name, await encode_in_run(self._codec, value))
 
 
 async def set_attributes(changes: Mapping[str, str | None], *, name: str = "") -> None:

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Generic, TypeVar, overload
-from uuid import uuid4
 
 from . import _failures
+from ._codec import ANY
 from ._decoding import Decoder, decoder, unchanged
 from ._encoding import Duration, present, seconds
 from ._messages import Query, Signal, Update
@@ -29,6 +29,12 @@ class StreamEvent(Generic[T]):
     #: Pass it as `after` to continue behind this event.
     position: str
     recorded_at: datetime
+
+
+def signal_members(signal: Signal[Any] | str, value: object) -> tuple[str, Document]:
+    """Returns a signal's name, and the body of its request."""
+    name, codec = (signal, ANY) if isinstance(signal, str) else (signal.name, signal._codec)
+    return name, {"value": codec.plain(value, is_internal=True)}
 
 
 class Run(Generic[Out]):
@@ -78,9 +84,10 @@ class Run(Generic[Out]):
         self, signal: Signal[T] | str, value: T, *, sender: str | None = None, number: int | None = None
     ) -> None:
         """Sends a signal, and returns when it is durable. A repeat with the same `sender` and `number` is dropped."""
-        name = signal if isinstance(signal, str) else signal.name
-        body = {"value": value, "sender": sender or uuid4().hex, "number": 1 if number is None else number}
-        await self._session.request("POST", self._path("signals", name), body, idempotent=True)
+        name, body = signal_members(signal, value)
+        if sender:
+            body |= {"sender": sender, "number": 1 if number is None else number}
+        await self._session.request("POST", self._path("signals", name), body)
 
     @overload
     async def update(self, update: Update[In, T], input: In, *, id: str | None = None) -> T: ...
@@ -88,12 +95,15 @@ class Run(Generic[Out]):
     async def update(self, update: str, input: object = None, *, id: str | None = None) -> Any: ...
     async def update(self, update: Update[Any, Any] | str, input: object = None, *, id: str | None = None) -> Any:
         """Sends an update, and waits for the reply. Raises `Rejected`. Updates are deduplicated by `id`."""
-        name, decode = (update, unchanged) if isinstance(update, str) else (update.name, update._decode_output)
-        target, body = self._path("updates", name), {"input": input, "id": id or uuid4().hex}
+        name, given, output = (
+            (update, ANY, ANY) if isinstance(update, str) else (update.name, update._codec, update._output)
+        )
+        target, body = self._path("updates", name), {"input": given.plain(input, True)} | present(id=id or None)
         while True:
-            answer = await self._session.request("POST", target, body, query={"wait": WAIT}, idempotent=True)
+            answer = await self._session.request("POST", target, body, query={"wait": WAIT})
+            body["id"] = answer["id"]
             if answer["status"] == "completed":
-                return decoded(decode, answer.get("output"), f"the reply to update '{name}'")
+                return decoded(output.decode, answer.get("output"), f"the reply to update '{name}'")
             if answer["status"] == "rejected":
                 failure = answer["failure"]
                 raise _failures.exception({"code": "rejected", "message": failure["message"], "failure": failure})
@@ -104,9 +114,9 @@ class Run(Generic[Out]):
     async def query(self, query: str, input: object = None) -> Any: ...
     async def query(self, query: Query[Any, Any] | str, input: object = None) -> Any:
         """Returns the workflow's answer to a query."""
-        name, decode = (query, unchanged) if isinstance(query, str) else (query.name, query._decode_output)
-        answer = await self._session.request("POST", self._path("queries", name), {"input": input}, idempotent=True)
-        return decoded(decode, answer.get("output"), f"the answer to query '{name}'")
+        name, given, output = (query, ANY, ANY) if isinstance(query, str) else (query.name, query._codec, query._output)
+        answer = await self._session.request("POST", self._path("queries", name), {"input": given.plain(input, True)})
+        return decoded(output.decode, answer.get("output"), f"the answer to query '{name}'")
 
     @overload
     def stream(self, stream: Stream[T], *, after: str | None = None) -> AsyncIterator[StreamEvent[T]]: ...
@@ -146,7 +156,7 @@ class Run(Generic[Out]):
 
     async def _control(self, action: str, reason: str | None, **members: object) -> None:
         body = present(reason=reason, **members)
-        await self._session.request("POST", self._path(action), body, idempotent=action != "retry")
+        await self._session.request("POST", self._path(action), body)
 
     async def cancel(self, reason: str | None = None) -> None:
         """Raises `RunCancelled` in the workflow, which may then clean up."""
@@ -174,7 +184,7 @@ class Run(Generic[Out]):
     async def fork(self, step: str, *, id: str | None = None) -> "Run[Out]":
         """Starts a new run with this run's records from before a step."""
         body = present(id=id) | {"from": step}
-        forked = await self._session.request("POST", self._path("fork"), body, idempotent=id is not None)
+        forked = await self._session.request("POST", self._path("fork"), body)
         return Run(self._session, forked["id"], self._decode)
 
     async def delete(self) -> None:

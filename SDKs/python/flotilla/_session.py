@@ -87,7 +87,7 @@ class Session:
             raise InvalidInput(f"threads must be at least 1, not {threads}")
         self._threads = threads
         named = {name.replace("_", "-"): _setting(value) for name, value in settings.items()}
-        self._hello = present(protocol=1, role=role, logLevel=named.pop("log-level", None), **hello)
+        self._hello = present(protocol=1, role=role, verbatim=True, logLevel=named.pop("log-level", None), **hello)
         self._hello["settings"] = present(**named)
         self._host: Host | None = None
 
@@ -179,7 +179,7 @@ class Session:
     ) -> Any:
         """Calls any route of the HTTP API, and returns its JSON, or its text if it has none.
 
-        A GET or an `idempotent` request is repeated for 30 seconds while the fleet is unavailable.
+        While the fleet is unavailable, it is repeated for 30 seconds if its route allows that, or with `idempotent`.
         """
         given = {
             name: int(value) if isinstance(value, bool) else _plain(value) for name, value in (query or {}).items()
@@ -198,7 +198,7 @@ class Session:
             return response.decode(errors="replace")
 
     async def _document(self, method: str, path: str, body: object = None, **query: object) -> Document:
-        document: Document = await self.request(method, path, body, query=query, idempotent=method == "PUT")
+        document: Document = await self.request(method, path, body, query=query)
         return document
 
     async def _pages(self, path: str, member: str, query: Mapping[str, object]) -> AsyncIterator[Document]:

@@ -11,8 +11,9 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar
 
 from . import _cleanup, _refusals
 from . import _frames as frames
+from ._annotations import Annotation
 from ._attempts import Invocation
-from ._decoding import Annotation, Decoder
+from ._codec import Codec
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
@@ -93,6 +94,7 @@ class Step(Generic[P, R]):
         self.name: str = getattr(inner, "__name__", type(inner).__name__) if name is None else name
         self._is_async = inspect.iscoroutinefunction(function)
         self._result = Annotation(inner, "return")
+        self._result.warn()
         self._describer = Describer(function)
         #: The shapes of the calls that fit the function. Copies of this step share the set.
         self._shapes: set[tuple[object, ...]] = set()
@@ -175,12 +177,12 @@ class Step(Generic[P, R]):
         number: int,
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
-        decode: Decoder | None = None,
+        result: Codec | None = None,
     ) -> None:
         """Keeps the arguments of a call for its attempts."""
         function = functools.partial(self.function, *args, **kwargs)
         context = contextvars.copy_context()
-        execution.invocations[number] = Invocation(self.name, function, self._is_async, self._retry, context, decode)
+        execution.invocations[number] = Invocation(self.name, function, self._is_async, self._retry, context, result)
         if execution.trace is not None and not execution.is_over:
             shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
             execution.trace.append(f"{self.name}({', '.join(shown)})")
@@ -192,11 +194,13 @@ class Step(Generic[P, R]):
     async def _record(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
         if running() is not execution:
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
-        decode = self._result.decode
+        codec = self._result.codec
         self._check_arguments(execution, args, kwargs)
+        if execution.is_replaying:
+            execution.note_handler()
         call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
         branch, had_heard = call.branch, call.branch.has_heard
-        self._bind(execution, call.number, args, kwargs, decode)
+        self._bind(execution, call.number, args, kwargs, codec)
         try:
             payload = await call.reply()
         except RunCancelled as error:
@@ -204,7 +208,7 @@ class Step(Generic[P, R]):
             if not was_skipped or branch.owed or not await self._is_cleanup():
                 raise
         else:
-            result: R = await execution.decode(decode, payload, f"the result of step '{self.name}'")
+            result: R = await execution.decode(codec.decode, payload, f"the result of step '{self.name}'")
             if call.flags & frames.COMPARE:
                 execution.compare("step", self.name, payload, result)
             return result

@@ -1,42 +1,136 @@
 """The threads that run plain `def` steps."""
 
+import contextlib
 import queue
 import threading
+from collections import deque
 from collections.abc import Callable
+from typing import Protocol
+
+from . import _django
+from ._loop import log
+
+#: Further abandoned threads keep their slots.
+ABANDONED_MAX = 512
+
+_Inbox = queue.SimpleQueue[Callable[[], None] | None]
+
+
+class Job(Protocol):
+    """What a thread runs. Only `run` is called on that thread."""
+
+    #: The number of the execution that it belongs to.
+    owner: int
+    is_answered: bool
+
+    def run(self) -> None:
+        """Must not raise, and must have the loop call `Threads.job_ended`."""
+
+    def set_queued(self, is_queued: bool) -> None:
+        """It has to wait for a slot, or has got one."""
+
+    def raised(self, problem: BaseException) -> None:
+        """No thread can be started."""
 
 
 class Threads:
-    """A pool of daemon threads. With `ThreadPoolExecutor`, a step that hangs would keep the process from exiting."""
+    """A pool of daemon threads. With `ThreadPoolExecutor`, a step that hangs would keep the process from exiting.
+
+    A thread serves one execution only, so that no thread-local value passes from one run to another.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
-        self._started = 0
-        self._unfinished = 0
+        self._busy: dict[Job, _Inbox] = {}
+        self._abandoned: dict[Job, _Inbox] = {}
+        #: By owner, with the least recently used one first.
+        self._idle: dict[int, list[_Inbox]] = {}
+        self._idle_count = 0
+        self._waiting: deque[Job] = deque()
 
-    def submit(self, job: Callable[[], None]) -> None:
-        """Runs a job that does not raise. The caller must report its end with `job_ended`."""
-        if self._started <= self._unfinished and self._started < self._limit:
+    def submit(self, job: Job) -> None:
+        """Runs a job now, or when a slot is free."""
+        if len(self._busy) < self._limit:
+            self._start(job)
+        else:
+            self._waiting.append(job)
+            job.set_queued(True)
+
+    def _start(self, job: Job) -> None:
+        inbox = self._take_idle(job.owner)
+        if inbox is None:
+            if self._idle and len(self._busy) + self._idle_count >= self._limit:
+                self.retire(next(iter(self._idle)))
+            inbox = queue.SimpleQueue()
             try:
-                threading.Thread(target=self._work, name="flotilla-step", daemon=True).start()
-                self._started += 1
-            except RuntimeError:
+                threading.Thread(target=_work, args=(inbox,), name="flotilla-step", daemon=True).start()
+            except RuntimeError as problem:
                 # The system has no thread left, or the interpreter is exiting.
-                if not self._started:
-                    raise
-        self._unfinished += 1
-        self._jobs.put(job)
+                if not self._busy:
+                    return job.raised(problem)
+                self._waiting.appendleft(job)
+                return job.set_queued(True)
+        self._busy[job] = inbox
+        inbox.put(job.run)
 
-    def job_ended(self) -> None:
+    def _take_idle(self, owner: int) -> _Inbox | None:
+        if not (idle := self._idle.pop(owner, None)):
+            return None
+        inbox, self._idle_count = idle.pop(), self._idle_count - 1
+        if idle:
+            self._idle[owner] = idle
+        return inbox
+
+    def job_ended(self, job: Job, is_owner_alive: bool) -> None:
         """Notes that a thread is free again."""
-        self._unfinished -= 1
+        inbox = self._busy.pop(job, None) or self._abandoned.pop(job, None)
+        if inbox is not None and is_owner_alive and not job.is_answered:
+            self._idle.setdefault(job.owner, []).append(inbox)
+            self._idle_count += 1
+        elif inbox is not None:
+            inbox.put(None)
+        self._fill()
+
+    def abandon(self, job: Job) -> None:
+        """Frees the slot of a job that nothing waits for any more."""
+        if job not in self._busy or len(self._abandoned) >= ABANDONED_MAX:
+            return
+        self._abandoned[job] = self._busy.pop(job)
+        if len(self._abandoned) == ABANDONED_MAX:
+            log.error(
+                "%d threads of steps that timed out are still running, and further ones take the slots of other steps; "
+                "give the calls in those steps timeouts of their own, and restart the process",
+                ABANDONED_MAX,
+            )
+        self._fill()
+
+    def _fill(self) -> None:
+        while self._waiting and len(self._busy) < self._limit:
+            if (job := self._waiting.popleft()).is_answered:
+                continue
+            job.set_queued(False)
+            self._start(job)
+            if self._waiting and self._waiting[0] is job:
+                break
+
+    def retire(self, owner: int) -> None:
+        """Ends the idle threads of an execution."""
+        for inbox in self._idle.pop(owner, ()):
+            self._idle_count -= 1
+            inbox.put(None)
 
     def close(self) -> None:
         """Ends each thread after its current job."""
-        for _ in range(self._started):
-            self._jobs.put(None)
+        self._waiting.clear()
+        for owner in list(self._idle):
+            self.retire(owner)
+        for inbox in [*self._busy.values(), *self._abandoned.values()]:
+            inbox.put(None)
 
-    def _work(self) -> None:
-        while job := self._jobs.get():
-            job()
-            del job
+
+def _work(inbox: _Inbox) -> None:
+    while run := inbox.get():
+        run()
+        del run
+    with contextlib.suppress(Exception):
+        _django.close_connections()

@@ -3,6 +3,9 @@
 import asyncio
 import contextlib
 import inspect
+import signal
+import subprocess
+import threading
 from collections.abc import Callable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any
@@ -17,10 +20,38 @@ if TYPE_CHECKING:
 
 # `asyncio.run` cancels all tasks when it ends. Within this time, such a cancellation is not recorded as a failure.
 _SHUTDOWN_SECONDS = 1.0
+# The interpreter refuses new threads while it waits for the old ones, and only then closes the node.
+_EXIT_SECONDS = 30.0
+# An executor whose thread has already noticed the exit does not mention the interpreter.
+_EXIT_MESSAGES = ("interpreter shutdown", "atexit after shutdown", "futures after shutdown")
+
+
+def _is_exiting() -> bool:
+    """Whether the exit handlers are running. Those that were registered after the node was opened precede its own."""
+    if threading.main_thread().is_alive():
+        return False
+    return all(thread.daemon or not thread.is_alive() for thread in threading.enumerate())
+
+
+def _is_from_signal(problem: BaseException) -> bool:
+    """Whether a child process has died of a signal that its whole process group may have got, as at Ctrl-C."""
+    codes = (link.returncode for link in _failures.chain(problem) if isinstance(link, subprocess.CalledProcessError))
+    return any(code in (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM) for code in codes)
+
+
+def _is_from_exit(problem: BaseException) -> bool:
+    if _is_exiting():
+        return True
+    texts = (text for link in _failures.chain(problem) if isinstance(link, RuntimeError) for text in link.args)
+    return any(isinstance(text, str) and text.endswith(_EXIT_MESSAGES) for text in texts)
 
 
 class Work:
     """Runs a function on the application's loop or on a thread, and answers the library exactly once."""
+
+    owner: int
+    _function: Callable[[], Any]
+    _context: Context
 
     def __init__(self, host: "Host", number: int) -> None:
         self.host = host
@@ -33,16 +64,18 @@ class Work:
         self._has_started = False
         self._is_interrupted = False
 
-    def start(self, function: Callable[[], Any], is_async: bool, context: Context) -> None:
-        """Starts the function."""
+    def start(self, function: Callable[[], Any], is_async: bool, context: Context, owner: int = 0) -> None:
+        """Starts the function. `owner` is the number of its execution."""
         self.host.works[self.number] = self
         if is_async:
             self._start_task(function, context)
             return
-        try:
-            self.host.threads.submit(lambda: self._run_on_thread(function, context))
-        except RuntimeError as problem:
-            self.fail(problem)
+        self.owner, self._function, self._context = owner, function, context
+        self.host.threads.submit(self)
+
+    def set_queued(self, is_queued: bool) -> None:
+        """Stops or starts the clock of the attempt's timeouts."""
+        self.host.send(frames.pack(frames.QUEUED if is_queued else frames.STARTED, 0, self.number))
 
     def _start_task(self, function: Callable[[], Any], context: Context) -> None:
         self._task = self.host.loop.create_task(self._run(function), context=context)
@@ -65,7 +98,7 @@ class Work:
             if isinstance(problem, GeneratorExit) or _failures.is_interrupt(problem):
                 self._is_interrupted = True
                 raise
-            self.fail(problem)
+            self.raised(problem)
         else:
             self.succeed(result)
         finally:
@@ -76,16 +109,39 @@ class Work:
         failure.__cause__ = problem
         if self._task is None or not self._task.cancelling():
             self.fail(failure)
-            return
-        self._is_interrupted = True
-        self.host.loop.call_later(_SHUTDOWN_SECONDS, lambda: None if self.host.is_stopping else self.fail(failure))
+        else:
+            self._fail_unless_stopping(failure, _SHUTDOWN_SECONDS)
 
-    def _run_on_thread(self, function: Callable[[], Any], context: Context) -> None:
-        result, failure = None, None
+    def raised(self, problem: BaseException) -> None:
+        """Fails, unless the interpreter's exit has caused the exception."""
+        if self.is_aborted:
+            self.fail(problem)
+        elif _is_from_exit(problem):
+            self._fail_unless_stopping(problem, _EXIT_SECONDS)
+        elif _is_from_signal(problem):
+            self._fail_unless_stopping(problem, _SHUTDOWN_SECONDS)
+        else:
+            self.fail(problem)
+
+    def _fail_unless_stopping(self, problem: BaseException, seconds: float) -> None:
+        """Holds back a failure that the end of the process may have caused. The work then runs again elsewhere."""
+        self._is_interrupted = True
+
+        def decide() -> None:
+            if seconds < _EXIT_SECONDS and _is_exiting():
+                self._fail_unless_stopping(problem, _EXIT_SECONDS)
+            elif not self.host.is_stopping:
+                self.fail(problem)
+
+        self.host.loop.call_later(seconds, decide)
+
+    def run(self) -> None:
+        """Runs the function on a thread of the pool."""
+        result, failure, context = None, None, self._context
         try:
             if self.is_aborted and not self.may_be_duplicate:
                 raise asyncio.CancelledError
-            result = context.run(function)
+            result = context.run(self._function)
         except BaseException as problem:
             failure = problem
         # The loop may have closed meanwhile.
@@ -93,9 +149,9 @@ class Work:
             self.host.loop.call_soon_threadsafe(self._thread_ended, result, failure, context)
 
     def _thread_ended(self, result: Any, failure: BaseException | None, context: Context) -> None:
-        self.host.threads.job_ended()
+        self.host.threads.job_ended(self, self.host.has_execution(self.owner))
         if failure is not None:
-            self.fail(failure)
+            self.raised(failure)
         elif inspect.isawaitable(result):
             # A lambda or a decorator has hidden an async function.
             self._start_task(lambda: result, context)
@@ -110,20 +166,22 @@ class Work:
                 self._task.cancel()
         elif may_abandon or self._is_interrupted:
             self.fail(asyncio.CancelledError())
+            if self.host.failure is None:
+                self.host.threads.abandon(self)
 
     def succeed(self, result: object) -> None:
         """Answers with a result."""
         try:
-            payload = encode(result)
-            frame = frames.pack(frames.DONE, self.number, flags=self.flags_of(result, payload), payload=payload)
+            payload, flags = self.encode(result)
+            frame = frames.pack(frames.DONE, self.number, flags=flags, payload=payload)
         except FlotillaError as problem:
             self.fail(problem, is_permanent=True)
         else:
             self.answer(frame)
 
-    def flags_of(self, result: object, payload: bytes) -> int:
-        """Returns the flags of the frame with a result."""
-        return 0
+    def encode(self, result: object) -> tuple[bytes, int]:
+        """Returns the payload and the flags of the frame with a result."""
+        return encode(result), 0
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         """Answers with an error."""

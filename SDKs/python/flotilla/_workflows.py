@@ -8,10 +8,13 @@ from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, overload
 
 from . import _attempts, _defaults
 from . import _frames as frames
+from ._annotations import Annotation
+from ._codec import ANY, Codec
 from ._continuation import Continuation
-from ._decoding import Annotation, convert, parse
-from ._encoding import Duration, duration, encode, options, present
+from ._decoding import convert, parse
+from ._encoding import Duration, duration, options, present
 from ._execution import required, running
+from ._sent_values import encode_in_run
 from .errors import InvalidInput, UndecodableInput, WrongState
 
 In = TypeVar("In")
@@ -68,6 +71,8 @@ class Workflow(Generic[In, Out]):
         self.strict = strict
         self._input = Input(function)
         self._output = Annotation(function, "return")
+        self._input.annotation.warn()
+        self._output.warn()
 
     @overload
     def __call__(self: "Workflow[None, Out]") -> Coroutine[Any, Any, Out]: ...
@@ -83,6 +88,7 @@ class Workflow(Generic[In, Out]):
         given = parse(payload)
         arguments, decode = self._input.arguments(given, self.name), self._input.annotation.decode
         execution = required("a workflow")
+        execution.workflow = self
         if arguments and arguments[0] is not given:
             execution.compare("input", "", payload, arguments[0])
         if arguments and (completed := _defaults.completed(decode, arguments[0], given)):
@@ -185,6 +191,11 @@ def identify(target: Workflow[Any, Any] | str, version: int | None) -> tuple[str
     return target, version
 
 
+def input_codec(target: Workflow[Any, Any] | str, version: int | None) -> Codec:
+    """Returns the type of a workflow's input, if this process knows it."""
+    return ANY if isinstance(target, str) or version not in (None, target.version) else target._input.annotation.lenient
+
+
 def current_run() -> RunInfo:
     """Returns the run that this workflow code or step belongs to."""
     attempt = _attempts.current.get()
@@ -200,7 +211,8 @@ async def continue_as_new(input: object = None, *, version: int | None = None) -
     It raises `CancelledError`, so that the caller cleans up. The other tasks then end as they do at a return.
     """
     execution = required("continue_as_new")
-    call = execution.call(frames.CONTINUE_AS_NEW, "", options(version=version, unwinds=True), encode(input))
+    payload = await encode_in_run(input_codec(execution.workflow, version), input, is_internal=True)
+    call = execution.call(frames.CONTINUE_AS_NEW, "", options(version=version, unwinds=True), payload)
     # The engine may already be recording it.
     call.is_cancellable = False
     await call.reply()

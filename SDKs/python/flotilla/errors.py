@@ -11,6 +11,19 @@ class Failure:
     message: str
 
 
+class TaskFailure(Exception):
+    """What a task's worker has reported, or a timeout such as `QueueTimeout`. It is the `cause` of a `StepFailed`."""
+
+    def __init__(self, type: str, message: str) -> None:
+        super().__init__(type, message)
+        #: The error's type, as the worker has named it.
+        self.type = type
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"{self.type}: {self.message}"
+
+
 class WorkflowCodeError(RuntimeError):
     """Workflow code did something that cannot be replayed, such as I/O outside a step."""
 

@@ -327,3 +327,31 @@ async def test_a_task_that_only_waits_for_cancelled_tasks_gets_the_cancellation_
         with pytest.raises(flotilla.RunCancelled):
             await run.result()
     assert effects == []
+
+
+@pytest.mark.parametrize("joiner", ["group", "gather"])
+async def test_a_running_step_finishes_although_its_sibling_gets_the_cancellation_first(joiner: str) -> None:
+    @flotilla.step
+    async def charge() -> None:
+        await work()
+        await asyncio.sleep(0.2)
+
+    async def pay(saga: flotilla.Compensation) -> None:
+        await charge()
+        saga.undo(effect, "refund")
+        await effect("receipt")
+
+    @flotilla.workflow
+    async def paying() -> None:
+        async with flotilla.compensating() as saga:
+            if joiner == "gather":
+                await asyncio.gather(pay(saga), proceed.receive())
+            async with asyncio.TaskGroup() as group:
+                group.create_task(pay(saga))
+                group.create_task(proceed.receive())
+
+    async with node_with(paying) as node:
+        run = await cancel_during_work(node, paying)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+    assert effects == ["work", "refund"]

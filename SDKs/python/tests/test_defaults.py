@@ -50,7 +50,7 @@ def watching(kind: Any, seen: list[Any]) -> flotilla.Workflow[Any, None]:
     @flotilla.workflow
     async def buying(input: kind) -> None:
         seen.append(input)
-        await echo(input)
+        await flotilla.step(lambda _: None, name="use")(input)
         await proceed.receive()
 
     return buying

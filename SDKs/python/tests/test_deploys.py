@@ -462,3 +462,96 @@ async def test_the_check_before_a_deploy_lists_the_runs_that_would_change_and_ex
         assert await verdicts(old) == [("other", "parks")]
         assert await verdicts(release(), types=["ordering"]) == [("order-1", "dropsRecord"), ("order-2", "dropsRecord")]
     assert effects == ["charge", "charge"]
+
+
+async def test_removing_a_patch_that_a_task_has_taken_does_not_give_it_the_value_of_another() -> None:
+    (effects, effect), removed = recorder(), []
+
+    async def pay() -> None:
+        if not removed:
+            await flotilla.patched("ids")
+        await effect(payment := str(await flotilla.uuid()))
+        await proceed.receive()
+        await effect(payment)
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        await asyncio.gather(pay(), flotilla.uuid())
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), lambda: removed.append(True))
+        await run.signal(proceed, None)
+        await run.result()
+    assert effects == [effects[0]] * 2
+
+
+@pytest.mark.parametrize("handler", ["finally", "except", "exit", "shield", "gather", "group", "leftover"])
+async def test_a_bug_in_a_replay_pauses_the_run_before_its_handlers_run_a_step(handler: str) -> None:
+    (effects, effect), broken = recorder(), []
+
+    async def body() -> None:
+        if broken:
+            raise NameError("ammount")
+        await echo(1)
+        await proceed.receive()
+
+    async def hold() -> None:
+        try:
+            await finish.receive()
+        finally:
+            await effect("unlock")
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        await effect("lock")
+        async with contextlib.AsyncExitStack() as stack:
+            if handler in ("group", "leftover"):
+                starter = await stack.enter_async_context(asyncio.TaskGroup()) if handler == "group" else asyncio
+                holder = starter.create_task(hold())
+                await echo(0)
+            if handler == "exit":
+                stack.push_async_callback(effect, "unlock")
+            try:
+                await body()
+                if handler == "leftover":
+                    await holder
+            except Exception:
+                if handler == "except":
+                    await effect("alarm")
+                raise
+            finally:
+                if handler == "finally":
+                    await effect("unlock")
+                elif handler in ("shield", "gather"):
+                    await (flotilla.shield if handler == "shield" else asyncio.gather)(effect("unlock"))
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), lambda: broken.append(True))
+        assert "ammount" in await until_paused(run)
+        assert effects == ["lock"]
+        broken.clear()
+        await run.resume()
+        await run.signal(finish, None)
+        await run.signal(proceed, None)
+        await run.result()
+    assert effects == (["lock"] if handler == "except" else ["lock", "unlock"])
+
+
+async def test_a_step_that_is_added_to_the_handler_of_an_expected_error_runs() -> None:
+    (effects, effect), added = recorder(), []
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        try:
+            int("many")
+        except ValueError:
+            if added:
+                await effect("added")
+        await echo(1)
+        await proceed.receive()
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), lambda: added.append(True))
+        await run.signal(proceed, None)
+        await run.result()
+    assert effects == ["added"]

@@ -99,6 +99,37 @@ def test_a_program_that_never_closes_its_node_exits_and_records_no_failure(api: 
     assert python(program, tmp_path, "again").stdout == "done\n"
 
 
+@pytest.mark.parametrize("need", ["to_thread", "pool", "wrapped"])
+def test_a_step_that_fails_because_the_interpreter_exits_runs_again(need: str, tmp_path: Path) -> None:
+    program = """
+        import asyncio, concurrent.futures, sys, threading, flotilla
+
+        running = threading.Event()
+
+        @flotilla.step
+        async def ship() -> str:
+            running.set()
+            while "again" not in sys.argv and threading.main_thread().is_alive():
+                await asyncio.sleep(0.01)
+            if "pool" in sys.argv:
+                with concurrent.futures.ThreadPoolExecutor() as pool:
+                    return pool.submit(str, "shipped").result()
+            try:
+                return await asyncio.to_thread(str, "shipped")
+            except RuntimeError as problem:
+                raise ConnectionError if "wrapped" in sys.argv else problem
+
+        @flotilla.workflow
+        async def job() -> str:
+            return await ship()
+
+        run = flotilla.BlockingNode([job], data="data", step_grace_period="2s").start(job, id="job")
+        print(run.result() if "again" in sys.argv else running.wait())
+    """
+    assert python(program, tmp_path, need).returncode == 0
+    assert python(program, tmp_path, need, "again").stdout == "shipped\n"
+
+
 @pytest.mark.parametrize("place", ["step", "workflow"])
 def test_an_exit_from_a_signal_handler_is_no_failure_of_the_code_that_it_hits(place: str, tmp_path: Path) -> None:
     program = """

@@ -116,7 +116,7 @@ class _Connection:
         _forks.keep_from_children(self.sock)
         self._reader: Any = self.sock.makefile("rb")
         self._prefix = url.path.rstrip("/")
-        self._headers = f"Host: {url.netloc}\r\nContent-Type: application/json\r\n"
+        self._headers = f"Host: {url.netloc}\r\nContent-Type: application/json\r\nPrefer: verbatim-json\r\n"
         if token:
             self._headers += f"Authorization: Bearer {token.strip()}\r\n"
 

@@ -1,0 +1,88 @@
+"""Resolves the annotations of functions."""
+
+import inspect
+import sys
+import types
+import typing
+from collections import abc
+from collections.abc import Callable
+from typing import Any, get_args, get_origin
+
+from ._codec import ANY, Codec
+from ._decoding import Decoder
+
+
+async def _async_placeholder() -> None: ...
+
+
+def _placeholder() -> None: ...
+
+
+def _is_placeholder(function: object) -> bool:
+    """Whether a function's whole code is `...`, so that it returns None whatever its annotation says."""
+    code = getattr(function, "__code__", None)
+    empty = (_placeholder.__code__, _async_placeholder.__code__)
+    return code is not None and any((code.co_code, code.co_consts) == (each.co_code, each.co_consts) for each in empty)
+
+
+class Annotation:
+    """One annotation of a function. It is resolved at first use, since it may name a class that is defined later."""
+
+    def __init__(self, function: Callable[..., Any], name: str | None) -> None:
+        self._function = inspect.unwrap(function)
+        self._name = name
+        self._codec: Codec | None = None
+        self._locals: dict[str, Any] = {}
+        if "<locals>" in getattr(function, "__qualname__", "") and isinstance(self._written(), str):
+            frame: types.FrameType | None = sys._getframe(1)
+            while frame and frame.f_globals.get("__package__") == __package__:
+                frame = frame.f_back
+            self._locals = dict(frame.f_locals) if frame else {}
+
+    def _written(self) -> object:
+        try:
+            return getattr(self._function, "__annotations__", {}).get(self._name, Any)
+        except NameError:
+            # From Python 3.14 on, reading annotations evaluates them.
+            return None
+
+    @property
+    def decode(self) -> Decoder:
+        """The annotation's decoder. Raises `TypeError` if it cannot have one."""
+        return self.codec.decode
+
+    def warn(self) -> None:
+        """Logs what cannot survive of this type: now, or at first use if it names a class that is defined later."""
+        if self._written() not in (Any, None, str, int, bool):
+            _ = self.lenient
+
+    @property
+    def lenient(self) -> Codec:
+        """For code that only encodes, and so works without an annotation that can decode."""
+        try:
+            return self.codec
+        except Exception:
+            return ANY
+
+    @property
+    def codec(self) -> Codec:
+        """Raises `TypeError` if the annotation cannot decode."""
+        if self._codec is None:
+            try:
+                written = getattr(self._function, "__annotations__", {}).get(self._name, Any)
+                holder = types.SimpleNamespace(__annotations__={"value": written})
+                scope = getattr(self._function, "__globals__", {})
+                hint = typing.get_type_hints(holder, scope, self._locals, include_extras=True)["value"]
+            except NameError as error:
+                raise TypeError(
+                    f"an annotation of {self._function.__qualname__} is needed to decode values, but {error}; "
+                    "import that name at run time"
+                ) from None
+            if get_origin(hint) in (abc.Awaitable, abc.Coroutine):
+                hint = get_args(hint)[-1]
+            if self._name == "return" and _is_placeholder(self._function):
+                hint = None
+            owner = getattr(self._function, "__qualname__", type(self._function).__qualname__)
+            what = f"the {'result' if self._name == 'return' else 'input'} of {owner}"
+            self._codec, self._locals = Codec(hint, what), {}
+        return self._codec

@@ -1,0 +1,215 @@
+"""Encodes a value for a declared type, and refuses it if that type would decode it to another value."""
+
+import contextlib
+import functools
+import itertools
+import logging
+import types
+import typing
+from collections import deque
+from collections.abc import Iterator, Mapping, Set
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from pathlib import PurePath
+from typing import Any, NamedTuple, get_args, get_origin
+from uuid import UUID
+
+from . import _converters, _pydantic
+from ._decoding import convert, decoder, is_record, parse
+from ._encoding import encode, encoder, members_of
+from .errors import Unencodable
+
+_SCALARS = frozenset([str, int, float, bool, types.NoneType])
+_PLAIN = _SCALARS | {dict, list}
+_SEQUENCES = (list, tuple, deque, range, Set)
+_TEXTS = (date, time, UUID, Decimal, PurePath, bytes)
+_UNION_REMEDY = "give each class of the union a field such as kind: Literal['...'], or wrap each member in a dataclass"
+
+log = logging.getLogger("flotilla")
+
+
+class _Change(NamedTuple):
+    path: str
+    text: str
+    #: The annotation asks for it, as `Any` does for a dataclass that becomes a dict.
+    is_declared: bool = False
+
+
+class Codec:
+    """A declared type. `what` names its values in messages."""
+
+    def __init__(self, hint: object, what: str = "") -> None:
+        self.decode = decoder(hint)
+        self._what = what
+        self._discards = hint is None or hint is types.NoneType
+        self._has_warned = not what
+        parts = list(_parts(hint, set()))
+        if any(part is Decimal for part in parts):
+            # Its decoder makes the parser keep digits, and a record builds its decoders only after the first parse.
+            decoder(Decimal)
+        unions = [part for part in parts if get_origin(part) in (typing.Union, types.UnionType) and _is_choice(part)]
+        #: The classes that compete for a value with other members of a union.
+        self._rivals = {kind for union in unions for kind in _classes(union)}
+        self._has_models = any(_pydantic.owns(part) for part in parts)
+        for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
+            _warn(f"{what} {hazard}")
+
+    def encode(self, value: object, is_internal: bool = False) -> bytes:
+        """Returns a value's JSON, or raises `Unencodable`. An internal value is read only through this type."""
+        return self.check(value, is_internal)[0]
+
+    def plain(self, value: object, is_internal: bool = False) -> Any:
+        """Like `encode`, for a member of a request."""
+        if self is ANY or (type(value) in _SCALARS and not self._rivals):
+            return value
+        return parse(self.encode(value, is_internal))
+
+    def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
+        """Like `encode`. It also returns whether decoding gives back every member of the JSON."""
+        if self is ANY or (type(value) in _SCALARS and not self._rivals):
+            return encode(value), True
+        if not self._has_models:
+            payload = encode(value)
+            change = None if self._discards else self._change(value, payload)
+        else:
+            payload = encoder(True, is_internal)(value)
+            change = self._change(value, payload)
+            # An alias may be for writing only.
+            if change is not None and self._change(value, by_name := encoder(False, is_internal)(value)) is None:
+                payload, change = by_name, None
+        if change is None:
+            return payload, not self._discards
+        place = f" at {change.path.lstrip('.')}" if change.path else ""
+        if not change.is_declared:
+            raise Unencodable(f"{self._what or 'a value'} would not come back equal{place}: {change.text}")
+        if change.text and not self._has_warned:
+            self._has_warned = True
+            _warn(f"{self._what} comes back changed{place}: {change.text}")
+        return payload, b"{" not in payload
+
+    def _change(self, value: object, payload: bytes) -> _Change | None:
+        try:
+            back = convert(self.decode, parse(payload))
+        except (ValueError, RecursionError):
+            # Its reader reports that. A run pauses, and continues once the annotation is fixed.
+            return _Change("", "", True)
+        with contextlib.suppress(Exception):
+            if not self._rivals and back == value:
+                return None
+        return min(self._changes(value, back, ""), key=lambda change: change.is_declared, default=None)
+
+    def _changes(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
+        kind, other = type(value), type(back)
+        members, returned = members_of(value), members_of(back)
+        if kind is other and _converters.find(kind):
+            # Its `==` may not return a boolean.
+            if encode(value) != encode(back):
+                yield _Change(path, "its converter does not restore it")
+        elif members is not None and returned is not None and _generic(kind) is _generic(other):
+            for name, item in members.items():
+                yield from self._changes(item, returned.get(name), f"{path}.{name}")
+        elif members is None and returned is None and isinstance(value, Mapping) and isinstance(back, Mapping):
+            if len(value) != len(back):
+                yield _Change(path, "two of its keys become equal")
+            for (key, item), (new_key, new) in zip(value.items(), back.items(), strict=False):
+                yield from self._changes(key, new_key, f"{path}.<key>")
+                yield from self._changes(item, new, f"{path}.{key}")
+        elif members is None and returned is None and isinstance(value, _SEQUENCES) and isinstance(back, _SEQUENCES):
+            yield from self._changes_of_items(value, back, path)
+        elif members is not None or not _is_equal(value, back):
+            yield self._replacement(kind, other, path)
+
+    def _changes_of_items(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
+        if type(value) is not type(back) and not _is_equal(value, back):
+            change = self._replacement(type(value), type(back), path)
+            yield change._replace(is_declared=type(value) not in self._rivals)
+        if isinstance(value, Set) or isinstance(back, Set):
+            value, back = sorted(value, key=encode), sorted(back, key=encode)
+        if len(value) != len(back):
+            yield _Change(path, f"its {len(value)} items become {len(back)}")
+        for index, (item, new) in enumerate(zip(value, back, strict=False)):
+            if type(item) not in _SCALARS or type(item) is not type(new) or item != new:
+                yield from self._changes(item, new, f"{path}[{index}]")
+
+    def _replacement(self, kind: type, other: type, path: str) -> _Change:
+        # No message quotes the value, which may be personal.
+        if kind is other or {kind, other} <= {int, float} or other is types.NoneType:
+            return _Change(path, "encoding omits it or loses precision, or a validator or __post_init__ changes it")
+        text = f"{kind.__qualname__} becomes {other.__qualname__}"
+        if kind in self._rivals:
+            return _Change(path, f"{text}; {_UNION_REMEDY}")
+        if kind in _PLAIN and other not in _PLAIN:
+            return _Change(path, "", True)
+        return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN)
+
+
+def _is_equal(value: Any, back: Any) -> bool:
+    if isinstance(value, datetime) and isinstance(back, datetime) and value.tzinfo and back.tzinfo:
+        # `==` is false across zones for the hour that the end of summer time repeats.
+        return value - back == timedelta(0)
+    try:
+        return bool(value == back) or (type(value) is type(back) and value != value and back != back)
+    except Exception:
+        return False
+
+
+def _generic(kind: type) -> type:
+    return getattr(kind, "__pydantic_generic_metadata__", {}).get("origin") or kind
+
+
+def _fields(kind: Any) -> dict[str, Any]:
+    if hasattr(kind, "model_validate_json"):
+        return {name: field.annotation for name, field in kind.model_fields.items()}
+    with contextlib.suppress(Exception):
+        return typing.get_type_hints(kind, localns={kind.__name__: kind}) if is_record(kind) else {}
+    return {}
+
+
+def _parts(hint: Any, seen: set[int]) -> Iterator[Any]:
+    """Yields an annotation and all the types inside it."""
+    yield hint
+    origin = get_origin(hint) or hint
+    inner = [] if origin is typing.Literal else list(get_args(hint))
+    if id(origin) not in seen:
+        seen.add(id(origin))
+        with contextlib.suppress(NameError):
+            inner += [origin.__value__] if type(origin).__name__ == "TypeAliasType" else []
+        inner += _fields(origin).values() if isinstance(origin, type) else []
+    for part in inner:
+        yield from _parts(part, seen)
+
+
+def _is_choice(union: object) -> bool:
+    return sum(each is not types.NoneType for each in get_args(union)) > 1
+
+
+def _classes(hint: object) -> Iterator[type]:
+    """Yields the classes that an annotation names, without those of their fields."""
+    if isinstance(origin := get_origin(hint) or hint, type):
+        yield origin
+    for argument in get_args(hint):
+        yield from _classes(argument)
+
+
+def _secrets(parts: list[Any]) -> Iterator[str]:
+    for part in parts:
+        if isinstance(part, type) and hasattr(part, "get_secret_value"):
+            yield f"has a {part.__qualname__}, which is refused unless a serializer writes the secret"
+
+
+def _ambiguities(union: object) -> Iterator[str]:
+    members = [each for each in get_args(union) if isinstance(each, type)]
+    for one, other in itertools.combinations(members, 2):
+        fields = _fields(one)
+        is_text = str in (one, other) and (issubclass(one, _TEXTS) or issubclass(other, _TEXTS))
+        if is_text or (fields and fields == _fields(other)):
+            yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_UNION_REMEDY}"
+
+
+@functools.lru_cache(maxsize=1_024)
+def _warn(text: str) -> None:
+    log.warning("%s", text)
+
+
+#: For values without a declared type.
+ANY = Codec(Any)

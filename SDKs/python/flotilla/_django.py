@@ -1,0 +1,48 @@
+"""Gives steps the handling of database connections that Django's views get."""
+
+import functools
+import sys
+from collections.abc import Callable
+from typing import Any
+
+
+def _database() -> Any:
+    # Another thread may still be importing it.
+    module = sys.modules.get("django.db")
+    return (
+        module if hasattr(module, "close_old_connections") and sys.modules["django.conf"].settings.configured else None
+    )
+
+
+def managed(function: Callable[[], Any], is_async: bool) -> Callable[[], Any]:
+    """Returns a step's function with that handling, if the program uses Django."""
+    if "django.db" not in sys.modules or _database() is None:
+        return function
+    return functools.partial(_await if is_async else _call, function)
+
+
+def _call(function: Callable[[], Any]) -> Any:
+    database = _database()
+    database.reset_queries()
+    database.close_old_connections()
+    try:
+        return function()
+    finally:
+        database.close_old_connections()
+
+
+async def _await(function: Callable[[], Any]) -> Any:
+    sync = sys.modules["asgiref.sync"]
+    # As for a request, `sync_to_async` then has a thread of its own, and so a connection of its own.
+    async with sync.ThreadSensitiveContext() as context:
+        try:
+            return await function()
+        finally:
+            if context in sync.SyncToAsync.context_to_thread_executor:
+                await sync.sync_to_async(close_connections)()
+
+
+def close_connections() -> None:
+    """Closes the connections of a thread that is about to end."""
+    if (database := _database()) is not None:
+        database.connections.close_all()

@@ -1,0 +1,194 @@
+"""Registered exception classes, whose instances are recorded and restored."""
+
+import contextlib
+import dataclasses
+import inspect
+import types
+import typing
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar, overload
+
+from ._decoding import DecodingError, convert, decoder, parse
+from ._encoding import encode
+from .errors import TaskFailure, Unencodable
+
+E = TypeVar("E", bound=type[Exception])
+
+# The engine drops a larger value, and with it the class.
+_VALUE_BYTES_MAX = 60_000
+_CAUSES_MAX = 20
+# Members of a recorded value. No attribute can have these names.
+_BASE, _WRAPPED, _DROPPED = "$base", "$wrapped", "$dropped"
+
+_by_name: dict[str, type[Exception]] = {}
+_names: dict[type[BaseException], str] = {}
+
+
+@overload
+def error(kind: E, /, *, name: str | None = None) -> E: ...
+@overload
+def error(*, name: str) -> Callable[[E], E]: ...
+def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[[E], E]:
+    """Registers an exception class, so that it and its subclasses can be restored from a history.
+
+    A step without a retry policy then raises it as itself. Elsewhere it is the `cause` of a `FlotillaError`.
+    The fields of a dataclass are recorded. For other classes, `args` and the public attributes are recorded as JSON.
+    An attribute that cannot be encoded comes back as None.
+    """
+
+    def register(kind: E) -> E:
+        label = name or kind.__name__
+        known = _by_name.get(label, kind)
+        if (known.__module__, known.__qualname__) != (kind.__module__, kind.__qualname__):
+            raise ValueError(f"{known!r} is already registered as {label!r}; pass another name")
+        _by_name[label], _names[kind] = kind, label
+        return kind
+
+    return register if kind is None else register(kind)
+
+
+def name_of(kind: type[BaseException]) -> str:
+    """Returns a class's name in histories."""
+    return _names.get(kind, kind.__name__)
+
+
+def _base(problem: BaseException) -> type[BaseException] | None:
+    return next((kind for kind in type(problem).__mro__ if kind in _names), None)
+
+
+def is_registered(problem: BaseException) -> bool:
+    """Whether an exception's class, or one of its bases, is registered."""
+    return _base(problem) is not None
+
+
+def value_of(problem: BaseException) -> dict[str, object] | None:
+    """Returns what restores a registered exception, or the registered one that it was raised from."""
+    link: BaseException | None = problem
+    for _ in range(_CAUSES_MAX):
+        if link is None:
+            break
+        if (base := _base(link)) is not None:
+            value = _encodable(_attributes(link))
+            if dataclasses.is_dataclass(link) and not _is_constructible(link, value):
+                value = _encodable(_attributes(link) | _public(link))
+                value.setdefault(_DROPPED, [])
+            if base is not type(link) or link is not problem:
+                value[_BASE] = _names[base]
+            if link is not problem:
+                value[_WRAPPED] = name_of(type(link))
+            return value
+        link = link.__cause__
+    return None
+
+
+def _is_constructible(problem: BaseException, value: dict[str, object]) -> bool:
+    """Whether a dataclass's constructor gives back its fields. `__post_init__` or a subclass may not."""
+    try:
+        return encode(_attributes(decoder(type(problem))(parse(encode(value))))) == encode(value)
+    except Exception:
+        # A field that does not fit its annotation pauses the run. A plain subclass may just have other parameters.
+        return "__dataclass_fields__" in vars(type(problem))
+
+
+def _public(problem: BaseException) -> dict[str, object]:
+    return {name: item for name, item in vars(problem).items() if name[0] != "_"}
+
+
+def _slots(kind: type[BaseException]) -> Iterator[str]:
+    """Yields the public attributes that are not in an instance's dict, such as `errno`."""
+    for base in kind.__mro__:
+        yield from (
+            name for name, item in vars(base).items() if isinstance(item, types.MemberDescriptorType) and name[0] != "_"
+        )
+
+
+def _attributes(problem: BaseException) -> dict[str, object]:
+    if dataclasses.is_dataclass(problem):
+        return {field.name: getattr(problem, field.name, None) for field in dataclasses.fields(problem)}
+    slots = {name: item for name in _slots(type(problem)) if (item := getattr(problem, name, None)) is not None}
+    return slots | _public(problem) | {"args": problem.args}
+
+
+def _size(item: object) -> int:
+    try:
+        return len(encode(item))
+    except Unencodable:
+        return _VALUE_BYTES_MAX + 1
+
+
+def _encodable(attributes: dict[str, object]) -> dict[str, object]:
+    """Drops what has no JSON form, and then the largest attributes until the rest fits."""
+    if isinstance(args := attributes.get("args"), tuple):
+        attributes["args"] = [item if _size(item) <= _VALUE_BYTES_MAX else None for item in args]
+    sizes = {name: _size(item) + len(name) + 8 for name, item in attributes.items()}
+    dropped: list[str] = []
+    while sum(sizes.values()) > _VALUE_BYTES_MAX:
+        dropped.append(largest := max(sizes, key=sizes.__getitem__))
+        del sizes[largest]
+    return {name: attributes[name] for name in sizes} | ({_DROPPED: dropped} if dropped else {})
+
+
+def _subclass(base: type[Exception], name: str) -> type[Exception]:
+    """Returns the subclass of that name. It is the base if this process has no such class, or several."""
+    family = [base]
+    for kind in family:
+        family += kind.__subclasses__()
+    found = {(kind.__module__, kind.__qualname__): kind for kind in family[1:] if name_of(kind) == name}
+    return next(iter(found.values())) if len(found) == 1 else base
+
+
+def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
+    """Returns a recorded exception, and whether another one wrapped it.
+
+    Raises `DecodingError` if its class has changed since it was recorded.
+    """
+    if cause is None:
+        return None, False
+    name, value = cause["type"], cause["value"]
+    marks = value if isinstance(value, dict) else {}
+    if _BASE not in marks:
+        kind = _by_name.get(name)
+    elif (kind := _by_name.get(marks[_BASE])) is not None:
+        kind = _subclass(kind, marks.get(_WRAPPED, name))
+    if kind is None:
+        is_task = name == "TaskFailure" and marks.keys() >= {"type", "message"}
+        return (TaskFailure(marks["type"], marks["message"]) if is_task else None), True
+    try:
+        # The parameters of __init__ often differ from `args`.
+        blank = kind.__new__(kind)
+    except (ValueError, TypeError):
+        # No value of such a class can be restored, so the first execution has not seen one either.
+        return None, False
+    try:
+        return convert(lambda value: _fill(blank, dict(value)), value), _WRAPPED in marks
+    except DecodingError as problem:
+        raise DecodingError(f"the class {name} does not fit: {problem}") from None
+
+
+def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
+    # The constructor is bypassed if the value has this member, even an empty one.
+    kind, dropped, is_whole = type(blank), members.get(_DROPPED, []), _DROPPED not in members
+    members = {name: item for name, item in members.items() if name[0] != "$"}
+    if dataclasses.is_dataclass(kind) and is_whole:
+        blank = decoder(kind)(members)
+    else:
+        blank.args = tuple(members.pop("args", ()))
+        hints, slots = _hints(kind), set(_slots(kind))
+        for name, item in (members | dict.fromkeys(dropped)).items():
+            # These annotations are not checked anywhere else, so a wrong one only leaves plain JSON.
+            with contextlib.suppress(ValueError, TypeError):
+                item = convert(decoder(hints.get(name, Any)), item)
+            with contextlib.suppress(AttributeError, TypeError):
+                object.__setattr__(blank, name, item) if name in slots else vars(blank).update({name: item})
+    if dataclasses.is_dataclass(blank) and not blank.args:
+        object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))
+    return blank
+
+
+def _hints(kind: type) -> dict[str, Any]:
+    """Returns the annotations of a class, and those of its constructor's parameters."""
+    hints: dict[str, Any] = {}
+    for source in (inspect.getattr_static(kind, "__init__"), kind):
+        with contextlib.suppress(Exception):
+            hints |= typing.get_type_hints(source)
+    return hints

@@ -1,0 +1,88 @@
+"""Types that pydantic converts. Nothing here imports it before the application has."""
+
+import functools
+import inspect
+import json
+from collections import deque
+from collections.abc import Callable, Set
+from typing import Any, get_args, get_origin
+
+
+def owns(kind: object) -> bool:
+    """Whether a class is a model, or another of pydantic's types such as `AnyUrl`."""
+    return isinstance(kind, type) and hasattr(kind, "__get_pydantic_core_schema__")
+
+
+def is_in(hint: object) -> bool:
+    """Whether an annotation names such a class."""
+    return owns(get_origin(hint) or hint) or any(map(is_in, get_args(hint)))
+
+
+def _adapter(hint: Any) -> Any:
+    from pydantic import TypeAdapter
+
+    return TypeAdapter(hint)
+
+
+_adapter_of_class = functools.lru_cache(maxsize=1_024)(_adapter)
+
+
+def decoder(hint: object) -> Callable[[Any], Any]:
+    """Returns a decoder that follows pydantic's rules. It is built at first use, like the model itself."""
+
+    @functools.cache
+    def validate() -> Callable[[str], Any]:
+        own = getattr(hint, "model_validate_json", None) if isinstance(hint, type) else None
+        method: Callable[..., Any] = own or _adapter(hint).validate_json
+        # pydantic 2.11 added it. A field may have an alias for one direction only.
+        return functools.partial(method, by_name=True) if "by_name" in inspect.signature(method).parameters else method
+
+    # In JSON mode, strict models accept dates and enums too.
+    return lambda value: validate()(json.dumps(value))
+
+
+def dump(value: Any, by_alias: bool, omits_unset: bool, order: Callable[[Any], bytes]) -> Any:
+    """Returns a value's plain JSON. With `omits_unset`, a field that is None and was never set stays unset."""
+    kind: type = type(value)
+    method = getattr(value, "model_dump", None) or functools.partial(_adapter_of_class(kind).dump_python, value)
+    dumped = method(mode="json", by_alias=by_alias, round_trip=True)
+    if _has_sets(kind):
+        _sort_sets(dumped, method(by_alias=by_alias, round_trip=True, warnings=False), order)
+    if omits_unset and _has_null(dumped):
+        _drop_nulls(dumped, method(mode="json", by_alias=by_alias, round_trip=True, exclude_unset=True))
+    return dumped
+
+
+@functools.lru_cache(maxsize=1_024)
+def _has_sets(model: type) -> bool:
+    return "set'" in repr(getattr(model, "__pydantic_core_schema__", ""))
+
+
+def _sort_sets(dumped: Any, original: Any, order: Callable[[Any], bytes]) -> None:
+    """Sorts the lists of a model's JSON that stand for sets. Those of integers have a stable order already."""
+    if type(dumped) is dict and isinstance(original, dict) and len(dumped) == len(original):
+        for item, source in zip(dumped.values(), original.values(), strict=True):
+            _sort_sets(item, source, order)
+    elif type(dumped) is list and isinstance(original, list | tuple | deque):
+        for item, source in zip(dumped, original, strict=False):
+            _sort_sets(item, source, order)
+    elif type(dumped) is list and isinstance(original, Set) and not all(type(each) is int for each in original):
+        dumped.sort(key=order)
+
+
+def _has_null(dumped: Any) -> bool:
+    items = dumped.values() if type(dumped) is dict else dumped if type(dumped) is list else ()
+    return any(item is None or (type(item) in (dict, list) and _has_null(item)) for item in items)
+
+
+def _drop_nulls(dumped: Any, given: Any) -> None:
+    """Removes the nulls that `given` lacks. Other defaults stay, so that a deploy cannot change a recorded value."""
+    if type(dumped) is dict and type(given) is dict:
+        for name, item in list(dumped.items()):
+            if name in given:
+                _drop_nulls(item, given[name])
+            elif item is None:
+                del dumped[name]
+    elif type(dumped) is list and type(given) is list:
+        for item, source in zip(dumped, given, strict=False):
+            _drop_nulls(item, source)

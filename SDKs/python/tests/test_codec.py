@@ -1,0 +1,422 @@
+"""A value comes back equal, or there is an error."""
+
+import collections
+import dataclasses
+import enum
+import os
+import random
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Annotated, Any, Generic, Literal, NamedTuple, TypedDict, TypeVar
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import hypothesis
+import pydantic
+import pytest
+from hypothesis import strategies as st
+
+import flotilla
+from flotilla._codec import Codec
+from flotilla._decoding import convert, decoder, parse
+from support import node_with, result_of
+
+pytestmark = pytest.mark.flotilla
+T = TypeVar("T")
+
+
+@dataclass
+class Approved:
+    by: str
+
+
+@dataclass
+class Denied:
+    by: str
+
+
+@dataclass
+class Countersigned(Approved):
+    second: str
+
+
+@dataclass
+class Page(Generic[T]):
+    items: list[T]
+
+
+@dataclass
+class Approvals(Page[Approved]):
+    pass
+
+
+@dataclass
+class Price:
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+@dataclass(eq=False)
+class Unequal:
+    name: str
+
+
+class Plan(enum.Enum):
+    FREE = "free"
+
+
+class Message(TypedDict):
+    role: str
+
+
+class Left(NamedTuple):
+    x: int
+
+
+class Right(NamedTuple):
+    x: int
+
+
+class Paid(pydantic.BaseModel):
+    receipt: str | None = None
+
+
+class Failed(pydantic.BaseModel):
+    error: str
+
+
+class Cat(pydantic.BaseModel):
+    kind: Literal["cat"] = "cat"
+
+
+class Dog(pydantic.BaseModel):
+    kind: Literal["dog"] = "dog"
+
+
+class Outgoing(pydantic.BaseModel):
+    cents: int = pydantic.Field(default=0, serialization_alias="amountCents")
+
+
+class Incoming(pydantic.BaseModel):
+    cents: int = pydantic.Field(default=0, validation_alias="amount")
+
+
+class Hidden(pydantic.BaseModel):
+    token: str = pydantic.Field(default="", exclude=True)
+
+
+class Login(pydantic.BaseModel):
+    password: pydantic.SecretStr
+
+
+class OpenLogin(Login):
+    @pydantic.field_serializer("password", when_used="json")
+    def reveal(self, password):
+        return password.get_secret_value()
+
+
+class Patch(pydantic.BaseModel):
+    name: str | None = None
+    email: str | None = None
+    phone: str | None = None
+
+
+@pydantic.dataclasses.dataclass
+class Account:
+    user_id: int = pydantic.Field(default=0, alias="userId")
+
+
+def returning(hint, value, received):
+    """Returns a workflow that adds the result of a step to a list."""
+
+    def produce():
+        return value
+
+    produce.__annotations__ = {"return": hint}
+    step = flotilla.step(produce)
+
+    @flotilla.workflow
+    async def carry() -> None:
+        received.append(await step())
+
+    return carry
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Paid | Failed, Failed(error="no funds")),
+        (list[Annotated[Cat | Dog, pydantic.Field(discriminator="kind")]], [Dog(), Cat()]),
+        (Outgoing, Outgoing(cents=500)),
+        (Incoming, Incoming(amount=500)),
+        (Account, Account(userId=7)),
+        (OpenLogin, OpenLogin(password="made-up")),
+        (pydantic.AnyUrl, pydantic.AnyUrl("https://shop.example/a")),
+        (Approvals, Approvals([Approved("ann")])),
+        (collections.Counter[int], collections.Counter([404, 404])),
+        (Plan | str, Plan.FREE),
+        (Plan | str, "other"),
+        (Path | str, "text"),
+        (Message, {"role": "assistant", "reasoning": "six sevens"}),
+        (Any, {"z": 2.0, "a": [1e16, -0.0]}),
+    ],
+)
+async def test_a_result_comes_back_as_it_was_returned(hint, value):
+    received = []
+    await result_of(returning(hint, value, received))
+    assert [repr(each) for each in received] == [repr(value)] * 2
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "problem"),
+    [
+        (Approved | Denied, Denied("ann"), "Denied becomes Approved; give each class"),
+        (list[Left | Right], [Right(1)], r"at \[0\]: Right becomes Left"),
+        (Approved, Countersigned("ann", "bob"), "Countersigned becomes Approved; annotate"),
+        (dict[str, UUID | str], {"id": UUID(int=1)}, "at id: UUID becomes str"),
+        (list[str] | list[UUID], [UUID(int=1)], r"at \[0\]: UUID becomes str"),
+        (Price, Price(1), "at cents: .*__post_init__"),
+        (Hidden, Hidden(token="t"), "at token: encoding omits it"),
+        (Login, Login(password="made-up"), "password is a SecretStr"),
+        (Any, {"login": Login(password="made-up")}, "login.password is a SecretStr"),
+        (Any, {"scores": [1.0, float("nan")]}, r"at scores\[1\]: JSON has no nan"),
+    ],
+)
+async def test_a_result_that_would_change_fails_its_step_and_names_the_field(hint, value, problem):
+    received = []
+    with pytest.raises(flotilla.RunFailed, match=problem) as raised:
+        await result_of(returning(hint, value, received))
+    assert not received
+    assert "made-up" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "expected"),
+    [
+        (list[int], (1, 2), [1, 2]),
+        (Approved, {"by": "ann", "other": 1}, Approved("ann")),
+        (float, 3, 3.0),
+        (None, Approved("ann"), None),
+        (datetime, datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")), None),
+    ],
+)
+def test_a_conversion_that_the_annotation_asks_for_is_not_refused(hint, value, expected):
+    codec = Codec(hint)
+    back = codec.decode(parse(codec.encode(value)))
+    assert back.timestamp() == value.timestamp() if hint is datetime else back == expected
+
+
+def test_a_class_without_equality_is_compared_by_its_fields():
+    assert Codec(Unequal).check(Unequal("a")) == (b'{"name":"a"}', True)
+
+
+def test_a_value_that_loses_its_type_for_lack_of_an_annotation_is_logged_once(caplog):
+    codec = Codec(dict[str, Any], "the result of lookup")
+    for _ in range(2):
+        codec.encode({"at": date(2030, 1, 2)})
+    assert caplog.messages == [
+        "the result of lookup comes back changed at at: date becomes str; annotate it with its own type"
+    ]
+
+
+def test_declaring_a_step_whose_type_cannot_survive_logs_a_warning(caplog):
+    @flotilla.step
+    def review() -> list[Approved | Denied]: ...
+
+    @flotilla.step
+    def decide() -> list[Approved | Denied]:
+        return []
+
+    @flotilla.step
+    def sign_in() -> Login:
+        return Login(password="")
+
+    @flotilla.step
+    def adopt() -> Cat | Dog:
+        return Cat()
+
+    assert len(caplog.messages) == 2
+    assert "decide has a union whose Approved and Denied look alike" in caplog.messages[0]
+    assert "sign_in has a SecretStr" in caplog.messages[1]
+
+
+async def test_inputs_and_messages_that_would_change_are_refused_before_they_are_sent():
+    verdict = flotilla.Signal("verdict", Approved | Denied)
+
+    @flotilla.workflow
+    async def loan(first: Approved | Denied) -> None:
+        await verdict.receive()
+
+    async with node_with(loan) as node:
+        with pytest.raises(flotilla.Unencodable, match="Denied becomes Approved"):
+            await node.start(loan, Denied("ann"))
+        run = await node.start(loan, Approved("ann"))
+        with pytest.raises(flotilla.Unencodable, match="Denied becomes Approved"):
+            await run.signal(verdict, Denied("ann"))
+        assert await node.count_runs() == 1
+
+
+async def test_the_fields_of_a_patch_stay_unset_through_an_input_and_a_step():
+    @flotilla.step
+    async def check(patch: Patch) -> Patch:
+        return patch
+
+    @flotilla.workflow
+    async def apply(patch: Patch) -> dict[str, Any]:
+        return (await check(patch)).model_dump(exclude_unset=True)
+
+    assert await result_of(apply, Patch(name="ann", phone=None)) == {"name": "ann", "phone": None}
+
+
+async def test_the_order_of_keys_survives_an_input_a_child_an_object_and_an_output():
+    store = flotilla.Object("store", {"z": 1.0, "a": 2})
+
+    @store.method
+    def merge(state: flotilla.State[Any], more: Any) -> Any:
+        return state.value | more
+
+    @flotilla.workflow
+    async def inner(value: Any) -> Any:
+        return await flotilla.call(merge, "key", value)
+
+    @flotilla.workflow
+    async def outer(value: Any) -> Any:
+        return await flotilla.child(inner, value)
+
+    async with node_with(outer, inner, store) as node:
+        run = await node.start(outer, {"y": 3.0, "b": 4}, id="run")
+        assert repr(await run.result()) == "{'z': 1.0, 'a': 2, 'y': 3.0, 'b': 4}"
+        assert (await node.start(outer, {"b": 4, "y": 3}, id="run")).id == "run"
+
+
+def test_a_decimal_keeps_the_digits_of_a_number_from_another_language():
+    decode = decoder(list[Decimal])
+    assert str(decode(parse(b"[100.00,0.12345678901234567891]"))) == (
+        "[Decimal('100.00'), Decimal('0.12345678901234567891')]"
+    )
+
+
+def test_a_timedelta_is_read_from_seconds_and_from_the_text_of_java():
+    decode = decoder(timedelta)
+    assert [decode(each).total_seconds() for each in (90.5, "PT1M30.5S", "PT-1M-1S", "-P1D")] == [
+        90.5,
+        90.5,
+        -61,
+        -86400,
+    ]
+    with pytest.raises(ValueError, match="expected timedelta"):
+        decode("P1M")
+
+
+async def test_a_converter_takes_a_class_whose_equality_is_no_boolean():
+    class Vector:
+        def __init__(self, items):
+            self.items = items
+
+        def __eq__(self, other):
+            raise ValueError("ambiguous")
+
+    with pytest.raises(TypeError, match=r"register a flotilla\.converter"):
+        decoder(Vector)
+    flotilla.converter(Vector, encode=lambda vector: vector.items, decode=Vector)
+    received = []
+    await result_of(returning(dict[str, Vector], {"a": Vector([1, 2])}, received))
+    assert received[0]["a"].items == [1, 2]
+
+
+def test_an_object_of_a_database_session_is_refused_with_the_advice_to_pass_its_id():
+    class Customer:
+        _sa_class_manager = None
+
+    with pytest.raises(flotilla.Unencodable, match=r"at customer: .*Customer belongs to a database session"):
+        Codec(Any).encode({"customer": Customer()})
+
+
+INTEGERS = st.integers(-(2**63), 2**63 - 1)
+KEYS = [(str, st.text()), (int, INTEGERS), (UUID, st.uuids()), (date, st.dates()), (Plan, st.just(Plan.FREE))]
+LEAVES = [
+    *KEYS,
+    (bool, st.booleans()),
+    (float, st.floats()),
+    (bytes, st.binary()),
+    (Decimal, st.decimals(allow_nan=False, allow_infinity=False)),
+    (datetime, st.datetimes(timezones=st.none() | st.just(UTC))),
+    (time, st.times()),
+    (timedelta, st.timedeltas()),
+]
+
+
+def composites(kinds):
+    """Each draw is an annotation with a strategy for its values."""
+
+    def record(make, fields):
+        hints = {f"f{index}": hint for index, (hint, _) in enumerate(fields)}
+        kind = make(hints)
+        return kind, st.builds(kind, **{name: values for name, (_, values) in zip(hints, fields, strict=True)})
+
+    def model(hints):
+        return pydantic.create_model("Model", **{name: (hint, ...) for name, hint in hints.items()})
+
+    makers = [
+        lambda hints: dataclasses.make_dataclass("Record", hints.items()),
+        lambda hints: NamedTuple("Row", hints.items()),
+    ]
+    keys, leaves = st.sampled_from(KEYS), st.sampled_from(LEAVES)
+    return st.one_of(
+        kinds.map(lambda item: (list[item[0]], st.lists(item[1], max_size=3))),
+        keys.map(lambda item: (frozenset[item[0]], st.frozensets(item[1], max_size=3))),
+        st.builds(lambda a, b: (dict[a[0], b[0]], st.dictionaries(a[1], b[1], max_size=3)), keys, kinds),
+        st.builds(lambda a, b: (tuple[a[0], b[0]], st.tuples(a[1], b[1])), kinds, kinds),
+        st.builds(lambda a, b: (a[0] | b[0], a[1] | b[1]), kinds, kinds),
+        kinds.map(lambda item: (item[0] | None, st.none() | item[1])),
+        st.builds(record, st.sampled_from(makers), st.lists(kinds, min_size=1, max_size=3)),
+        st.builds(record, st.just(model), st.lists(leaves, min_size=1, max_size=3)),
+    )
+
+
+def test_a_generated_value_of_a_generated_type_comes_back_equal_or_is_refused():
+    seed = int(os.environ.get("FLOTILLA_SEED") or random.randrange(2**32))
+    print(f"FLOTILLA_SEED={seed}")
+    outcomes = collections.Counter()
+
+    @hypothesis.seed(seed)
+    @hypothesis.settings(max_examples=400, database=None, deadline=None, suppress_health_check=hypothesis.HealthCheck)
+    @hypothesis.given(st.recursive(st.sampled_from(LEAVES), composites, max_leaves=6), st.data())
+    def check(kind, data):
+        codec, value = Codec(kind[0]), data.draw(kind[1])
+        try:
+            back = convert(codec.decode, parse(codec.encode(value, is_internal=True)))
+        except (flotilla.Unencodable, ValueError):
+            outcomes["refused"] += 1
+        else:
+            outcomes["equal"] += 1
+            assert back == value
+
+    check()
+    assert outcomes["equal"] > 3 * outcomes["refused"]
+
+
+def test_a_union_does_not_ask_an_enum_for_values_that_it_lacks():
+    class Tier(enum.Enum):
+        FREE = "free"
+
+        @classmethod
+        def _missing_(cls, value):
+            return cls.FREE
+
+    assert decoder(Tier | None)(None) is None
+    assert [decoder(Tier | str)(each) for each in ("free", "other")] == [Tier.FREE, "other"]
+
+
+def test_a_private_attribute_that_json_lacks_is_refused():
+    class Cart(pydantic.BaseModel):
+        _coupon: str = ""
+
+    cart = Cart()
+    cart._coupon = "half"
+    with pytest.raises(flotilla.Unencodable, match="_coupon"):
+        Codec(Cart).encode(cart)

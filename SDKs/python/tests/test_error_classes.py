@@ -1,0 +1,152 @@
+"""Errors keep their class."""
+
+import asyncio
+import threading
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pytest
+
+import flotilla
+from support import node_with, result_of
+
+pytestmark = pytest.mark.flotilla
+
+
+@flotilla.error
+class BillingError(Exception):
+    def __init__(self, amount: Decimal, response: object = None) -> None:
+        super().__init__(amount, response)
+        self.amount, self.response = amount, response
+
+
+class CardExpired(BillingError):
+    pass
+
+
+@flotilla.error
+class MissingReport(FileNotFoundError):
+    pass
+
+
+@flotilla.error
+@dataclass
+class Throttled(Exception):
+    seconds: int
+    connection: threading.Thread
+
+
+async def caught(make):
+    """Returns what a workflow catches from a step, in the first execution and in a replay."""
+    errors = []
+
+    @flotilla.step
+    async def fail() -> None:
+        raise make()
+
+    @flotilla.workflow
+    async def handle() -> None:
+        try:
+            await fail()
+        except Exception as error:
+            errors.append(error)
+
+    await result_of(handle)
+    assert len(errors) == 2
+    return errors
+
+
+async def test_a_subclass_keeps_its_class_and_its_annotated_attributes():
+    for error in await caught(lambda: CardExpired(Decimal("1.50"))):
+        assert (type(error), error.amount) == (CardExpired, Decimal("1.50"))
+
+
+@pytest.mark.parametrize("response", [object(), "x" * 100_000], ids=["unencodable", "large"])
+async def test_an_attribute_that_cannot_be_recorded_is_dropped_and_the_class_is_not(response):
+    for error in await caught(lambda: BillingError(Decimal(2), response)):
+        assert (type(error), error.amount, error.response) == (BillingError, 2, None)
+
+
+async def test_a_dataclass_keeps_the_fields_that_can_be_encoded():
+    for error in await caught(lambda: Throttled(3, threading.current_thread())):
+        assert error == Throttled(3, None)
+
+
+async def test_an_os_error_keeps_its_number_and_its_file():
+    for error in await caught(lambda: MissingReport(2, "missing", "a.csv")):
+        assert (error.errno, str(error)) == (2, "[Errno 2] missing: 'a.csv'")
+
+
+async def test_a_registered_error_that_another_wraps_is_the_cause():
+    def wrapped():
+        error = RuntimeError("gave up")
+        error.__cause__ = CardExpired(Decimal(1))
+        return error
+
+    for error in await caught(wrapped):
+        assert (type(error), error.failure.type, type(error.cause)) == (
+            flotilla.StepFailed,
+            "RuntimeError",
+            CardExpired,
+        )
+
+
+async def test_the_failure_of_a_task_has_its_own_type():
+    @flotilla.workflow
+    async def ask() -> str:
+        try:
+            await flotilla.task("look", queue="empty", queue_timeout=0.1, retry=flotilla.Retry(attempts=1))
+        except flotilla.StepFailed as error:
+            assert isinstance(error.cause, flotilla.TaskFailure)
+            return error.cause.type
+        return "found"
+
+    async with node_with(ask) as node:
+        assert await (await node.start(ask)).result() == "QueueTimeout"
+
+
+async def test_the_timeout_of_the_last_attempt_is_the_cause():
+    @flotilla.step(retry=flotilla.Retry(attempts=1, attempt_timeout=0.05))
+    async def hang() -> None:
+        await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def wait() -> str:
+        try:
+            await hang()
+        except flotilla.StepFailed as error:
+            return type(error.cause).__name__
+        return "returned"
+
+    async with node_with(wait) as node:
+        assert await (await node.start(wait)).result() == "StepTimedOut"
+
+
+@flotilla.error
+@dataclass
+class Overdrawn(Exception):
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+class Frozen(Overdrawn):
+    def __init__(self, code):
+        super().__init__(1)
+        self.code = code
+
+
+async def test_a_constructor_that_would_change_an_error_is_not_called_again():
+    @flotilla.step
+    async def charge(is_frozen: bool) -> None:
+        raise Frozen("F7") if is_frozen else Overdrawn(5)
+
+    @flotilla.workflow
+    async def pay() -> list[str]:
+        errors = [*await asyncio.gather(charge(False), return_exceptions=True)]
+        errors += await asyncio.gather(charge(True), return_exceptions=True)
+        return [f"{type(error).__name__} {error.cents} {getattr(error, 'code', '')}" for error in errors]
+
+    async with node_with(pay) as node:
+        assert await (await node.start(pay)).result() == ["Overdrawn 500 ", "Frozen 100 F7"]

@@ -1,0 +1,254 @@
+"""The program around a node keeps working."""
+
+import contextvars
+import os
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+
+import flotilla
+from support import eventually, python, started
+
+
+def test_steps_get_no_context_variable_of_the_caller_that_has_opened_the_node():
+    tenant = contextvars.ContextVar("tenant", default=None)
+
+    @flotilla.workflow
+    async def invoice() -> list[str | None]:
+        return [tenant.get(), await flotilla.step(lambda: tenant.get(), name="write")()]
+
+    def request():
+        tenant.set("ann")
+        with flotilla.BlockingNode([invoice], memory=True) as node:
+            return node.start(invoice).result()
+
+    assert contextvars.Context().run(request) == [None, None]
+
+
+@pytest.mark.parametrize(
+    "patch",
+    ["from gevent import monkey; monkey.patch_all()", "import flotilla, nest_asyncio; nest_asyncio.apply()"],
+    ids=["gevent", "nest_asyncio"],
+)
+def test_views_and_steps_use_django_in_a_patched_program(patch, tmp_path):
+    if "nest_asyncio" in patch and sys.version_info >= (3, 14):
+        pytest.skip("nest_asyncio breaks asyncio itself from Python 3.14 on")
+    program = f"""
+        {patch}
+        import asyncio, django, flotilla
+        from django.conf import settings
+        settings.configure(DATABASES={{"default": {{"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}}})
+        django.setup()
+        from django.db import connection
+
+        @flotilla.step
+        def query() -> int:
+            return connection.cursor().execute("select 1").fetchone()[0]
+
+        @flotilla.workflow
+        async def report() -> int:
+            await asyncio.sleep(0.01)
+            return sum(await asyncio.gather(query(), query()))
+
+        with flotilla.BlockingNode([report], memory=True) as node:
+            print(node.start(report).result(timeout=20), query())
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "2 1\n", finished.stderr
+
+
+def test_a_signal_handler_may_use_files_while_workflow_code_runs(tmp_path):
+    program = """
+        import asyncio, signal, flotilla
+
+        def reload(*_):
+            open("program.py").close()
+            print("reloaded")
+
+        @flotilla.workflow
+        async def job() -> int:
+            signal.raise_signal(signal.SIGHUP)
+            return 1
+
+        async def main():
+            signal.signal(signal.SIGHUP, reload)
+            async with flotilla.Node([job], memory=True) as node:
+                print(await (await node.start(job)).result(timeout=20))
+
+        asyncio.run(main())
+    """
+    assert python(program, tmp_path).stdout == "reloaded\n1\n"
+
+
+def test_the_guard_runs_no_python_code_for_the_programs_other_audit_events(tmp_path):
+    program = """
+        import sys, flotilla
+
+        @flotilla.workflow
+        async def job() -> None: ...
+
+        with flotilla.BlockingNode([job], memory=True):
+            calls = []
+            flotilla._guard._audit.__cantrace__ = True
+            sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code.co_name))
+            id(calls)
+            sys.audit("os.system", "true")
+            sys.setprofile(None)
+            print(calls.count("_audit"))
+    """
+    assert python(program, tmp_path).stdout == "1\n"
+
+
+def test_a_fork_exits_with_its_status_after_the_node_has_stored_history(tmp_path):
+    program = """
+        import asyncio, os, signal, sys, warnings, flotilla
+
+        warnings.simplefilter("ignore")
+
+        @flotilla.step
+        async def has_database() -> bool:
+            return any("CURRENT" in files for _, _, files in os.walk("data"))
+
+        @flotilla.workflow
+        async def job() -> None:
+            while not all(await asyncio.gather(*(has_database() for _ in range(100)))):
+                pass
+
+        with flotilla.BlockingNode([job], data="data") as node:
+            node.start(job).result(timeout=40)
+        if (child := os.fork()) == 0:
+            signal.alarm(10)
+            sys.exit(3)
+        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+    """
+    assert python(program, tmp_path).stdout == "3\n"
+
+
+def test_a_fork_keeps_no_connection_of_a_node_that_is_killed(tmp_path):
+    program = """
+        import os, signal, time, warnings, flotilla
+
+        warnings.simplefilter("ignore")
+        with flotilla.BlockingNode(memory=True, http="127.0.0.1:0") as node:
+            signal.signal(signal.SIGUSR1, lambda *_: print(child) if (child := os.fork()) else time.sleep(60))
+            print(node.http_address)
+            time.sleep(60)
+    """
+    with started(program, tmp_path) as process:
+        host, _, port = process.stdout.readline().rpartition(":")
+        with socket.create_connection((host, int(port)), timeout=10) as connection:
+            connection.sendall(b"HEAD /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            assert connection.recv(10_000).startswith(b"HTTP/1.1 200")
+            process.send_signal(signal.SIGUSR1)
+            child = int(process.stdout.readline())
+            try:
+                process.kill()
+                assert connection.recv(10_000) == b""
+            finally:
+                os.kill(child, signal.SIGKILL)
+
+
+SHARING = """
+    import sys, time, flotilla
+
+    @flotilla.workflow(version=int(sys.argv[1]))
+    async def order() -> int:
+        return order.version
+
+    with flotilla.BlockingNode([order], data="data") as node:
+        print("open")
+        print(node.start(order).result())
+        time.sleep(float(sys.argv[2]))
+"""
+
+
+def test_a_new_process_starts_its_own_version_once_the_old_node_has_ended(tmp_path):
+    with started(SHARING, tmp_path, "1", "60") as old:
+        assert old.stdout.readline() + old.stdout.readline() == "open\n1\n"
+        with started(SHARING, tmp_path, "2", "0") as new:
+            assert new.stdout.readline() == "open\n"
+            with pytest.raises(subprocess.TimeoutExpired):
+                new.wait(1)
+            old.kill()
+            assert new.stdout.readline() == "2\n"
+
+
+def test_another_process_reaches_a_node_whose_socket_was_removed(tmp_path):
+    with started(SHARING, tmp_path, "1", "60") as first:
+        assert first.stdout.readline() == "open\n"
+        eventually((tmp_path / "data/host.socket").exists)
+        (tmp_path / "data/host.socket").unlink()
+        assert python(SHARING, tmp_path, "1", "0").stdout == "open\n1\n"
+
+
+def test_open_logs_what_it_waits_for(tmp_path):
+    program = """
+        import fcntl, logging, os, sys, flotilla
+
+        logging.basicConfig(stream=sys.stdout, format="%(message)s")
+        os.mkdir("data")
+        lock = open("data/host.lock", "w")
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        flotilla.BlockingNode(data="data").open()
+    """
+    with started(program, tmp_path) as process:
+        assert process.stdout.readline().startswith("waiting for the process that has locked")
+
+
+def test_the_ids_of_starts_without_one_do_not_push_other_ids_out_of_the_window():
+    @flotilla.workflow
+    async def work() -> None: ...
+
+    limits = {"keep_finished": "1", "id_window": "24h", "max_remembered_ids": 5}
+    with flotilla.BlockingNode([work], memory=True, **limits) as node:
+        node.start(work, id="order-1").result()
+        for _ in range(20):
+            node.start(work)
+        eventually(lambda: node.count_runs() <= 1)
+        with pytest.raises(flotilla.Conflict):
+            node.start(work, id="order-1")
+
+
+@pytest.mark.parametrize("cause", ["exit handler", "signal", "executor"])
+def test_a_step_that_the_end_of_its_program_breaks_runs_again(cause, tmp_path):
+    program = """
+        import atexit, contextlib, subprocess, sys, threading, flotilla
+        started, broken = threading.Event(), threading.Event()
+
+        @flotilla.step
+        def save() -> str:
+            if sys.argv[1] == "again":
+                return "saved"
+            started.set()
+            broken.wait()
+            if sys.argv[1] == "signal":
+                subprocess.run(["sh", "-c", "kill -TERM $$"], check=True)
+            if sys.argv[1] == "executor":
+                raise RuntimeError("cannot schedule new futures after shutdown")
+            raise ConnectionError("the pool is closed")
+
+        @flotilla.workflow
+        async def order() -> str:
+            return await save()
+
+        def break_step():
+            broken.set()
+            # A recorded failure would end the run within this time.
+            with contextlib.suppress(flotilla.FlotillaError, TimeoutError):
+                run.result(timeout=0.3)
+
+        node = flotilla.BlockingNode([order], data="data", step_grace_period="200ms")
+        run = node.start(order, id="one")
+        if sys.argv[1] == "again":
+            print(run.result())
+        elif started.wait() and sys.argv[1] != "exit handler":
+            break_step()
+        else:
+            atexit.register(break_step)
+    """
+    python(program, tmp_path, cause)
+    ended = python(program, tmp_path, "again")
+    assert ended.stdout == "saved\n", ended.stderr
