@@ -81,6 +81,7 @@ func (b *branch) resume() {
 		e.hasRun = true
 		e.noteResume(b)
 	}
+	e.session.conn.Expect()
 	if b.wake != nil {
 		b.wake <- struct{}{}
 		return
@@ -97,8 +98,10 @@ func (b *branch) run() {
 		// A late reply must not schedule it.
 		b.isScheduled = true
 		e.pass()
-		e.session.conn.Flush()
+		e.session.conn.FlushSoon()
 	}()
+	dropProfilerLabels()
+	e.session.conn.Arrive()
 	if b.scope != nil {
 		e.holder.Store(goroutine.ID())
 	}
@@ -111,8 +114,9 @@ func (b *branch) park() {
 	// A branch that is being unwound keeps the baton until its goroutine ends.
 	e.exitIfOver()
 	e.pass()
-	e.session.conn.Flush()
+	e.session.conn.FlushSoon()
 	<-b.wake
+	e.session.conn.Arrive()
 	e.holder.Store(goroutine.ID())
 	e.exitIfOver()
 }
@@ -211,8 +215,8 @@ func (w *Context) perform(f wire.Frame, o *options, prepare func(*call)) ([]byte
 }
 
 // performWith is perform for a call that carries a value.
-func (w *Context) performWith(kind wire.Kind, name string, value any, o *options) ([]byte, error) {
-	payload, err := encode(value, "the value for '"+cut(name, 100)+"'")
+func performWith[T any](w *Context, kind wire.Kind, name string, value T, o *options) ([]byte, error) {
+	payload, err := encodeIn(w, value, "the value for '"+cut(name, 100)+"'")
 	if err != nil {
 		return nil, err
 	}

@@ -2,8 +2,6 @@ package flotilla
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -16,7 +14,8 @@ import (
 const longPoll = "20s"
 
 // Client sends requests to a fleet. It is safe for concurrent use. While no node is available, requests are retried
-// for 30 seconds. Workflow functions must not use it outside steps.
+// for 30 seconds. One that may have arrived is sent again only if that is safe. Workflow functions must not use it
+// outside steps.
 type Client struct{ session *session }
 
 // Caller is a *Client, or a type that embeds one, such as *Node and *flotillatest.Simulation.
@@ -45,7 +44,7 @@ func unmarshalResponse(payload []byte, result any) error {
 	if raw, ok := result.(*[]byte); ok {
 		*raw = payload
 	} else if result != nil && len(payload) > 0 {
-		if err := json.Unmarshal(payload, result); err != nil {
+		if err := unmarshal(payload, result); err != nil {
 			return newError(ErrUndecodableResult, "the response cannot be decoded as %T: %v", result, err)
 		}
 	}
@@ -53,7 +52,7 @@ func unmarshalResponse(payload []byte, result any) error {
 }
 
 // send makes a request whose body is the members of o. The reply's Scope is the HTTP status.
-func (c *Client) send(ctx context.Context, method, target string, o *options, isIdempotent bool) (f wire.Frame, err error) {
+func (c *Client) send(ctx context.Context, method, target string, o *options) (f wire.Frame, err error) {
 	f = wire.Frame{Kind: wire.Request, Name: method + " " + target}
 	if o.members != nil {
 		if f.Payload, err = encode(o.members, "the request"); err != nil {
@@ -63,14 +62,11 @@ func (c *Client) send(ctx context.Context, method, target string, o *options, is
 	if o.traceparent != "" {
 		f.Options, _ = json.Marshal(object{"traceparent": o.traceparent}) // A string always encodes.
 	}
-	if isIdempotent {
-		f.Flags = wire.Idempotent
-	}
 	return c.session.request(ctx, f)
 }
 
-func exchange[T any](ctx context.Context, c Caller, method, target string, body object, isIdempotent bool) (result T, err error) {
-	reply, err := c.client().send(ctx, method, target, &options{members: body}, isIdempotent)
+func exchange[T any](ctx context.Context, c Caller, method, target string, body object) (result T, err error) {
+	reply, err := c.client().send(ctx, method, target, &options{members: body})
 	if err == nil {
 		err = unmarshalResponse(reply.Payload, &result)
 	}
@@ -78,58 +74,47 @@ func exchange[T any](ctx context.Context, c Caller, method, target string, body 
 }
 
 func get[T any](ctx context.Context, c Caller, target string) (T, error) {
-	return exchange[T](ctx, c, "GET", target, nil, true)
+	return exchange[T](ctx, c, "GET", target, nil)
 }
 
 // command makes a request whose response is of no interest.
-func (c *Client) command(ctx context.Context, method, target string, body object, isIdempotent bool) error {
-	_, err := c.send(ctx, method, target, &options{members: body}, isIdempotent)
+func (c *Client) command(ctx context.Context, method, target string, body object) error {
+	_, err := c.send(ctx, method, target, &options{members: body})
 	return err
 }
 
 // conclusion is the end of a run, an update or an object call.
 type conclusion struct {
-	Status, Reason string
-	Output         json.RawMessage
-	Failure        *Failure
+	ID, Status, Reason string
+	Output             json.RawMessage
+	Failure            *Failure
 }
 
-// await repeats an idempotent request for as long as the answer is 202.
+// await repeats a request for as long as the answer is 202.
 func (c *Client) await(ctx context.Context, method, target string, o *options) (result conclusion, err error) {
 	for {
-		reply, err := c.send(ctx, method, target+"?wait="+longPoll, o, true)
+		reply, err := c.send(ctx, method, target+"?wait="+longPoll, o)
 		if err != nil {
 			return result, err
 		}
-		if reply.Scope != 202 {
-			err = unmarshalResponse(reply.Payload, &result)
+		if err = unmarshalResponse(reply.Payload, &result); err != nil || reply.Scope != 202 {
 			return result, err
+		}
+		if method == "POST" {
+			// The library has chosen the ID if the caller has not.
+			o.set("id", result.ID)
 		}
 	}
 }
 
-// sendAndWait sends an update or an object call. Its ID makes it safe to repeat.
-func (c *Client) sendAndWait(ctx context.Context, target string, input any, opts []Option) (conclusion, error) {
+// sendAndWait sends an update or an object call.
+func (c *Client) sendAndWait(ctx context.Context, target string, input json.Marshaler, opts []Option) (conclusion, error) {
 	o, err := collect("this request", "ID", opts)
 	if err != nil {
 		return conclusion{}, err
 	}
-	if o.members["id"] == nil {
-		o.set("id", oneTimeID())
-	}
 	o.set("input", input)
 	return c.await(ctx, "POST", target, &o)
-}
-
-// oneTimeID identifies a message while its request is retried. The prefix lets a long-lived run forget it later.
-func oneTimeID() string { return "~" + newID() }
-
-func newID() string {
-	var random [16]byte
-	if _, err := rand.Read(random[:]); err != nil {
-		panic(fmt.Errorf("flotilla: the system has no random numbers: %w", err))
-	}
-	return hex.EncodeToString(random[:])
 }
 
 func path(segments ...string) string {
@@ -167,7 +152,7 @@ func withQuery(target string, parameters object) string {
 
 // Resolve completes an awakeable with a value. Repeating it with the same value has no effect.
 func (c *Client) Resolve(ctx context.Context, token string, value any) error {
-	return c.command(ctx, "POST", path("awakeables", token), object{"value": value}, true)
+	return c.command(ctx, "POST", path("awakeables", token), object{"value": checked[any]{value, "the value"}})
 }
 
 // Reject completes an awakeable with an error. The workflow gets ErrRejected, with the reason in Failure.
@@ -176,12 +161,12 @@ func (c *Client) Reject(ctx context.Context, token string, reason error) error {
 		return newError(ErrInvalidInput, "Reject needs a reason")
 	}
 	r := report(reason, false)
-	return c.command(ctx, "POST", path("awakeables", token), object{"reject": object{"type": r.Type, "message": r.Message}}, true)
+	return c.command(ctx, "POST", path("awakeables", token), object{"reject": object{"type": r.Type, "message": r.Message}})
 }
 
 // Heartbeat reports that the work for an awakeable is still in progress.
 func (c *Client) Heartbeat(ctx context.Context, token string) error {
-	return c.command(ctx, "POST", path("awakeables", token, "heartbeat"), nil, true)
+	return c.command(ctx, "POST", path("awakeables", token, "heartbeat"), nil)
 }
 
 // Store writes bytes to the fleet's payload store. It works only on a node.

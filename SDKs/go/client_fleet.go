@@ -48,11 +48,11 @@ func (wf *Workflow[I, O]) Schedule(ctx context.Context, c Caller, name string, w
 	}) {
 		setNonzero(o.all(), member, value)
 	}
-	o.set("input", input)
+	o.set("input", inputOf(wf.name, input))
 	o.set("name", name)
-	if _, err = c.client().send(ctx, "POST", path("schedules"), &o, true); errors.Is(err, ErrConflict) {
+	if _, err = c.client().send(ctx, "POST", path("schedules"), &o); errors.Is(err, ErrConflict) {
 		delete(o.members, "name")
-		_, err = c.client().send(ctx, "PUT", path("schedules", name), &o, true)
+		_, err = c.client().send(ctx, "PUT", path("schedules", name), &o)
 	}
 	return err
 }
@@ -69,28 +69,28 @@ func (c *Client) DescribeSchedule(ctx context.Context, name string) (ScheduleInf
 
 // PauseSchedule stops a schedule from starting runs. The note may be empty.
 func (c *Client) PauseSchedule(ctx context.Context, name, note string) error {
-	return c.command(ctx, "POST", path("schedules", name, "pause"), object{"note": note}, true)
+	return c.command(ctx, "POST", path("schedules", name, "pause"), object{"note": note})
 }
 
 // ResumeSchedule undoes PauseSchedule.
 func (c *Client) ResumeSchedule(ctx context.Context, name string) error {
-	return c.command(ctx, "POST", path("schedules", name, "resume"), nil, true)
+	return c.command(ctx, "POST", path("schedules", name, "resume"), nil)
 }
 
 // TriggerSchedule starts one run now.
 func (c *Client) TriggerSchedule(ctx context.Context, name string) error {
-	return c.command(ctx, "POST", path("schedules", name, "trigger"), nil, false)
+	return c.command(ctx, "POST", path("schedules", name, "trigger"), nil)
 }
 
 // BackfillSchedule starts the runs of a past period.
 func (c *Client) BackfillSchedule(ctx context.Context, name string, from, to time.Time) error {
 	period := object{"from": timeText(from), "to": timeText(to)}
-	return c.command(ctx, "POST", path("schedules", name, "backfill"), period, false)
+	return c.command(ctx, "POST", path("schedules", name, "backfill"), period)
 }
 
 // DeleteSchedule deletes a schedule.
 func (c *Client) DeleteSchedule(ctx context.Context, name string) error {
-	return c.command(ctx, "DELETE", path("schedules", name), nil, false)
+	return c.command(ctx, "DELETE", path("schedules", name), nil)
 }
 
 // QueueLimits are the limits of a workflow queue. Zero means no limit.
@@ -114,7 +114,7 @@ func (c *Client) SetQueue(ctx context.Context, name string, limits QueueLimits) 
 	setNonzero(body, "concurrency", limits.Concurrency)
 	setNonzero(body, "perKey", limits.PerKey)
 	setNonzero(body, "rate", limits.Rate)
-	return c.command(ctx, "PUT", path("workflow-queues", name), body, true)
+	return c.command(ctx, "PUT", path("workflow-queues", name), body)
 }
 
 // Queues lists the workflow queues.
@@ -124,7 +124,7 @@ func (c *Client) Queues(ctx context.Context) ([]QueueInfo, error) {
 
 // DeleteQueue deletes a workflow queue that has no runs.
 func (c *Client) DeleteQueue(ctx context.Context, name string) error {
-	return c.command(ctx, "DELETE", path("workflow-queues", name), nil, false)
+	return c.command(ctx, "DELETE", path("workflow-queues", name), nil)
 }
 
 // Job is a durable HTTP request, which is retried until it is delivered.
@@ -166,7 +166,7 @@ type JobInfo struct {
 
 // CreateJob creates a job, or returns the one with the same ID and content.
 func (c *Client) CreateJob(ctx context.Context, job Job) (JobInfo, error) {
-	body := object{"id": newID()}
+	body := object{}
 	for name, value := range (object{
 		"id": job.ID, "url": job.URL, "method": job.Method, "headers": job.Headers, "at": job.At, "delay": job.Delay,
 		"cron": job.Cron, "timeZone": job.TimeZone, "every": job.Every, "attempts": job.Attempts, "timeout": job.Timeout,
@@ -180,7 +180,7 @@ func (c *Client) CreateJob(ctx context.Context, job Job) (JobInfo, error) {
 	for name, value := range job.More {
 		body[name] = value
 	}
-	return exchange[JobInfo](ctx, c, "POST", path("jobs"), body, true)
+	return exchange[JobInfo](ctx, c, "POST", path("jobs"), body)
 }
 
 // DescribeJob returns a job with its attempts.
@@ -195,12 +195,12 @@ func (c *Client) ListJobs(ctx context.Context, status string, visit func(JobInfo
 
 // ControlJob applies "cancel", "pause", "resume", "retry", "redeliver" or "trigger" to a job.
 func (c *Client) ControlJob(ctx context.Context, id, action string) (JobInfo, error) {
-	return exchange[JobInfo](ctx, c, "POST", path("jobs", id, action), object{}, false)
+	return exchange[JobInfo](ctx, c, "POST", path("jobs", id, action), object{})
 }
 
 // DeleteJob ends and deletes a job.
 func (c *Client) DeleteJob(ctx context.Context, id string) error {
-	return c.command(ctx, "DELETE", path("jobs", id), nil, false)
+	return c.command(ctx, "DELETE", path("jobs", id), nil)
 }
 
 // ServiceInfo is the state of a service.

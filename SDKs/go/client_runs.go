@@ -25,17 +25,11 @@ func (wf *Workflow[I, O]) Start(ctx context.Context, c Caller, id string, input 
 	if err != nil {
 		return nil, err
 	}
-	// Repeating these requests could send a second signal or start a second run.
-	start, _ := o.members["options"].(object)
-	isIdempotent := o.members["signal"] == nil && (start["reuseId"] == nil || start["reuseId"] == "never")
-	if id == "" {
-		id = newID()
-	}
 	o.set("type", wf.name)
 	o.set("version", wf.version)
-	o.set("id", id)
-	o.set("input", input)
-	reply, err := c.client().send(ctx, "POST", path("workflows"), &o, isIdempotent)
+	setNonzero(o.all(), "id", id)
+	o.set("input", inputOf(wf.name, input))
+	reply, err := c.client().send(ctx, "POST", path("workflows"), &o)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +108,7 @@ func (c *Client) Describe(ctx context.Context, id string) (RunDescription, error
 func (c *Client) control(ctx context.Context, id, action, reason string) error {
 	body := object{}
 	setNonzero(body, "reason", reason)
-	return c.command(ctx, "POST", runPath(id, action), body, action != "retry")
+	return c.command(ctx, "POST", runPath(id, action), body)
 }
 
 // Cancel asks a run to end. Each of its branches gets ErrCancelled once, and may then clean up.
@@ -139,7 +133,7 @@ func (c *Client) Resume(ctx context.Context, id string) error {
 
 // ResumeAccepting continues a run that was paused for an intended difference between its code and its history.
 func (c *Client) ResumeAccepting(ctx context.Context, id string) error {
-	return c.command(ctx, "POST", runPath(id, "resume"), object{"accept": true}, true)
+	return c.command(ctx, "POST", runPath(id, "resume"), object{"accept": true})
 }
 
 // Retry continues a failed run, and redoes the steps whose errors failed it.
@@ -149,12 +143,12 @@ func (c *Client) Retry(ctx context.Context, id string) error { return c.control(
 func (c *Client) Fork(ctx context.Context, id, fromStep, newID string) (RunInfo, error) {
 	body := object{"from": fromStep}
 	setNonzero(body, "id", newID)
-	return exchange[RunInfo](ctx, c, "POST", runPath(id, "fork"), body, newID != "")
+	return exchange[RunInfo](ctx, c, "POST", runPath(id, "fork"), body)
 }
 
 // Delete deletes a finished run, and frees its ID.
 func (c *Client) Delete(ctx context.Context, id string) error {
-	return c.command(ctx, "DELETE", runPath(id), nil, false)
+	return c.command(ctx, "DELETE", runPath(id), nil)
 }
 
 // Filter selects runs. Zero fields select all.

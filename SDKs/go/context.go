@@ -98,13 +98,13 @@ func Task[O any](w *Context, name string, input any, opts ...Option) (output O, 
 		return output, newError(ErrInvalidInput, "Retry.If does not apply to a task; its worker decides what is retryable")
 	}
 	o.nameAs("step")
-	payload, err := w.performWith(wire.Task, name, input, &o)
+	payload, err := performWith(w, wire.Task, name, input, &o)
 	return recorded[O](w, name, payload, err)
 }
 
 // RunGraph runs a graph of tasks, and returns its output. The graph is any value that encodes to the JSON of the
 // HTTP API, such as a json.RawMessage.
 func RunGraph[O any](w *Context, graph, input any) (output O, err error) {
-	payload, err := w.performWith(wire.Graph, "", input, &options{members: object{"graph": graph}})
+	payload, err := performWith(w, wire.Graph, "", input, &options{members: object{"graph": graph}})
 	return recorded[O](w, "graph", payload, err)
 }

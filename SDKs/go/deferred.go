@@ -2,7 +2,6 @@ package flotilla
 
 import (
 	"fmt"
-	"regexp"
 	"runtime"
 	"time"
 
@@ -11,7 +10,8 @@ import (
 
 // A deferred step must run even if it is the first call to get the run's cancellation. A Go stack does not show which
 // calls are deferred. So a probe replays the function in memory up to the branch's previous wait, and unwinds it there
-// as an eviction does. The functions that make calls while it unwinds are the deferred ones.
+// as an eviction does. The functions that make calls while it unwinds are the deferred ones. Other code may call them too,
+// so a second probe unwinds at the step itself. It lacks the deferred function that is running.
 
 // cleanupPatch is missing from histories in which a deferred step got the cancellation.
 const cleanupPatch = "flotilla.cleanup-after-cancellation"
@@ -39,20 +39,12 @@ type probe struct {
 	// end is the resume at which the execution unwinds, and branch the one that is resumed then.
 	end    int
 	branch *branch
-	found  []deferredCall
+	found  map[deferredCall]int
 	done   chan struct{}
 }
 
 // deferredCall is the first call of a deferred function. Its step is empty for other kinds of calls.
 type deferredCall struct{ function, step string }
-
-// isStep reports whether a step below the same function is this call. Other code may call a named function too, so
-// only a function literal counts as a whole.
-func (c deferredCall) isStep(name string) bool {
-	return c.step == name || c.step == "" && literal.MatchString(c.function)
-}
-
-var literal = regexp.MustCompile(`\.func\d+(\.\d+)*$`)
 
 func (c *cleanup) record(f *wire.Frame) {
 	if c.isTooLong = c.isTooLong || len(c.transcript)+f.Size() > transcriptSizeMax; c.isTooLong {
@@ -116,7 +108,7 @@ func (e *execution) noteCall(step string) {
 	frames := stack()
 	for i := 1; i < len(frames); i++ {
 		if frames[i].Function == "runtime.Goexit" {
-			p.found = append(p.found, deferredCall{frames[i-1].Function, step})
+			p.found[deferredCall{frames[i-1].Function, step}]++
 			return
 		}
 	}
@@ -136,16 +128,28 @@ func (e *execution) isDeferred(step string, resume int) bool {
 		c.verdicts, c.sites = map[string]bool{}, map[uintptr]bool{}
 	}
 	if !c.hasSite(frames) {
-		for _, call := range e.findDeferredCalls(step, resume) {
-			for i := 1; i < len(frames); i++ {
-				if frames[i-1].Function == call.function && call.isStep(step) {
-					c.sites[frames[i].PC] = true
-				}
-			}
-		}
+		e.findSites(step, frames, resume)
 	}
 	c.verdicts[key] = c.hasSite(frames)
 	return c.verdicts[key]
+}
+
+// findSites notes the frames that call a function which was deferred at the given resume, and no longer is.
+func (e *execution) findSites(step string, frames []runtime.Frame, resume int) {
+	before := e.findDeferredCalls(step, resume)
+	var now map[deferredCall]int
+	for i := 1; i < len(frames); i++ {
+		for _, call := range []deferredCall{{frames[i-1].Function, step}, {frames[i-1].Function, ""}} {
+			if before[call] > 0 && now == nil {
+				if now = e.findDeferredCalls(step, e.current.lastResume); now == nil {
+					return
+				}
+			}
+			if before[call] > now[call] {
+				e.cleanup.sites[frames[i].PC] = true
+			}
+		}
+	}
 }
 
 func (c *cleanup) hasSite(frames []runtime.Frame) bool {
@@ -157,10 +161,11 @@ func (c *cleanup) hasSite(frames []runtime.Frame) bool {
 	return false
 }
 
-func (e *execution) findDeferredCalls(step string, resume int) []deferredCall {
+// findDeferredCalls counts the calls that are deferred at a resume. It returns nil if it cannot.
+func (e *execution) findDeferredCalls(step string, resume int) map[deferredCall]int {
 	if !e.cleanup.isTooLong {
 		p := newExecution(e.session, e.begin)
-		p.probe, p.isHeld = &probe{end: resume, done: make(chan struct{})}, true
+		p.probe, p.isHeld = &probe{end: resume, found: map[deferredCall]int{}, done: make(chan struct{})}, true
 		p.cleanup.isTooLong, p.cleanup.verdicts = true, map[string]bool{}
 		for key, verdict := range e.cleanup.verdicts {
 			p.cleanup.verdicts[key] = verdict

@@ -70,6 +70,21 @@ func TestAStepInALocalFunctionIsNotTakenForADeferredOne(t *testing.T) {
 	})
 }
 
+func TestAStepWithTheNameOfADeferredOneGetsTheCancellation(t *testing.T) {
+	cancelDuring(t, "summary", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		defer Do(w, "send", effects.step("summary"))
+		_ = last()
+		return Do(w, "send", effects.step("customer"))
+	})
+}
+
+func TestAStepInADeferredTimeoutRunsAfterACancellation(t *testing.T) {
+	cancelDuring(t, "unlock", "completed", func(w *Context, effects *journal, last func() error) error {
+		defer timed(w, effects, "unlock")
+		return last()
+	})
+}
+
 func timed(w *Context, effects *journal, name string) error {
 	return second(Timeout(w, time.Hour, func(w *Context) (None, error) { return none, effects.do(w, name) }))
 }

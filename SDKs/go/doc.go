@@ -5,7 +5,8 @@
 //
 // Define workflows with [NewWorkflow], and run them on a node from [Open]. Inside a workflow, do all I/O in [Step] or
 // [Do]. Use [Go] and [First] instead of the go and select statements, [Sleep] and [Now] instead of package time, and
-// [MapEntries] or sorted keys instead of ranging over a map. All values pass through encoding/json.
+// [MapEntries] or sorted keys instead of ranging over a map. All values pass through encoding/json, and one that
+// would come back changed is refused.
 //
 // Before you change a workflow that has open runs, see [Patched], [Workflow.Strict] and flotillatest.CheckDeploy.
 //

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"sync"
 )
 
 // Error is an error of Flotilla, or a recorded error of your code.
@@ -22,13 +21,38 @@ type Error struct {
 	HasAlreadyRun bool `json:"hasAlreadyRun,omitempty"`
 
 	cause error
+	// inner holds the further registered errors of the recorded chain.
+	inner causes
 }
 
 // Error returns the message.
 func (e *Error) Error() string { return e.Message }
 
-// Is reports whether target is the error's code.
-func (e *Error) Is(target error) bool { return target == error(e.Code) }
+// Is reports whether target is the error's code, or a registered error behind it. A step that has exhausted its
+// retry policy also matches the ErrStepTimedOut, ErrUnencodable or ErrResultTooLarge of its last attempt.
+func (e *Error) Is(target error) bool {
+	code, _ := target.(Code)
+	if code == ErrStepTimedOut || code == ErrUnencodable || code == ErrResultTooLarge {
+		if e.Code == ErrStepFailed && e.Failure != nil && e.Failure.Type == "WorkflowError."+string(code) {
+			return true
+		}
+	}
+	return target == error(e.Code) || e.inner.is(target)
+}
+
+// As finds the registered errors behind the one that Unwrap returns.
+func (e *Error) As(target any) bool {
+	return len(e.inner) > 0 && (errors.As(e.cause, target) || e.inner.as(target))
+}
+
+// restore sets the registered errors that its Failure describes. It returns the problem if one does not decode.
+func (e *Error) restore() error {
+	chain, problem := restore(e.Failure)
+	if len(chain) > 0 {
+		e.cause, e.inner = chain[0], chain[1:]
+	}
+	return problem
+}
 
 // Unwrap returns the registered error that Failure describes, or nil.
 func (e *Error) Unwrap() error { return e.cause }
@@ -45,6 +69,15 @@ type Failure struct {
 	} `json:"cause,omitempty"`
 }
 
+// TaskFailure is the error that a worker has reported for a task. errors.As finds it in the error of Task.
+type TaskFailure struct {
+	Type    string `json:"type"`
+	Message string `json:"message"`
+}
+
+// Error returns the type and the message.
+func (f *TaskFailure) Error() string { return strings.TrimPrefix(f.Type+": "+f.Message, ": ") }
+
 func newError(code Code, format string, arguments ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, arguments...)}
 }
@@ -54,8 +87,9 @@ func failedWith(code Code, failure *Failure, subject string) *Error {
 		return newError(code, "%s", subject)
 	}
 	message := fmt.Sprintf("%s: %s: %s", subject, failure.Type, failure.Message)
-	cause, _ := restore(failure) // A client still gets the type and the message.
-	return &Error{Code: code, Message: message, Failure: failure, cause: cause}
+	err := &Error{Code: code, Message: message, Failure: failure}
+	_ = err.restore() // A client still gets the type and the message.
+	return err
 }
 
 // Permanent marks the error of a step as not retryable. It returns nil for nil.
@@ -69,80 +103,6 @@ func Permanent(err error) error {
 type permanentError struct{ error }
 
 func (e *permanentError) Unwrap() error { return e.error }
-
-type registeredError struct {
-	name    string
-	matches func(error) bool
-	// restore returns a problem if the value does not fit, and two nils if there is nothing to restore.
-	restore    func(value []byte) (restored, problem error)
-	isSentinel bool
-}
-
-var registry struct {
-	sync.RWMutex
-	errors []registeredError
-}
-
-// RegisterError lets errors of type E survive recording, so that errors.As finds them in the error of a step or a run.
-// They pass through JSON, in the first execution too. The name identifies the type in histories and in other
-// languages. If a recorded error no longer decodes as E, its run is paused. Call it during initialization.
-func RegisterError[E error](name string) {
-	register(registeredError{
-		name:    name,
-		matches: func(err error) bool { _, ok := err.(E); return ok },
-		restore: func(value []byte) (error, error) {
-			if isNull(value) {
-				return nil, nil
-			}
-			restored, err := decodeRecord[E](value)
-			if err == nil {
-				return restored, nil
-			}
-			// A field of an interface type, such as a wrapped error, never decodes. That is no change of the code.
-			var unfit *json.UnmarshalTypeError
-			if errors.As(err, &unfit) && unfit.Type.Kind() == reflect.Interface {
-				return nil, nil
-			}
-			return nil, err
-		},
-	})
-}
-
-// RegisterSentinel is RegisterError for an error value, such as sql.ErrNoRows, which errors.Is then finds.
-func RegisterSentinel(name string, sentinel error) {
-	register(registeredError{
-		name: name, isSentinel: true,
-		matches: func(err error) bool { return isSame(err, sentinel) },
-		restore: func([]byte) (error, error) { return sentinel, nil },
-	})
-}
-
-func register(entry registeredError) {
-	registry.Lock()
-	defer registry.Unlock()
-	registry.errors = append(registry.errors, entry)
-}
-
-func registered() []registeredError {
-	registry.RLock()
-	defer registry.RUnlock()
-	return registry.errors
-}
-
-func restore(failure *Failure) (restored, problem error) {
-	if failure == nil {
-		return nil, nil
-	}
-	for _, entry := range registered() {
-		if cause := failure.Cause; cause != nil && cause.Type == entry.name {
-			return entry.restore(cause.Value)
-		}
-		if entry.isSentinel && failure.Type == entry.name {
-			return entry.restore(nil)
-		}
-	}
-	return nil, nil
-}
 
 // isSame is ==, but false for types that cannot be compared.
 func isSame(one, other error) (same bool) {
@@ -158,21 +118,27 @@ func findError(err error, visit func(error) bool) bool {
 	if visit(err) {
 		return true
 	}
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, inner := range joined.Unwrap() {
-			if findError(inner, visit) {
-				return true
-			}
+	var others []error
+	switch err := err.(type) {
+	case interface{ Unwrap() []error }:
+		others = err.Unwrap()
+	case *Error:
+		others = err.inner
+	case *wrappedError:
+		others = err.inner
+	}
+	for _, inner := range append([]error{errors.Unwrap(err)}, others...) {
+		if findError(inner, visit) {
+			return true
 		}
 	}
-	return findError(errors.Unwrap(err), visit)
+	return false
 }
 
 const (
 	branchCancelled Code = "branchCancelled"
-	// The library cuts texts further. These limits only keep frames small.
+	// The library cuts texts further. This limit only keeps frames small.
 	messageSizeMax = 64 << 10
-	causeSizeMax   = 1 << 20
 )
 
 // parseError decodes an error that the library sent.
@@ -196,7 +162,7 @@ func parseRecordedError(payload []byte) (err, problem error) {
 	if parsed.IsOwn && parsed.Failure != nil {
 		parsed.Message = parsed.Failure.Message
 	}
-	parsed.cause, problem = restore(parsed.Failure)
+	problem = parsed.restore()
 	return &parsed.Error, problem
 }
 
@@ -221,18 +187,12 @@ func report(err error, mayBeCancelled bool) (r errorReport) {
 	// The methods of a nil pointer in an error interface often panic. Sprint survives that.
 	r = errorReport{Type: "Error", Message: cut(fmt.Sprint(err), messageSizeMax)}
 	defer func() { _ = recover() }()
+	whole := err
 	findError(err, func(err error) bool {
-		for _, entry := range registered() {
-			if entry.matches(err) {
-				r.Type = entry.name
-				if value, err := encode(err, "an error"); err == nil && len(value) <= causeSizeMax {
-					// A value that its own type cannot decode would pause the run.
-					if _, problem := entry.restore(value); problem == nil {
-						r.Value = value
-					}
-				}
-				return true
-			}
+		if isRegistered(err) {
+			recorded := recordChain(whole)
+			r.Type, r.Value = recorded.Type, recorded.Value
+			return true
 		}
 		switch err := err.(type) {
 		case *Error:

@@ -56,23 +56,20 @@ func (s Signal[T]) Send(ctx context.Context, c Caller, id string, value T, opts 
 	if err != nil {
 		return err
 	}
-	if o.members["sender"] == nil {
-		Sender(oneTimeID(), 1).apply(&o)
-	}
-	o.set("value", value)
-	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o, true)
+	o.set("value", checked[T]{value, "the value of signal '" + s.name + "'"})
+	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o)
 	return err
 }
 
 // SendFrom sends the signal from a workflow, exactly once.
 func (s Signal[T]) SendFrom(w *Context, id string, value T) error {
-	_, err := w.performWith(wire.Signal, s.name, value, &options{members: object{"id": id}})
+	_, err := performWith(w, wire.Signal, s.name, value, &options{members: object{"id": id}})
 	return err
 }
 
 // With returns an option for Start that sends the signal with the start, also if the run exists.
 func (s Signal[T]) With(value T) Option {
-	return member("Signal.With", "signal", object{"name": s.name, "value": value})
+	return member("Signal.With", "signal", object{"name": s.name, "value": checked[T]{value, "the value of signal '" + s.name + "'"}})
 }
 
 // Update is a durable message to a run, with a reply.
@@ -107,7 +104,7 @@ func (u Update[I, O]) Receive(w *Context) (*UpdateRequest[I, O], error) {
 
 // Reply answers the update.
 func (r *UpdateRequest[I, O]) Reply(w *Context, output O) error {
-	payload, err := encode(output, "the reply")
+	payload, err := encodeIn(w, output, "the reply")
 	if err == nil {
 		_, err = r.handle.perform(w, wire.Frame{Kind: wire.Reply, Payload: payload}, &options{}, nil)
 	}
@@ -123,7 +120,7 @@ func (r *UpdateRequest[I, O]) Reject(w *Context, reason string) error {
 
 // Send sends the update, and waits for the reply. If ctx ends first, the update stays pending. Options: ID.
 func (u Update[I, O]) Send(ctx context.Context, c Caller, id string, input I, opts ...Option) (output O, err error) {
-	reply, err := c.client().sendAndWait(ctx, runPath(id, "updates", u.name), input, opts)
+	reply, err := c.client().sendAndWait(ctx, runPath(id, "updates", u.name), inputOf(u.name, input), opts)
 	if err != nil {
 		return output, err
 	}
@@ -161,7 +158,7 @@ func (q Query[I, O]) Handle(w *Context, handler func(input I) (O, error)) error 
 		if err != nil {
 			return nil, err
 		}
-		return encode(output, "the query's answer")
+		return encodeValue(output, "the query's answer")
 	}
 	e.write(wire.Frame{Kind: wire.Answers, Name: q.name})
 	return nil
@@ -181,7 +178,7 @@ func (e *execution) answerQuery() {
 // Ask runs the query, and returns its answer.
 func (q Query[I, O]) Ask(ctx context.Context, c Caller, id string, input I) (output O, err error) {
 	reply, err := exchange[struct{ Output json.RawMessage }](
-		ctx, c, "POST", runPath(id, "queries", q.name), object{"input": input}, true)
+		ctx, c, "POST", runPath(id, "queries", q.name), object{"input": inputOf(q.name, input)})
 	if err != nil {
 		return output, err
 	}

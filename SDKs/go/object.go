@@ -30,10 +30,11 @@ func (o *Object[S]) addTo(c *catalog) error {
 	}
 	sort.Strings(names)
 	description := o.json()
-	description["initial"], description["methods"] = o.initial, names
+	description["initial"], description["methods"] = checked[S]{o.initial, "the initial state of '" + o.name + "'"}, names
 	description["checksState"], methods[""] = true, reencode[S]
 	c.lists["objects"] = append(c.lists["objects"], description)
 	c.objects[o.typeKey] = methods
+	c.types = append(c.types, declaredType{typeOf[S](), "the state of object", o.name})
 	return nil
 }
 
@@ -67,7 +68,7 @@ func reencode[S any](payload []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return encode(&state, "it")
+	return encodeDecoded(state, "it")
 }
 
 func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, error) {
@@ -87,12 +88,16 @@ func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	return encode(object{"state": &state, "output": output}, "the method's result")
+	var recorded json.Marshaler = checked[*S]{&state, "the object's state"}
+	if converterOf(typeOf[S]()) != nil {
+		recorded = checked[S]{state, "the object's state"}
+	}
+	return encode(object{"state": recorded, "output": checked[O]{output, "the method's output"}}, "the method's result")
 }
 
 // Call calls the method from outside a workflow. Options: ID.
 func (m Method[I, O]) Call(ctx context.Context, c Caller, key string, input I, opts ...Option) (output O, err error) {
-	reply, err := c.client().sendAndWait(ctx, path("objects", m.object.name, key, m.name), input, opts)
+	reply, err := c.client().sendAndWait(ctx, path("objects", m.object.name, key, m.name), inputOf(m.name, input), opts)
 	if err != nil {
 		return output, err
 	}
@@ -109,6 +114,6 @@ func (m Method[I, O]) CallFrom(w *Context, key string, input I, opts ...Option) 
 	o.set("object", m.object.name)
 	o.set("version", m.object.version)
 	o.set("key", key)
-	payload, err := w.performWith(wire.CallObject, m.name, input, &o)
+	payload, err := performWith(w, wire.CallObject, m.name, input, &o)
 	return recorded[O](w, m.name, payload, err)
 }

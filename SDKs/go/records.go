@@ -17,8 +17,12 @@ func (w *Context) record(f wire.Frame) ([]byte, error) { return w.perform(f, &op
 
 func (a *Attempt) record(f wire.Frame) ([]byte, error) { return a.work.call(f) }
 
-func recordValue(r Recorder, kind wire.Kind, name string, value any) error {
-	payload, err := encode(value, "the value for '"+cut(name, 100)+"'")
+func recordValue[T any](r Recorder, kind wire.Kind, name string, value T) error {
+	if w, ok := r.(*Context); ok {
+		_, err := performWith(w, kind, name, value, &options{})
+		return err
+	}
+	payload, err := encodeValue(value, "the value for '"+cut(name, 100)+"'")
 	if err == nil {
 		_, err = r.record(wire.Frame{Kind: kind, Name: name, Payload: payload})
 	}

@@ -111,7 +111,8 @@ func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error
 //
 // Options: Attempts, Retry, Key.
 func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...Option) error {
-	if _, err := s.w.caller(); err != nil {
+	b, err := s.w.caller()
+	if err != nil {
 		return err
 	}
 	if s.scope.isClosed {
@@ -120,6 +121,7 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	f := wire.Frame{Kind: wire.Undo, Name: name, Scope: s.scope.number}
 	o, err := collect("Undo", "Attempts, Retry, Key", opts)
 	if err == nil {
+		o.set("from", b.scope.number)
 		f.Options, err = o.encode()
 	}
 	if err == nil {
@@ -135,7 +137,7 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	e.lastCall++
 	f.Call = e.lastCall
 	s.undos = append(s.undos, f.Call)
-	e.addStep(f.Call, step{func(ctx context.Context) (any, error) { return nil, code(ctx) }, o.isRetryable})
+	e.addStep(f.Call, step{func(ctx context.Context) ([]byte, error) { return []byte("null"), code(ctx) }, o.isRetryable})
 	e.write(f)
 	return nil
 }

@@ -34,6 +34,8 @@ type session struct {
 	running sync.WaitGroup
 	// failedRuns holds the run IDs of the failed histories that a replayer was given.
 	failedRuns sync.Map
+	// warnings holds the keys of warnOnce.
+	warnings sync.Map
 
 	mutex      sync.Mutex
 	info       *NodeInfo
@@ -55,7 +57,7 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 		}
 	}
 	catalog.describe(hello)
-	hello["protocol"], hello["logLevel"] = wire.Protocol, config.LogLevel.String()
+	hello["protocol"], hello["logLevel"], hello["verbatim"] = wire.Protocol, config.LogLevel.String(), true
 	setNonzero(hello, "evictAfter", config.EvictAfter)
 	setNonzero(hello, "stallTimeout", config.StallTimeout)
 	setNonzero(hello, "exclusive", config.Exclusive)
@@ -68,6 +70,9 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 		config: config, catalog: catalog, logs: make(chan wire.Frame, logBacklog),
 		ready: make(chan struct{}), done: make(chan struct{}), ending: make(chan []byte, 1),
 		executions: map[uint64]*execution{}, works: map[uint32]*work{}, requests: map[uint32]chan wire.Frame{},
+	}
+	for _, declared := range catalog.types {
+		s.warnOfType(declared.Type, declared.kind, declared.name)
 	}
 	if s.conn, err = link.Open(config.Subprocess, s.dispatch); err != nil {
 		return nil, &Error{Code: ErrInvalidConfiguration, Message: err.Error(), cause: err}

@@ -10,7 +10,7 @@ import (
 
 // step is the code of a step or an undo step.
 type step struct {
-	code        func(context.Context) (any, error)
+	code        func(context.Context) ([]byte, error)
 	isRetryable func(error) bool
 }
 
@@ -18,7 +18,8 @@ type step struct {
 //
 // The code runs at least once, on a goroutine of its own, and may do anything but use w. It runs again if the node
 // crashes before the outcome is recorded, so pass IdempotencyKey(ctx) to what it calls. The result passes through
-// JSON. An error or a panic comes back as an *Error with ErrStepFailed.
+// JSON, and is refused with ErrUnencodable if that would change it. An error or a panic comes back as an *Error with
+// ErrStepFailed.
 //
 // Options: Attempts, Retry, Key, AtMostOnce.
 func Step[T any](w *Context, name string, code func(ctx context.Context) (T, error), opts ...Option) (value T, err error) {
@@ -26,7 +27,16 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	if err != nil {
 		return value, err
 	}
-	payload, err := w.performStep(name, &o, step{func(ctx context.Context) (any, error) { return code(ctx) }, o.isRetryable})
+	payload, err := w.performStep(name, &o, step{func(ctx context.Context) ([]byte, error) {
+		s := w.execution.session
+		s.warnOfType(typeOf[T](), "the result of step", name)
+		result, err := code(ctx)
+		if err != nil {
+			return nil, err
+		}
+		data, err := encodeResult(s, name, result)
+		return data, Permanent(err)
+	}, o.isRetryable})
 	if value, err = recorded[T](w, name, payload, err); err == nil && w.execution.current.lastFlags&wire.Compare != 0 {
 		compare(w.execution, "step", name, payload, value)
 	}
@@ -87,12 +97,7 @@ func (e *execution) attempt(f wire.Frame) {
 		return
 	}
 	e.session.startWork(f, e, s.isRetryable, func(w *work) ([]byte, error) {
-		value, err := s.code(context.WithValue(w.ctx, workKey{}, w))
-		if err != nil {
-			return nil, err
-		}
-		result, err := encode(value, "the step's result")
-		return result, Permanent(err)
+		return s.code(context.WithValue(w.ctx, workKey{}, w))
 	})
 }
 

@@ -20,7 +20,7 @@ func TestAResultPassesThroughJSONInTheFirstExecutionToo(t *testing.T) {
 	type value struct {
 		Big    uint64
 		Text   string
-		hidden int
+		hidden int `json:"-"`
 	}
 	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
 		got, err := Step(w, "value", constant(value{math.MaxUint64, "<é\x00😀>", 1}))

@@ -3,6 +3,7 @@ package flotilla
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"strconv"
@@ -38,7 +39,7 @@ func setNonzero(o object, name string, value any) {
 	o[name] = value
 }
 
-// encode returns value as JSON. subject names it in the error.
+// encode returns value as JSON, without the checks of encodeValue. subject names it in the error.
 func encode(value any, subject string) (data []byte, err error) {
 	defer func() {
 		if problem := recover(); problem != nil {
@@ -49,6 +50,9 @@ func encode(value any, subject string) (data []byte, err error) {
 	encoder := json.NewEncoder(&buffer)
 	encoder.SetEscapeHTML(false)
 	if err := encoder.Encode(value); err != nil {
+		if refusal := (*Error)(nil); errors.As(err, &refusal) && refusal.Code == ErrUnencodable {
+			return nil, refusal
+		}
 		return nil, newError(ErrUnencodable, "%s cannot be encoded: %v", subject, err)
 	}
 	return buffer.Bytes()[:buffer.Len()-1], nil
@@ -56,7 +60,7 @@ func encode(value any, subject string) (data []byte, err error) {
 
 func isNull(data []byte) bool { return len(data) == 0 || string(data) == "null" }
 
-// decode is json.Unmarshal, except that null is an error for a type that has no such value. Otherwise a message
+// decode is unmarshal, except that null is an error for a type that has no such value. Otherwise a message
 // without a value would arrive as false or 0.
 func decode[T any](data []byte) (value T, err error) {
 	defer func() {
@@ -64,9 +68,18 @@ func decode[T any](data []byte) (value T, err error) {
 			err = fmt.Errorf("panic: %v", problem)
 		}
 	}()
+	t := typeOf[T]()
+	if c := converterOf(t); c != nil {
+		if len(data) == 0 {
+			data = []byte("null")
+		}
+		converted, err := c.fromJSON(data)
+		value, _ = converted.(T)
+		return value, err
+	}
 	if isNull(data) {
 		data = []byte("null")
-		switch t := reflect.TypeOf(&value).Elem(); t.Kind() {
+		switch t.Kind() {
 		case reflect.Pointer, reflect.Interface, reflect.Map, reflect.Slice:
 		default:
 			if _, isCustom := any(&value).(json.Unmarshaler); !isCustom && t.Size() > 0 {
@@ -74,7 +87,7 @@ func decode[T any](data []byte) (value T, err error) {
 			}
 		}
 	}
-	err = json.Unmarshal(data, &value)
+	err = unmarshal(data, &value)
 	return value, err
 }
 
@@ -104,16 +117,24 @@ func compare[T any](e *execution, subject, name string, payload []byte, value T)
 		return
 	}
 	decoder := json.NewDecoder(bytes.NewReader(payload))
-	if decoder.DisallowUnknownFields(); decoder.Decode(new(T)) == nil {
+	if decoder.DisallowUnknownFields(); converterOf(typeOf[T]()) == nil && decoder.Decode(new(T)) == nil {
 		return
 	}
-	if decoded, err := encode(&value, subject); err == nil {
+	if decoded, err := encodeDecoded(value, subject); err == nil {
 		both := bytes.Join([][]byte{{'['}, payload, {','}, decoded, {']'}}, nil)
 		e.write(wire.Frame{Kind: wire.Mismatch, Name: name, Options: []byte(`{"compare":"` + subject + `"}`), Payload: both})
 	}
 }
 
-func typeName[T any]() string { return reflect.TypeOf((*T)(nil)).Elem().String() }
+// encodeDecoded returns a decoded value as this code's type sees it, for the engine to compare with the record.
+func encodeDecoded[T any](value T, subject string) ([]byte, error) {
+	if c := converterOf(typeOf[T]()); c != nil {
+		return c.encode(value, subject)
+	}
+	return encode(&value, subject)
+}
+
+func typeName[T any]() string { return typeOf[T]().String() }
 
 // durationText rounds up to milliseconds, and limits the duration to what the library takes.
 func durationText(d time.Duration) string {

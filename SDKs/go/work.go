@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"runtime/pprof"
 	"sync/atomic"
 	"time"
 
@@ -33,8 +34,11 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 	s.works[f.Call] = w
 	s.mutex.Unlock()
 	s.running.Add(1)
+	s.conn.Expect()
 	go func() {
 		defer s.running.Done()
+		dropProfilerLabels()
+		s.conn.Arrive()
 		var result []byte
 		var isPermanent bool
 		protectThen(w.log, func() (err error) {
@@ -46,6 +50,9 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 		}, func(err error) { w.answer(answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
 	}()
 }
+
+// dropProfilerLabels keeps a new goroutine from inheriting the labels of whichever caller has exchanged frames.
+func dropProfilerLabels() { pprof.SetGoroutineLabels(context.Background()) }
 
 func answerFrame(call uint32, result []byte, err error, isPermanent, isAborted bool) wire.Frame {
 	f := wire.Frame{Kind: wire.Done, Call: call, Payload: result}
@@ -70,7 +77,8 @@ func (w *work) answer(f wire.Frame) {
 	w.session.mutex.Lock()
 	delete(w.session.works, f.Call)
 	w.session.mutex.Unlock()
-	w.session.conn.Send(f)
+	w.session.conn.Queue(f)
+	w.session.conn.FlushSoon()
 }
 
 func (w *work) log(level Level, message string, fields ...any) {

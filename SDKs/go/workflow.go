@@ -1,6 +1,10 @@
 package flotilla
 
-import "flotilla.example/flotilla/internal/wire"
+import (
+	"reflect"
+
+	"flotilla.example/flotilla/internal/wire"
+)
 
 // Definition is a *Workflow, an *Object or a *Service that a node or a worker runs.
 type Definition interface {
@@ -30,6 +34,12 @@ type catalog struct {
 	objects   map[typeKey]map[string]method
 	services  map[typeKey]*Service
 	lists     map[string][]object
+	types     []declaredType
+}
+
+type declaredType struct {
+	reflect.Type
+	kind, name string
 }
 
 func newCatalog(definitions []Definition) (*catalog, error) {
@@ -91,6 +101,9 @@ func (wf *Workflow[I, O]) addTo(c *catalog) error {
 	description := wf.json()
 	setNonzero(description, "strict", wf.isStrict)
 	c.lists["workflows"] = append(c.lists["workflows"], description)
+	c.types = append(c.types,
+		declaredType{typeOf[I](), "the input of workflow", wf.name},
+		declaredType{typeOf[O](), "the output of workflow", wf.name})
 	c.workflows[wf.typeKey] = func(w *Context, payload []byte) ([]byte, error) {
 		input, err := decodeAs[I](payload, ErrUndecodableInput, "the input")
 		if err != nil {
@@ -101,7 +114,7 @@ func (wf *Workflow[I, O]) addTo(c *catalog) error {
 		if err != nil {
 			return nil, err
 		}
-		return encode(output, "the output")
+		return encodeIn(w, output, "the output")
 	}
 	return nil
 }
@@ -166,7 +179,7 @@ func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Chil
 	}
 	o.nameAs("name")
 	o.set("version", wf.version)
-	payload, err := encode(input, "the input of '"+wf.name+"'")
+	payload, err := encodeIn(w, input, "the input of '"+wf.name+"'")
 	if err != nil {
 		return nil, err
 	}

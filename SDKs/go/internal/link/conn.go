@@ -3,7 +3,9 @@ package link
 
 import (
 	"os"
+	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"flotilla.example/flotilla/internal/bundle"
 	"flotilla.example/flotilla/internal/wire"
@@ -30,6 +32,7 @@ type transport interface {
 type Conn struct {
 	transport transport
 	lost      chan error
+	waking    atomic.Int32
 
 	mutex      sync.Mutex
 	out, spare []byte
@@ -101,6 +104,23 @@ func (c *Conn) Flush() {
 	}
 }
 
+// Expect notes that a goroutine is being woken. It must call Arrive before it runs user code.
+func (c *Conn) Expect() { c.waking.Add(1) }
+
+// Arrive starts a write if the caller is the last of the goroutines that were woken.
+func (c *Conn) Arrive() {
+	if c.waking.Add(-1) == 0 && c.claim(false) {
+		go c.drain()
+	}
+}
+
+// FlushSoon leaves the write to the last of the goroutines that are waking, so that their frames make one batch.
+func (c *Conn) FlushSoon() {
+	if c.waking.Load() == 0 {
+		c.Flush()
+	}
+}
+
 // claim makes the caller the writer, if one is needed and there is none.
 func (c *Conn) claim(isDue bool) bool {
 	c.mutex.Lock()
@@ -115,6 +135,8 @@ func (c *Conn) claim(isDue bool) bool {
 
 func (c *Conn) drain() {
 	for c.writeOnce() {
+		// The goroutines that this write has woken can add their frames to the next one.
+		runtime.Gosched()
 	}
 }
 

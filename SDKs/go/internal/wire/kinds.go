@@ -56,6 +56,8 @@ const (
 	Endpoints     Kind = 64
 	Report        Kind = 65
 	ServiceLog    Kind = 66
+	Queued        Kind = 67
+	Started       Kind = 68
 	Ready         Kind = 100
 	Log           Kind = 101
 	Closed        Kind = 102

@@ -1,0 +1,106 @@
+package flotilla
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"math/big"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// A string is matched too, so that the digits inside it are skipped.
+var stringOrNumber = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*`)
+
+// unmarshal is json.Unmarshal with two corrections. An integer type takes 1.0, as other languages write it. In an
+// empty interface, an integer whose digits a float64 would change becomes a json.Number.
+func unmarshal(data []byte, target any) error {
+	err := unmarshalExactly(data, target)
+	if err == nil {
+		return nil
+	}
+	var unfit *json.UnmarshalTypeError
+	if errors.As(err, &unfit) && strings.HasPrefix(unfit.Value, "number ") {
+		value := reflect.ValueOf(target).Elem()
+		value.Set(reflect.Zero(value.Type()))
+		return unmarshalExactly(stringOrNumber.ReplaceAllFunc(data, withoutZeroFraction), target)
+	}
+	return err
+}
+
+func withoutZeroFraction(token []byte) []byte {
+	// The limits keep a huge exponent from being expanded.
+	if token[0] == '"' || len(token) > 64 || !bytes.ContainsAny(token, ".eE") {
+		return token
+	}
+	if rounded, _ := strconv.ParseFloat(string(token), 64); rounded > 1e20 || rounded < -1e20 {
+		return token
+	} else if rounded == 0 && bytes.ContainsAny(token, "123456789") {
+		return token
+	}
+	if exact, ok := new(big.Rat).SetString(string(token)); ok && exact.IsInt() {
+		return []byte(exact.Num().String())
+	}
+	return token
+}
+
+func unmarshalExactly(data []byte, target any) error {
+	value := reflect.ValueOf(target)
+	if value.Kind() != reflect.Pointer || !hasLongDigits(data) || !shapeOf(value.Type()).hasAny {
+		return json.Unmarshal(data, target)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	err := decoder.Decode(target)
+	restoreFloats(value)
+	return err
+}
+
+func hasLongDigits(data []byte) bool {
+	count := 0
+	for _, character := range data {
+		if count++; character < '0' || character > '9' {
+			count = 0
+		} else if count == 16 {
+			return true
+		}
+	}
+	return false
+}
+
+// restoreFloats undoes UseNumber for the numbers that a float64 keeps.
+func restoreFloats(v reflect.Value) {
+	if !v.IsValid() || !shapeOf(v.Type()).hasAny {
+		return
+	}
+	switch v.Kind() {
+	case reflect.Interface:
+		number, ok := v.Interface().(json.Number)
+		if !ok {
+			restoreFloats(v.Elem())
+		} else if rounded, err := number.Float64(); err == nil &&
+			(strings.ContainsAny(string(number), ".eE") || strconv.FormatFloat(rounded, 'f', -1, 64) == string(number)) {
+			v.Set(reflect.ValueOf(rounded))
+		}
+	case reflect.Pointer:
+		restoreFloats(v.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len(); i++ {
+			restoreFloats(v.Index(i))
+		}
+	case reflect.Map:
+		for _, key := range v.MapKeys() {
+			element := addressable(v.MapIndex(key))
+			restoreFloats(element)
+			v.SetMapIndex(key, element)
+		}
+	case reflect.Struct:
+		for i := 0; i < v.NumField(); i++ {
+			if isEncoded(v.Type().Field(i)) {
+				restoreFloats(v.Field(i))
+			}
+		}
+	}
+}

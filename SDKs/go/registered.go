@@ -1,0 +1,298 @@
+package flotilla
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+)
+
+const (
+	// The engine drops a value of more than 64 KiB, and with it the error's type.
+	causeSizeMax   = 60_000
+	wrappedSizeMax = 10_000
+	wrappedMax     = 16
+)
+
+type registeredError struct {
+	name    string
+	matches func(error) bool
+	// restore returns a problem if the value does not fit, and two nils if there is nothing to restore.
+	restore    func(value []byte, inner []error) (restored, problem error)
+	isSentinel bool
+}
+
+// annex holds the members that the SDK adds to the JSON of an error. Other decoders ignore them.
+type annex struct {
+	// Causes are the further registered errors of its chain.
+	Causes []recordedError `json:"$causes,omitempty"`
+	// Messages are those of its fields of type error.
+	Messages map[string]string `json:"$messages,omitempty"`
+}
+
+type recordedError struct {
+	Type  string          `json:"type"`
+	Value json.RawMessage `json:"value,omitempty"`
+}
+
+var registry struct {
+	sync.RWMutex
+	errors []registeredError
+}
+
+// RegisterError lets errors of type E survive recording, so that errors.As finds them in the error of a step or a run.
+// They pass through JSON, in the first execution too. An exported field of type error keeps its message, and a field
+// that cannot be encoded comes back as zero.
+//
+// The name identifies the type in histories and in other languages. If a recorded error no longer decodes as E, its
+// run is paused. Call it during initialization.
+func RegisterError[E error](name string) {
+	register(registeredError{
+		name:    name,
+		matches: func(err error) bool { _, ok := err.(E); return ok },
+		restore: func(value []byte, inner []error) (error, error) {
+			if isNull(value) {
+				return nil, nil
+			}
+			restored, err := decodeRecord[E](value)
+			if err == nil {
+				fillErrorFields(reflect.ValueOf(&restored).Elem(), annexOf(value).Messages, inner)
+				return restored, nil
+			}
+			// Version 0.2.0 recorded fields of interface types, which never decode. That is no change of the code.
+			if isOfInterface(err) {
+				return nil, nil
+			}
+			return nil, err
+		},
+	})
+}
+
+// RegisterSentinel is RegisterError for an error value, such as sql.ErrNoRows, which errors.Is then finds.
+func RegisterSentinel(name string, sentinel error) {
+	register(registeredError{
+		name: name, isSentinel: true,
+		matches: func(err error) bool {
+			custom, ok := err.(interface{ Is(error) bool })
+			_, isOwn := err.(*Error)
+			return isSame(err, sentinel) || ok && !isOwn && custom.Is(sentinel)
+		},
+		restore: func([]byte, []error) (error, error) { return sentinel, nil },
+	})
+}
+
+func register(entry registeredError) {
+	registry.Lock()
+	defer registry.Unlock()
+	registry.errors = append(registry.errors, entry)
+}
+
+func registered() []registeredError {
+	registry.RLock()
+	defer registry.RUnlock()
+	return registry.errors
+}
+
+func isRegistered(err error) bool {
+	for _, entry := range registered() {
+		if entry.matches(err) {
+			return true
+		}
+	}
+	return false
+}
+
+// recordChain describes the outermost registered error in err's chain, and puts the others into its annex.
+func recordChain(err error) recordedError {
+	var links []error
+	var entries []registeredError
+	seen := map[string]bool{}
+	findError(err, func(link error) bool {
+		for _, entry := range registered() {
+			if !seen[entry.name] && entry.matches(link) {
+				seen[entry.name] = true
+				links, entries = append(links, link), append(entries, entry)
+			}
+		}
+		return len(links) >= wrappedMax
+	})
+	var inner []recordedError
+	for i := 1; i < len(links); i++ {
+		value := entries[i].record(links[i], nil, wrappedSizeMax/(len(links)-1))
+		inner = append(inner, recordedError{entries[i].name, value})
+	}
+	return recordedError{entries[0].name, entries[0].record(links[0], inner, causeSizeMax)}
+}
+
+// record returns JSON that restore accepts, or nil.
+func (r registeredError) record(err error, inner []recordedError, sizeMax int) json.RawMessage {
+	fits := func(value []byte) bool {
+		restored, problem := r.restore(value, nil)
+		return len(value) <= sizeMax && restored != nil && problem == nil
+	}
+	extra, members := annex{Causes: inner}, map[string]json.RawMessage{}
+	if !r.isSentinel {
+		fields := exportedFields(reflect.ValueOf(err))
+		extra.Messages = messagesOf(fields, sizeMax/8)
+		if whole, _ := encode(err, "an error"); !fits(whole) && fits([]byte("[]")) {
+			// The elements of a list of errors do not decode. The type still matches.
+			return []byte("[]")
+		} else if !fits(whole) {
+			members = decodableMembers(fields, fits)
+		} else if len(inner)+len(extra.Messages) == 0 || json.Unmarshal(whole, &members) != nil {
+			return whole
+		}
+	}
+	added, _ := encode(extra, "an error")
+	for {
+		_ = json.Unmarshal(added, &members) // It is an object.
+		if value, _ := encode(members, "an error"); fits(value) {
+			return value
+		}
+		largest := ""
+		for name, member := range members {
+			if name[0] != '$' && len(member) > len(members[largest]) {
+				largest = name
+			}
+		}
+		if largest == "" {
+			return nil
+		}
+		delete(members, largest)
+	}
+}
+
+type errorField struct {
+	reflect.StructField
+	value reflect.Value
+}
+
+// exportedFields includes those of embedded structs.
+func exportedFields(v reflect.Value) (fields []errorField) {
+	if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+		return nil
+	}
+	for _, field := range reflect.VisibleFields(v.Type()) {
+		if value, err := v.FieldByIndexErr(field.Index); err == nil && field.IsExported() && value.CanInterface() {
+			fields = append(fields, errorField{field, value})
+		}
+	}
+	return fields
+}
+
+func messagesOf(fields []errorField, sizeMax int) map[string]string {
+	messages := map[string]string{}
+	for _, field := range fields {
+		if field.Type == typeOf[error]() && !field.value.IsNil() {
+			messages[field.Name] = cut(fmt.Sprint(field.value.Interface()), sizeMax)
+		}
+	}
+	return messages
+}
+
+func decodableMembers(fields []errorField, fits func([]byte) bool) map[string]json.RawMessage {
+	members := map[string]json.RawMessage{}
+	for _, field := range fields {
+		name := memberName(field.StructField)
+		if field.Tag.Get("json") == "-" || field.Anonymous && name == field.Name {
+			continue
+		}
+		if alone, err := encode(object{name: field.value.Interface()}, "an error"); err == nil && fits(alone) {
+			_ = json.Unmarshal(alone, &members) // It is an object.
+		}
+	}
+	return members
+}
+
+func annexOf(value []byte) (extra annex) {
+	if bytes.Contains(value, []byte(`"$`)) {
+		_ = json.Unmarshal(value, &extra) // The error itself may still decode.
+	}
+	return extra
+}
+
+// fillErrorFields gives each field of type error the registered error with its message, or else a plain one.
+func fillErrorFields(restored reflect.Value, messages map[string]string, inner []error) {
+	for _, field := range exportedFields(restored) {
+		message, ok := messages[field.Name]
+		if !ok || field.Type != typeOf[error]() || !field.value.CanSet() {
+			continue
+		}
+		var wrapped error = &wrappedError{message, inner}
+		for _, candidate := range inner {
+			if fmt.Sprint(candidate) == message {
+				wrapped = candidate
+				break
+			}
+		}
+		field.value.Set(reflect.ValueOf(wrapped))
+	}
+}
+
+// restore returns the registered errors that a failure describes, outermost first.
+func restore(failure *Failure) (chain []error, problem error) {
+	if failure == nil {
+		return nil, nil
+	}
+	records := []recordedError{{Type: failure.Type}}
+	if cause := failure.Cause; cause != nil {
+		records = append([]recordedError{{cause.Type, cause.Value}}, annexOf(cause.Value).Causes...)
+	}
+	for i := len(records) - 1; i >= 0; i-- {
+		restored, problem := records[i].restore(chain)
+		if problem != nil {
+			return nil, problem
+		}
+		if restored != nil {
+			chain = append([]error{restored}, chain...)
+		}
+	}
+	return chain, nil
+}
+
+func (r recordedError) restore(inner []error) (restored, problem error) {
+	for _, entry := range registered() {
+		if entry.name == r.Type {
+			return entry.restore(r.Value, inner)
+		}
+	}
+	if r.Type == "TaskFailure" {
+		if task, err := decode[*TaskFailure](r.Value); err == nil && task != nil {
+			return task, nil
+		}
+	}
+	return nil, nil
+}
+
+// causes lets errors.Is and errors.As search several errors, which Unwrap cannot do before Go 1.20.
+type causes []error
+
+func (c causes) is(target error) bool {
+	for _, err := range c {
+		if errors.Is(err, target) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c causes) as(target any) bool {
+	for _, err := range c {
+		if errors.As(err, target) {
+			return true
+		}
+	}
+	return false
+}
+
+// wrappedError stands for an unregistered error that a registered one has wrapped.
+type wrappedError struct {
+	message string
+	inner   causes
+}
+
+func (e *wrappedError) Error() string        { return e.message }
+func (e *wrappedError) Is(target error) bool { return e.inner.is(target) }
+func (e *wrappedError) As(target any) bool   { return e.inner.as(target) }

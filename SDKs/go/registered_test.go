@@ -1,0 +1,94 @@
+package flotilla_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	. "flotilla.example/flotilla"
+)
+
+type gatewayError struct {
+	Status int `json:"status"`
+	Body   string
+	Err    error
+	Retry  func()
+}
+
+func (e *gatewayError) Error() string { return fmt.Sprint(e.Status, ": ", e.Err.Error()) }
+func (e *gatewayError) Unwrap() error { return e.Err }
+
+type errorList []error
+
+func (errorList) Error() string { return "several errors" }
+
+func TestARegisteredListOfErrorsKeepsItsType(t *testing.T) {
+	returns(t, true)(runOnce(t, Config{}, func(w *Context) (bool, error) {
+		return errors.As(Do(w, "validate", func(context.Context) error { return errorList{errSoldOut} }), new(errorList)), nil
+	}))
+}
+
+func init() {
+	RegisterError[errorList]("List")
+	RegisterError[*gatewayError]("Gateway")
+	RegisterSentinel("Exist", fs.ErrExist)
+}
+
+func TestARegisteredErrorKeepsItsTypeAndWhatItWraps(t *testing.T) {
+	folder := t.TempDir()
+	check := func(err error) {
+		t.Helper()
+		var gateway *gatewayError
+		var declined Declined
+		if !errors.As(err, &gateway) || !errors.As(err, &declined) || !errors.As(gateway, &declined) {
+			t.Fatalf("got %#v", err)
+		}
+		equal(t, gateway.Error(), "402: bank: declined: funds")
+		equal(t, gateway.Body, "")
+		equal(t, declined.Reasons, []string{"funds"})
+	}
+	_, err := runOnce(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
+		fails(t, Do(w, "exists", func(context.Context) error { return os.Mkdir(folder, 0o700) }), fs.ErrExist, "mkdir")
+
+		var gateway *gatewayError
+		err := Do(w, "sentinel", func(context.Context) error { return &gatewayError{409, "gone", errSoldOut, nil} })
+		if !errors.As(err, &gateway) || gateway.Err != errSoldOut || gateway.Body != "gone" {
+			t.Errorf("got %#v", err)
+		}
+		err = Do(w, "large", func(context.Context) error {
+			return &gatewayError{402, strings.Repeat("x", 100_000), fmt.Errorf("bank: %w", Declined{[]string{"funds"}}), nil}
+		}, Attempts(1))
+		check(err)
+		return none, fmt.Errorf("charging: %w", err)
+	})
+	check(err)
+}
+
+func TestAStepThatTimesOutMatchesBothCodes(t *testing.T) {
+	_, err := runOnce(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
+		err := Do(w, "slow", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+			Retry{Attempts: 1, AttemptTimeout: 50 * time.Millisecond})
+		fails(t, err, ErrStepTimedOut, "took longer")
+		fails(t, err, ErrStepFailed, "")
+		return none, Do(w, "own", func(context.Context) error { return errSoldOut }, Attempts(1))
+	})
+	if err == nil || errors.Is(err, ErrStepTimedOut) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestAFailedTaskHasItsOwnType(t *testing.T) {
+	returns(t, "QueueTimeout")(runOnce(t, Config{ReplayAlways: true}, func(w *Context) (string, error) {
+		_, err := Task[None](w, "resize", nil, TaskOptions{Queue: "images", QueueTimeout: time.Millisecond}, Attempts(1))
+		var task *TaskFailure
+		if !errors.As(err, &task) {
+			return "", err
+		}
+		return task.Type, nil
+	}))
+}

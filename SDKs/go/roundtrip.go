@@ -1,0 +1,312 @@
+package flotilla
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"unicode/utf8"
+)
+
+// refusalPatch is missing from histories that were recorded before changed values were refused.
+const refusalPatch = "flotilla.refuse-changed-values"
+
+// severity says how a value differs from what its JSON decodes to.
+type severity int
+
+const (
+	unchanged severity = iota
+	// retyped is a value in an empty interface, which comes back as a float64, a map or a slice.
+	retyped
+	// undecodable JSON is left to its reader. A run then pauses, and continues once its type is fixed.
+	undecodable
+	// unreadable JSON needs more than its type has, so it is refused if no other type will read it.
+	unreadable
+	// changed values are always refused.
+	changed
+)
+
+// difference never quotes a value, which may be personal.
+type difference struct {
+	severity   severity
+	path, text string
+}
+
+func (d difference) describe(subject string) string {
+	if d.path != "" {
+		return subject + " would not come back equal at " + cut(d.path, 500) + ": " + d.text
+	}
+	return subject + " would not come back equal: " + d.text
+}
+
+func (d difference) refusal(subject string) error {
+	return newError(ErrUnencodable, "%s", d.describe(subject))
+}
+
+// encodeValue returns the JSON of a user's value, and refuses one that T would decode to another value.
+func encodeValue[T any](value T, subject string) (json.RawMessage, error) {
+	data, d, err := encodeAndCompare(value, subject)
+	if d.severity == changed {
+		return nil, d.refusal(subject)
+	}
+	return data, err
+}
+
+// checked is a user's value inside a larger document. It encodes as encodeValue does.
+type checked[T any] struct {
+	value   T
+	subject string
+}
+
+func (c checked[T]) MarshalJSON() ([]byte, error) { return encodeValue(c.value, c.subject) }
+
+func inputOf[T any](name string, input T) json.Marshaler {
+	return checked[T]{input, "the input of '" + name + "'"}
+}
+
+// encodeIn is encodeValue for workflow code. A run that was recorded with such a value keeps replaying.
+func encodeIn[T any](w *Context, value T, subject string) ([]byte, error) {
+	data, d, err := encodeAndCompare(value, subject)
+	if d.severity != changed {
+		return data, err
+	}
+	if refuses, err := Patched(w, refusalPatch); err != nil || !refuses {
+		return data, err
+	}
+	return nil, d.refusal(subject)
+}
+
+// encodeResult is encodeValue for a step's result, which only T ever reads.
+func encodeResult[T any](s *session, name string, value T) ([]byte, error) {
+	data, d, err := encodeAndCompare(value, "the step's result")
+	if d.severity == unchanged || d.severity == undecodable {
+		return data, err
+	}
+	subject := "the result of step '" + name + "'"
+	if d.severity > retyped {
+		return nil, d.refusal(subject)
+	}
+	s.warnOnce(typeOf[*T](), d.describe(subject))
+	return data, nil
+}
+
+func encodeAndCompare[T any](value T, subject string) ([]byte, difference, error) {
+	t, dynamic := typeOf[T](), any(value)
+	if t == typeOf[any]() && dynamic != nil && converterOf(reflect.TypeOf(dynamic)) != nil {
+		t = reflect.TypeOf(dynamic)
+	}
+	if c := converterOf(t); c != nil {
+		data, err := c.encode(dynamic, subject)
+		return data, difference{}, err
+	}
+	data, err := encode(dynamic, subject)
+	if err != nil || shapeOf(t).isPlain && !hasReplacement(data) {
+		return data, difference{}, err
+	}
+	copied := value
+	original := reflect.ValueOf(&copied).Elem()
+	d := roundTrip(original, data)
+	if d.severity > retyped {
+		// encoding/json calls a method with a pointer receiver, such as big.Int's, only through a pointer.
+		if other, err := encode(&copied, subject); err == nil && roundTrip(original, other).severity <= retyped {
+			return other, difference{}, nil
+		}
+	}
+	return data, d, nil
+}
+
+// hasReplacement reports whether the encoder may have replaced invalid UTF-8.
+func hasReplacement(data []byte) bool {
+	return bytes.Contains(data, []byte(`\ufffd`)) || bytes.Contains(data, []byte("\uFFFD"))
+}
+
+func roundTrip(value reflect.Value, data []byte) (d difference) {
+	defer func() {
+		if problem := recover(); problem != nil {
+			d = difference{severity: undecodable}
+		}
+	}()
+	back := reflect.New(value.Type())
+	if err := unmarshal(data, back.Interface()); isOfInterface(err) {
+		return difference{unreadable, "", err.Error() + "; use a concrete type, UnmarshalJSON or RegisterConverter"}
+	} else if err != nil && hasUncalledMethod(value.Type(), map[reflect.Type]bool{}) {
+		return difference{unreadable, "", "JSON cannot call the MarshalJSON of a map's values; use pointers as values"}
+	} else if err != nil {
+		return difference{severity: undecodable}
+	}
+	c := comparison{checksText: hasReplacement(data)}
+	return c.values(value, back.Elem())
+}
+
+// isOfInterface reports whether decoding has failed because JSON does not say which type an interface holds.
+func isOfInterface(err error) bool {
+	var unfit *json.UnmarshalTypeError
+	return errors.As(err, &unfit) && unfit.Type.Kind() == reflect.Interface
+}
+
+// hasUncalledMethod reports whether a type has a map whose values encode only through a pointer, as big.Int does.
+func hasUncalledMethod(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] || implements(t, marshalers) {
+		return false
+	}
+	switch seen[t] = true; t.Kind() {
+	case reflect.Map:
+		if e := t.Elem(); implements(e, marshalers) && !e.Implements(marshalers[0]) && !e.Implements(marshalers[1]) {
+			return true
+		}
+		fallthrough
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return hasUncalledMethod(t.Elem(), seen)
+	case reflect.Struct:
+		for i := 0; i < t.NumField(); i++ {
+			if isEncoded(t.Field(i)) && hasUncalledMethod(t.Field(i).Type, seen) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// comparison finds the most severe difference between a value and its decoded JSON.
+type comparison struct{ checksText bool }
+
+var lost = difference{changed, "", "its JSON lacks it or changes it; check the tags, the embedded fields and the " +
+	"MarshalJSON and UnmarshalJSON methods"}
+
+func (c comparison) values(a, b reflect.Value) difference {
+	switch kind := a.Kind(); {
+	case kind == reflect.String:
+		if !utf8.ValidString(a.String()) {
+			return difference{changed, "", "the string is not valid UTF-8; use []byte, or strings.ToValidUTF8"}
+		}
+		// An empty json.Number is written as 0.
+		return lostUnless(a.String() == b.String() || a.Type() == typeOf[json.Number]() && a.Len() == 0)
+	case kind == reflect.Interface:
+		return c.dynamic(a, b)
+	case kind == reflect.Pointer:
+		if a.IsNil() || b.IsNil() {
+			return lostUnless(a.IsNil() || a.Elem().IsZero())
+		}
+		return c.values(a.Elem(), b.Elem())
+	case a.CanInterface() && shapeOf(a.Type()).isCustom:
+		return c.custom(a, b)
+	case kind == reflect.Struct:
+		return c.fields(a, b, func(reflect.StructField) bool { return true })
+	case kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map:
+		if a.Len() != b.Len() || !c.checksText && shapeOf(a.Type()).isPlain {
+			return lostUnless(a.Len() == b.Len())
+		}
+		if kind == reflect.Map {
+			return c.entries(a, b)
+		}
+		var worst difference
+		for i := 0; i < a.Len() && worst.severity < changed; i++ {
+			if d := c.values(a.Index(i), b.Index(i)); d.severity > worst.severity {
+				worst = difference{d.severity, fmt.Sprintf("[%d]%s", i, d.path), d.text}
+			}
+		}
+		return worst
+	}
+	return lostUnless(a.Interface() == b.Interface())
+}
+
+func lostUnless(isEqual bool) difference {
+	if isEqual {
+		return difference{}
+	}
+	return lost
+}
+
+func (c comparison) entries(a, b reflect.Value) (worst difference) {
+	for entry := a.MapRange(); entry.Next() && worst.severity < changed; {
+		other := b.MapIndex(entry.Key())
+		if !other.IsValid() {
+			// Keys such as times need not be == to their copies.
+			if entry.Key().Kind() == reflect.String {
+				return difference{changed, "", "a key is not valid UTF-8, or its methods change it"}
+			}
+			continue
+		}
+		// The path has no key, so that the message is the same in every replay.
+		if d := c.values(entry.Value(), other); d.severity > worst.severity {
+			worst = difference{d.severity, "[key]" + d.path, d.text}
+		}
+	}
+	return worst
+}
+
+func (c comparison) fields(a, b reflect.Value, counts func(reflect.StructField) bool) (worst difference) {
+	t := a.Type()
+	for i := 0; i < t.NumField() && worst.severity < changed; i++ {
+		var d difference
+		field := t.Field(i)
+		switch {
+		case isLeftOut(t, field) || !counts(field):
+		case isEncoded(field):
+			d = c.values(a.Field(i), b.Field(i))
+		case !isEmpty(a.Field(i)) && isEmpty(b.Field(i)):
+			d = difference{changed, "", "JSON has no unexported fields; export it, tag it with `json:\"-\"`, or " +
+				"give " + t.String() + " MarshalJSON and UnmarshalJSON methods"}
+		}
+		if d.severity > worst.severity {
+			worst = difference{d.severity, "." + field.Name + d.path, d.text}
+		}
+	}
+	return worst
+}
+
+func isEmpty(v reflect.Value) bool {
+	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+}
+
+func addressable(v reflect.Value) reflect.Value {
+	copied := reflect.New(v.Type()).Elem()
+	copied.Set(v)
+	return copied
+}
+
+// custom trusts a type's own methods, if its copy encodes as it does.
+func (c comparison) custom(a, b reflect.Value) difference {
+	one, _ := json.Marshal(addressable(a).Addr().Interface())
+	other, _ := json.Marshal(addressable(b).Addr().Interface())
+	if !bytes.Equal(one, other) || a.Kind() != reflect.Struct {
+		return lostUnless(bytes.Equal(one, other))
+	}
+	// The methods of an embedded field, such as a time.Time, become the struct's and ignore its other fields.
+	lendsMethods := func(field reflect.StructField) bool {
+		return field.Anonymous && implements(pointee(field.Type), marshalers)
+	}
+	for i := 0; i < a.NumField(); i++ {
+		if lendsMethods(a.Type().Field(i)) {
+			return c.fields(a, b, func(field reflect.StructField) bool { return !lendsMethods(field) })
+		}
+	}
+	return difference{}
+}
+
+// dynamic compares the contents of interfaces.
+func (c comparison) dynamic(a, b reflect.Value) difference {
+	if a.IsNil() {
+		return difference{}
+	}
+	if a = a.Elem(); !b.IsNil() && a.Type() == b.Elem().Type() {
+		return c.values(a, b.Elem())
+	}
+	const exactMax = 1 << 53
+	if a.CanInt() && (a.Int() > exactMax || a.Int() < -exactMax) || a.CanUint() && a.Uint() > exactMax {
+		if _, isExact := b.Interface().(json.Number); !isExact && fmt.Sprintf("%.0f", b.Interface()) != fmt.Sprintf("%d", a.Interface()) {
+			return difference{unreadable, "", "a float64 cannot hold this integer; declare its type instead of any"}
+		}
+	}
+	if c.checksText || !shapeOf(a.Type()).isPlain {
+		data, _ := json.Marshal(a.Interface()) // It has been encoded before.
+		if d := roundTrip(a, data); d.severity == changed {
+			return d
+		}
+	}
+	if b.IsNil() {
+		return difference{}
+	}
+	return difference{retyped, "", fmt.Sprintf("%v becomes %v; declare its type instead of any", a.Type(), b.Elem().Type())}
+}
