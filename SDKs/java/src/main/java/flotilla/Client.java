@@ -4,15 +4,16 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.Map;
 import java.util.Objects;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
  * Starts and manages runs. All methods are thread-safe.
  *
  * <p>A future fails with a {@link FlotillaException}. Cancelling it ends the wait, and does not affect the run. Its
- * callbacks may block. While no node is available, requests are retried for 30 seconds.
+ * callbacks may block. While no node is available, requests are retried for 30 seconds. One that may have
+ * arrived is sent again only if that is safe.
  */
 public abstract sealed class Client implements AutoCloseable permits Node, RemoteClient, WorkflowWorker, Simulation {
     final Host host;
@@ -38,25 +39,35 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
     /** Sends a signal to the run with an ID, and first starts that run if there is none. */
     public <I, O, T> CompletableFuture<Run<O>> signalWithStart(
             Workflow<I, O> workflow, String id, I input, StartOptions options, Signal<T> signal, T value) {
-        return begin(workflow, id, input, options, Json.object("name", signal.name, "value", host.values.json(value)));
+        Json sent = Json.object("name", signal.name, "value", host.values.input(value, signal.value, signal.name));
+        return begin(workflow, id, input, options, sent);
     }
 
     private <I, O> CompletableFuture<Run<O>> begin(
             Workflow<I, O> workflow, String id, I input, StartOptions options, Json signal) {
         Map<String, Json> extras = options.json.members();
         Json body = Json.object("type", workflow.name(), "version", workflow.version(),
-                "id", Objects.requireNonNull(id, "id"), "input", host.values.json(input), "signal", signal,
+                "id", Objects.requireNonNull(id, "id"), "signal", signal,
+                "input", host.values.input(input, workflow.input, workflow.name()),
                 "attributes", extras.get("attributes"), "options", extras.get("options"));
-        Json reuse = options.json.get("options").get("reuseId");
-        return to("POST", "/v1/workflows").body(body).traceparent(options.json.get("traceparent").asText())
-                .idempotent(signal == null && (reuse.isNull() || reuse.asText().equals("never")))
+        Function<Json, CompletableFuture<Run<O>>> send = start -> to("POST", "/v1/workflows").body(start)
+                .traceparent(options.json.get("traceparent").asText())
                 .send(json -> run(workflow, json.get("id").asText()));
+        // An equal input may have been stored with its sets in another order.
+        return send.apply(body).exceptionallyCompose(error -> {
+            if (!(error instanceof FlotillaException own) || own.code() != ErrorCode.CONFLICT || input == null) {
+                return CompletableFuture.failedFuture(error);
+            }
+            return run(id).describe().handle((run, e) -> run == null ? Json.NULL : run.json().get("input"))
+                    .thenCompose(stored -> host.values.holds(stored, input, workflow.input)
+                            ? send.apply(body.with("input", stored)) : CompletableFuture.failedFuture(error));
+        });
     }
 
     /** Starts a graph of tasks, written as in the HTTP API. */
     public CompletableFuture<Run<Json>> startGraph(Json graph, String id, Object input) {
-        return to("POST", "/v1/graphs").idempotent(true)
-                .body(Json.object("graph", graph, "id", Objects.requireNonNull(id), "input", host.values.json(input)))
+        return to("POST", "/v1/graphs").body(Json.object("graph", graph, "id", Objects.requireNonNull(id),
+                        "input", host.values.input(input, Values.ANY, "graph")))
                 .send(json -> run(id));
     }
 
@@ -84,7 +95,7 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
 
     /** Completes an awakeable with a value. */
     public CompletableFuture<Void> resolve(String token, Object value) {
-        return awakeable(token, "").body(Json.object("value", host.values.json(value))).done();
+        return awakeable(token, "").body(Json.object("value", host.values.input(value, Values.ANY, "resolve"))).done();
     }
 
     /** Rejects an awakeable. Its wait fails with {@code REJECTED}. */
@@ -98,19 +109,24 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
     }
 
     private Request awakeable(String token, String action) {
-        return to("POST", "/v1/awakeables/" + Names.escape(token) + action).idempotent(true);
+        return to("POST", "/v1/awakeables/" + Names.escape(token) + action);
     }
 
     /** Calls a method of a durable object. */
     public <I, O> CompletableFuture<O> call(DurableObject<?> object, String key, ObjectMethod<I, O> method, I input) {
-        return call(object, key, method, input, UUID.randomUUID().toString());
+        return send(object, key, method, input, null);
     }
 
     /** Calls a method with an idempotency key. Calls with one key take effect once. */
     public <I, O> CompletableFuture<O> call(
             DurableObject<?> object, String key, ObjectMethod<I, O> method, I input, String callId) {
+        return send(object, key, method, input, Objects.requireNonNull(callId, "callId"));
+    }
+
+    private <I, O> CompletableFuture<O> send(
+            DurableObject<?> object, String key, ObjectMethod<I, O> method, I input, String callId) {
         return to("POST", path(object, key) + "/" + Names.escape(method.name) + "?" + Request.WAIT).untilDone()
-                .body(Json.object("input", host.values.json(input), "id", Objects.requireNonNull(callId, "callId")))
+                .body(Json.object("input", host.values.input(input, method.input, method.name), "id", callId))
                 .send(json -> host.values.result(json.get("output"), method.output));
     }
 

@@ -54,7 +54,7 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
         return self();
     }
 
-    /** Sets whether virtual threads are used where the JDK has them. The default is true. */
+    /** Sets whether workflow functions run on virtual threads where the JDK has them. The default is true. */
     public B virtualThreads(boolean areUsed) {
         usesVirtualThreads = areUsed;
         return self();

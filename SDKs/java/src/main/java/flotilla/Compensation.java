@@ -37,13 +37,13 @@ public final class Compensation {
 
     /** Registers an undo step with a key, a retry policy, or both. */
     public void undo(String name, StepOptions options, StepAction code) {
-        execution.fiber();
+        int caller = execution.fiber().scope.number;
         Check.that(!options.isAtMostOnce, "an undo step cannot run at most once");
         if (!execution.scopes.containsKey(scope)) {
             throw new FlotillaException(ErrorCode.WRONG_STATE, "undo was called after its compensating part had ended");
         }
         var step = new Step(name, Step.function(code), options.retry, TypeRef.VOID);
-        Frame frame = options.frame(Wire.UNDO, name, execution.host.values).call(execution.reserve(1)).scope(scope);
+        Frame frame = options.undoFrame(name, caller, execution.host.values).call(execution.reserve(1)).scope(scope);
         execution.send(frame);
         execution.steps.put(frame.call, step);
         undos.add(frame.call);

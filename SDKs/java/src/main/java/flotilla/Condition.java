@@ -7,21 +7,23 @@ import java.util.function.Supplier;
 final class Condition {
     private final Execution execution;
     private final int number;
+    private final TypeRef<?> type;
     private final Supplier<?> function;
     /** The library has recorded a value, and asks whether the condition still holds. */
     private boolean isRechecking;
     private Throwable failure;
 
-    private Condition(Execution execution, int number, Supplier<?> function) {
+    private Condition(Execution execution, int number, TypeRef<?> type, Supplier<?> function) {
         this.execution = execution;
         this.number = number;
+        this.type = type;
         this.function = function;
     }
 
     /** Returns the recorded value, or nothing after the timeout. */
-    static byte[] await(Fiber fiber, String name, Duration timeout, Supplier<?> function) {
+    static byte[] await(Fiber fiber, String name, Duration timeout, TypeRef<?> type, Supplier<?> function) {
         int number = fiber.send(new Frame(Wire.CONDITION, name).options("timeout", timeout, "recheck", true));
-        var condition = new Condition(fiber.execution, number, function);
+        var condition = new Condition(fiber.execution, number, type, function);
         Frame event;
         do {
             fiber.execution.conditions.put(number, condition::evaluate);
@@ -38,7 +40,10 @@ final class Condition {
         try {
             Object value = function.get();
             if (value != null && isRechecking) return new Frame(Wire.CHECKED).call(number);
-            end = value == null ? null : new Frame(Wire.FOUND).payload(execution.host.values.json(value).bytes());
+            Values values = execution.host.values;
+            // A replay evaluates the conditions that an older SDK has recorded, and cannot ask for a patch here.
+            end = value == null ? null : new Frame(Wire.FOUND).payload((execution.isReplaying
+                    ? values.json(value, type) : values.checked(value, type, "the value of a condition")).bytes());
         } catch (Throwable e) {
             // Another branch may be evaluating it. The exception belongs to the one that waits.
             failure = e;

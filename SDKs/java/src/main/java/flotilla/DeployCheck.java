@@ -46,7 +46,7 @@ public final class DeployCheck {
             Host host = Host.open("client", this);
             try {
                 Report report = Request.await(new Request(host, "POST", "/host/check-deploy").body(request)
-                        .idempotent(true).send(DeployCheck::report));
+                        .idempotent().send(DeployCheck::report));
                 if (!report.findings().isEmpty()) throw new Failed(report);
                 return report;
             } finally {

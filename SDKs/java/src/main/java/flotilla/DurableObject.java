@@ -47,8 +47,10 @@ public final class DurableObject<S> implements Definition {
     }
 
     private record Bound<S, I, O>(ObjectMethod<I, O> method, Handler<S, I, O> handler) {
-        O run(State<S> state, Json input, Values values) throws Exception {
-            return handler.run(state, values.decode(input.bytes(), method.input, ErrorCode.UNDECODABLE_INPUT));
+        Json run(State<S> state, Json input, Values values) throws Exception {
+            Thread.currentThread().setContextClassLoader(handler.getClass().getClassLoader());
+            O output = handler.run(state, values.decode(input.bytes(), method.input, ErrorCode.UNDECODABLE_INPUT));
+            return values.checked(output, method.output, "the output of '" + method.name + "'");
         }
     }
 
@@ -94,15 +96,16 @@ public final class DurableObject<S> implements Definition {
     }
 
     Json describe(Values values) {
-        return Json.object("name", name, "version", version, "initial", values.json(initial), "methods",
-                methods.keySet(), "checksState", true);
+        values.warnOf(type, "the state of object", name);
+        return Json.object("name", name, "version", version, "methods", methods.keySet(), "checksState", true,
+                "initial", values.checked(initial, type, "the initial state of '" + name + "'"));
     }
 
     Json invoke(String method, Json call, Values values) throws Exception {
         // The engine compares this with the recorded state.
-        if (method.isEmpty()) return values.json(values.result(call, type));
+        if (method.isEmpty()) return values.json(values.result(call, type), type);
         var state = new State<>(values.result(call.get("state"), type));
-        Object output = methods.get(method).run(state, call.get("input"), values);
-        return Json.object("state", values.json(state.get()), "output", values.json(output));
+        Json output = methods.get(method).run(state, call.get("input"), values);
+        return Json.object("state", values.checked(state.get(), type, "the object's state"), "output", output);
     }
 }

@@ -4,6 +4,8 @@ import java.io.InterruptedIOException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collections;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -11,6 +13,7 @@ import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import java.util.stream.Stream;
 
 /** Converts exceptions to the errors of the protocol, and back. */
 final class Errors {
@@ -25,6 +28,8 @@ final class Errors {
 
     static final Json BRANCH_CANCELLED = Json.object("code", "branchCancelled", "message", "the branch was cancelled");
     private static final int TEXT_MAX = 16_000;
+    /** The engine drops a value of more than 64 KiB, and with it the class. */
+    private static final int VALUE_MAX = 60_000;
     private static final int STACK_MAX = 2_000;
     private static final int FRAMES_PER_CAUSE = 12;
 
@@ -49,16 +54,50 @@ final class Errors {
         String name = registered != null ? registered.name() : simple.isEmpty() ? error.getClass().getName() : simple;
         Json description = Json.object("type", name, "message", message(error));
         if (error instanceof FlotillaException own) return description.with("code", own.code().wireName());
-        try {
-            if (registered == null) return description;
-            Json value = registered.encode(error, values);
-            // A value that its own type cannot decode would pause the run.
-            registered.decode(value, values);
-            return description.with("value", value);
-        } catch (Throwable e) {
-            Log.failure("cannot encode and decode a " + name + ", so only its message is recorded", e);
-            return description;
+        for (Throwable link : chain(error)) {
+            ExceptionType<?> type = typeOf(link);
+            if (type == null) continue;
+            try {
+                Json value = value(type, link, link != error);
+                // A value that its own type cannot decode would pause the run.
+                cause(Json.object("type", name, "value", value));
+                return description.with("value", value);
+            } catch (Throwable e) {
+                Log.failure("cannot encode and decode a " + type.name() + ", so only its message is recorded", e);
+            }
         }
+        return description;
+    }
+
+    private ExceptionType<?> typeOf(Throwable error) {
+        if (error instanceof FlotillaException || error instanceof BranchCancelled) return null;
+        for (Class<?> type = error.getClass(); type != null; type = type.getSuperclass()) {
+            if (byClass.containsKey(type)) return byClass.get(type);
+        }
+        return null;
+    }
+
+    /** The members that begin with "$" say how to restore a subclass or a cause. */
+    private Json value(ExceptionType<?> type, Throwable error, boolean isWrapped) {
+        Json value = type.encode(error, values);
+        if (isWrapped || error.getClass() != type.type) {
+            value = (value.bytes()[0] == '{' ? value : Json.object("$value", value)).with("$base", type.name())
+                    .with("$wrapped", isWrapped ? error.getClass().getSimpleName() : null);
+        }
+        if (error.getClass() != type.type) {
+            value = value.with("$class", error.getClass().getName()).with("$fields",
+                    within(VALUE_MAX / 2, Fields.encodable(error, Fields.of(error.getClass(), type.type), values)));
+        }
+        return within(VALUE_MAX, value);
+    }
+
+    /** Drops the largest members until the rest fits. */
+    private static Json within(int size, Json object) {
+        while (object.bytes().length > size && !object.members().isEmpty()) {
+            object = object.with(Collections.max(object.members().entrySet(),
+                    Comparator.comparingInt(member -> member.getValue().bytes().length)).getKey(), null);
+        }
+        return object;
     }
 
     /** Describes an exception that leaves a scope of a workflow function. */
@@ -113,18 +152,40 @@ final class Errors {
     /** Like {@link #restore}, but throws if the value of a registered type does not decode. */
     RuntimeException restoreExactly(Json error) {
         if ("branchCancelled".equals(error.get("code").asText())) return new BranchCancelled();
-        RuntimeException cause = cause(error.get("failure").get("cause"));
-        return cause != null && error.get("isOwn").isTrue() ? cause : exception(error, cause);
+        Json recorded = error.get("failure").get("cause");
+        RuntimeException cause = cause(recorded);
+        boolean isThrown = error.get("isOwn").isTrue() && recorded.get("value").get("$wrapped").isNull();
+        return cause != null && isThrown ? cause : exception(error, cause == null ? ownCause(error) : cause);
     }
 
     static FlotillaException plain(Json error) {
         return exception(error, null);
     }
 
+    /** Returns the failure of a task, or the error with which Flotilla has ended a step's last attempt. */
+    private static RuntimeException ownCause(Json error) {
+        Json failure = error.get("failure");
+        Json value = failure.get("cause").get("value");
+        if ("TaskFailure".equals(failure.get("cause").get("type").asText()) && !value.get("type").isNull()) {
+            return new TaskFailure(value.get("type").asText(), value.get("message").asText());
+        }
+        if (!ErrorCode.STEP_FAILED.wireName().equals(error.get("code").asText())) return null;
+        return Stream.of(ErrorCode.STEP_TIMED_OUT, ErrorCode.UNENCODABLE, ErrorCode.RESULT_TOO_LARGE)
+                .filter(code -> ("WorkflowError." + code.wireName()).equals(failure.get("type").asText())).findAny()
+                .map(code -> new FlotillaException(code, failure.get("message").asText())).orElse(null);
+    }
+
     private RuntimeException cause(Json cause) {
-        ExceptionType<?> type = byName.get(cause.get("type").asText());
+        Json value = cause.get("value");
+        boolean isMarked = !value.get("$base").isNull();
+        ExceptionType<?> type = byName.get((isMarked ? value.get("$base") : cause.get("type")).asText());
+        if (type == null) return null;
         try {
-            return type == null ? null : type.decode(cause.get("value"), values);
+            Json data = value;
+            for (String name : value.members().keySet()) data = isMarked && name.startsWith("$") ? data.with(name, null) : data;
+            RuntimeException base = type.decode(isMarked ? value.members().getOrDefault("$value", data) : data, values);
+            String subclass = value.get("$class").asText();
+            return subclass == null ? base : Subclasses.extend(base, type.type, subclass, value.get("$fields"), values);
         } catch (Throwable e) {
             // Only its message was recorded.
             if (cause.get("value").isNull()) return null;

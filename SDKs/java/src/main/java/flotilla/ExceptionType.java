@@ -8,8 +8,9 @@ import java.util.function.Function;
  * Describes how to record an exception class, so that it comes back as itself. Add it to the node and to clients.
  *
  * <p>A step without a retry policy throws the restored exception. Elsewhere it is the cause of a
- * {@link FlotillaException}. Subclasses need their own registration. If a recorded exception no longer decodes, its run
- * is paused.
+ * {@link FlotillaException}. So is one that another exception has as its cause. A subclass comes back as itself, with
+ * its fields. A member that cannot be encoded comes back as null. If a recorded exception no longer decodes, its run is
+ * paused.
  *
  * @param <E> the exception class
  */
@@ -30,7 +31,7 @@ public final class ExceptionType<E extends RuntimeException> implements Definiti
     /** Describes an exception that only has a message, as in {@code ExceptionType.of(Refused.class, Refused::new)}. */
     public static <E extends RuntimeException> ExceptionType<E> of(Class<E> type, Function<String, E> fromMessage) {
         return new ExceptionType<>(type, type.getSimpleName(),
-                (error, values) -> Json.object("message", error.getMessage()),
+                (error, values) -> Json.object("message", error.getMessage() == null ? null : Errors.message(error)),
                 (json, values) -> fromMessage.apply(json.get("message").asText()));
     }
 
@@ -38,8 +39,19 @@ public final class ExceptionType<E extends RuntimeException> implements Definiti
     public static <E extends RuntimeException, D> ExceptionType<E> of(
             Class<E> type, Class<D> data, Function<E, D> toData, Function<D, E> fromData) {
         return new ExceptionType<>(type, type.getSimpleName(),
-                (error, values) -> values.json(toData.apply(error)),
+                (error, values) -> decodable(toData.apply(error), TypeRef.of(data), values),
                 (json, values) -> fromData.apply(values.result(json, TypeRef.of(data))));
+    }
+
+    private static Json decodable(Object data, TypeRef<?> type, Values values) {
+        try {
+            Json json = values.json(data, type);
+            values.result(json, type);
+            return json;
+        } catch (FlotillaException e) {
+            if (data == null) throw e;
+            return Fields.encodable(data, Fields.of(data.getClass(), Object.class), values);
+        }
     }
 
     /** Returns a copy that is recorded under another name than the class's simple name. */

@@ -15,6 +15,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -35,6 +36,9 @@ final class Execution {
     final Host host;
     final String workflowId;
     final Json facts;
+    final Workflow<?, ?> workflow;
+    /** The context class loader of its threads is that of the workflow function. */
+    final ClassLoader loader;
     final Map<Integer, Step> steps = new ConcurrentHashMap<>();
     volatile boolean isOver;
     volatile boolean isRunCancelled;
@@ -72,7 +76,7 @@ final class Execution {
 
     // Only the link's listener uses these.
     private List<Frame> events = new ArrayList<>(2);
-    private Executor stepThreads;
+    private ExecutorService stepThreads;
     private int watchedHandOvers;
     private int blockedSeconds;
 
@@ -81,6 +85,8 @@ final class Execution {
         number = begin.execution;
         facts = Json.wrap(begin.options);
         workflowId = facts.get("workflowId").asText();
+        workflow = host.registry.workflow(begin.name, facts.get("version").asLong());
+        loader = workflow.function.getClass().getClassLoader();
     }
 
     // The link's side.
@@ -90,6 +96,7 @@ final class Execution {
             case Wire.CANCELLING -> isRunCancelled = true;
             case Wire.OVER -> {
                 isOver = true;
+                if (stepThreads != null) stepThreads.shutdown();
                 if (isHeld.compareAndSet(false, true) || host.threads.withdraw(this)) advance();
             }
             case Wire.TURN -> {
@@ -103,7 +110,7 @@ final class Execution {
     }
 
     Executor stepThreads() {
-        if (stepThreads == null) stepThreads = host.threads.forSteps();
+        if (stepThreads == null) stepThreads = Threads.forSteps();
         return stepThreads;
     }
 
@@ -167,6 +174,7 @@ final class Execution {
     }
 
     private void answer(Work query) {
+        Thread.currentThread().setContextClassLoader(loader);
         query.run(() -> queries.get(query.frame.name).apply(query.frame.payload));
         advance();
     }
@@ -203,7 +211,7 @@ final class Execution {
         hasRunCode = false;
         isInTurn = false;
         send(new Frame(Wire.IDLE));
-        host.link.flush();
+        host.link.flushSoon();
     }
 
     private void apply(Frame event) {
@@ -211,7 +219,6 @@ final class Execution {
             case Wire.TURN -> isReplaying = host.isReplayer || event.has(Wire.FLAG_REPLAYING);
             case Wire.BEGIN -> {
                 scopes.put(0, new Scope(0));
-                Workflow<?, ?> workflow = host.registry.workflow(event.name, facts.get("version").asLong());
                 new Fiber(this, null, false, fiber -> fiber.runWorkflow(workflow, event.payload)).wake();
             }
             case Wire.ENTER -> {

@@ -58,6 +58,7 @@ final class Fiber implements Runnable {
     @Override
     public void run() {
         thread = Thread.currentThread();
+        thread.setContextClassLoader(execution.loader);
         CURRENT.set(this);
         execution.add(this);
         execution.running = this;
@@ -90,6 +91,7 @@ final class Fiber implements Runnable {
     }
 
     void grant() {
+        execution.host.link.expect();
         isGranted = true;
         if (thread != Thread.currentThread()) LockSupport.unpark(thread);
     }
@@ -103,6 +105,7 @@ final class Fiber implements Runnable {
             LockSupport.park(this);
         }
         isGranted = false;
+        execution.host.link.arrive();
         execution.running = this;
         if (wasInterrupted) thread.interrupt();
         checkLive();
@@ -166,6 +169,10 @@ final class Fiber implements Runnable {
         return value(next());
     }
 
+    boolean patched(String change) {
+        return Json.wrap(call(new Frame(Wire.PATCHED, change)).payload).isTrue();
+    }
+
     Frame value(Frame reply) {
         if (reply.kind != Wire.VALUE) throw Errors.rethrow(error(reply, null));
         return reply;
@@ -193,10 +200,10 @@ final class Fiber implements Runnable {
     }
 
     /** Has the engine look for members of a recorded input or result that its decoded value lacks. */
-    void compare(String subject, String name, byte[] json, Object value) {
+    void compare(String subject, String name, byte[] json, Object value, TypeRef<?> type) {
         if (value == null || value instanceof Json || json.length == 0 || json[0] != '{' && json[0] != '[') return;
         try {
-            Json decoded = execution.host.values.json(value);
+            Json decoded = execution.host.values.json(value, type);
             if (decoded.equals(Json.wrap(json))) return;
             execution.send(new Frame(Wire.MISMATCH, name).options("compare", subject)
                     .payload(Json.of(List.of(Json.wrap(json), decoded)).bytes()));
@@ -236,8 +243,10 @@ final class Fiber implements Runnable {
 
     <I, O> void runWorkflow(Workflow<I, O> workflow, byte[] input) {
         Values values = execution.host.values;
-        Outcome<byte[]> outcome = runScope(0, () -> values.encode(workflow.function.run(
-                Input.decode(this, input, workflow.input), new WorkflowContext(execution))));
+        Outcome<byte[]> outcome = runScope(0, () -> {
+            O output = workflow.function.run(Input.decode(this, input, workflow.input), new WorkflowContext(execution));
+            return values.checked(output, workflow.output, "the output", this).bytes();
+        });
         Throwable error = outcome.error();
         if (error == null || execution.isReplaying || error instanceof RunCancelledException
                 || error instanceof Continuation || endsAsCancelled(error)) {

@@ -15,6 +15,8 @@ import java.util.function.Consumer;
 
 /** The SDK's end of one handle: it routes each frame to an execution, a piece of work or a request. */
 final class Host implements Link.Listener {
+    private static final Thread UNREGISTERED = Threads.platform("flotilla-unused").newThread(() -> { });
+
     final Registry registry;
     final Values values;
     final Errors errors;
@@ -35,6 +37,7 @@ final class Host implements Link.Listener {
     private final CompletableFuture<Void> ready = new CompletableFuture<>();
     /** Completes with the reason for an unrequested end, or with null. */
     private final CompletableFuture<FlotillaException> ended = new CompletableFuture<>();
+    private final CompletableFuture<Void> stopSent = new CompletableFuture<>();
     private final Duration closeTimeout;
     private final Thread exitHook = new Thread(this::close, "flotilla-exit");
     private volatile Frame lastRefusal;
@@ -49,7 +52,7 @@ final class Host implements Link.Listener {
         threads = new Threads(builder.usesVirtualThreads, limit);
         closeTimeout = builder.closeTimeout;
         Json hello = builder.hello.with("protocol", 1).with("role", role).with("logLevel", Log.threshold())
-                .with("settings", builder.settings);
+                .with("verbatim", true).with("settings", builder.settings);
         // Waiting runs hold platform threads, which new runs may need.
         if (!threads.areVirtual && hello.get("evictAfter").isNull()) hello = hello.with("evictAfter", "1s");
         byte[] first = new Frame(Wire.HELLO).options(registry.describe(hello, values)).encode();
@@ -84,6 +87,22 @@ final class Host implements Link.Listener {
         }
     }
 
+    /**
+     * Shutdown hooks run concurrently, so another one may close a step's resources before this node is stopping. The
+     * library records no failure after STOP. The wait is limited, because a hook may be waiting for the run.
+     *
+     * @return whether the JVM is exiting and STOP was sent
+     */
+    boolean awaitStopIfExiting() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(UNREGISTERED);
+            return false;
+        } catch (IllegalStateException e) {
+            stopSent.copy().completeOnTimeout(null, TimeUnit.NANOSECONDS.convert(closeTimeout), TimeUnit.NANOSECONDS).join();
+            return stopSent.isDone();
+        }
+    }
+
     /** Sends a request or a call of a piece of work. The handler runs once, and must not run the user's code. */
     void ask(Frame frame, Consumer<Frame> handler) {
         int number;
@@ -108,8 +127,15 @@ final class Host implements Link.Listener {
 
     /** Runs code that may call the user's callbacks. */
     void callBack(Runnable task) {
+        callBack(Host.class.getClassLoader(), task);
+    }
+
+    void callBack(ClassLoader loader, Runnable task) {
         try {
-            threads.execute(task);
+            threads.execute(() -> {
+                Thread.currentThread().setContextClassLoader(loader);
+                task.run();
+            });
         } catch (OutOfMemoryError e) {
             ForkJoinPool.commonPool().execute(task);
         }
@@ -143,7 +169,7 @@ final class Host implements Link.Listener {
         Frame frame = work.frame;
         works.put(frame.call, work);
         if (frame.kind == Wire.INVOKE || frame.kind == Wire.INSTANCE) {
-            work.start(() -> work.run(() -> registry.perform(work)));
+            work.start(Threads::startAlone, () -> work.run(() -> registry.perform(work)));
             return;
         }
         Execution execution = executions.get(frame.execution);
@@ -191,6 +217,7 @@ final class Host implements Link.Listener {
 
     void close() {
         link.send(new Frame(Wire.STOP));
+        stopSent.complete(null);
         try {
             ended.get(TimeUnit.NANOSECONDS.convert(closeTimeout), TimeUnit.NANOSECONDS);
         } catch (InterruptedException e) {

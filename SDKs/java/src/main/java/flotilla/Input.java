@@ -16,7 +16,7 @@ final class Input {
     static <I> I decode(Fiber fiber, byte[] json, TypeRef<I> type) {
         Values values = fiber.execution.host.values;
         I input = values.decode(json, type, ErrorCode.UNDECODABLE_INPUT);
-        fiber.compare("input", "", json, input);
+        fiber.compare("input", "", json, input, type);
         Json completed = completed(Json.wrap(json), input, type, values);
         if (completed == null) return input;
         fiber.send(new Frame(Wire.FIX_INPUT).payload(completed.bytes()));
@@ -49,11 +49,11 @@ final class Input {
     private static Json completed(Json given, Object input, TypeRef<?> type, Values values) {
         if (input instanceof Json || !isContainer(given)) return null;
         try {
-            Json encoded = values.json(input);
+            Json encoded = values.json(input, type);
             Json completed = merge(given, encoded);
             if (completed == given) return null;
             // A class may reorder its elements, or have getters without setters.
-            return values.json(values.result(completed, type)).equals(encoded) ? completed : null;
+            return values.json(values.result(completed, type), type).equals(encoded) ? completed : null;
         } catch (FlotillaException e) {
             // An input class need not be encodable.
             return null;

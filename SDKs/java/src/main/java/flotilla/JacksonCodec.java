@@ -5,6 +5,7 @@ import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
 import com.fasterxml.jackson.core.json.JsonWriteFeature;
 import com.fasterxml.jackson.core.util.JsonParserDelegate;
+import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.BeanProperty;
 import com.fasterxml.jackson.databind.DeserializationContext;
 import com.fasterxml.jackson.databind.DeserializationFeature;
@@ -14,17 +15,23 @@ import com.fasterxml.jackson.databind.JsonSerializer;
 import com.fasterxml.jackson.databind.KeyDeserializer;
 import com.fasterxml.jackson.databind.MapperFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.SerializationConfig;
 import com.fasterxml.jackson.databind.SerializerProvider;
 import com.fasterxml.jackson.databind.cfg.CoercionAction;
 import com.fasterxml.jackson.databind.cfg.CoercionInputShape;
 import com.fasterxml.jackson.databind.deser.ContextualDeserializer;
+import com.fasterxml.jackson.databind.exc.MismatchedInputException;
 import com.fasterxml.jackson.databind.json.JsonMapper;
 import com.fasterxml.jackson.databind.module.SimpleModule;
+import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
+import com.fasterxml.jackson.databind.ser.std.NullSerializer;
 import com.fasterxml.jackson.databind.ser.std.ToStringSerializer;
 import com.fasterxml.jackson.databind.type.LogicalType;
+import com.fasterxml.jackson.databind.type.TypeFactory;
 import java.io.IOException;
 import java.io.StringWriter;
 import java.lang.reflect.Type;
+import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.time.Duration;
 import java.time.Instant;
@@ -41,6 +48,7 @@ import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.time.ZonedDateTime;
 import java.time.format.DateTimeFormatter;
+import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.Objects;
 import java.util.Optional;
@@ -49,6 +57,10 @@ import java.util.function.Function;
 
 /** The default codec. It needs Jackson 2.14 or a later 2.x on the class path. */
 public final class JacksonCodec implements JsonCodec {
+    /** After so many corrections of single members, all whole numbers of a document are corrected at once. */
+    private static final int CORRECTIONS_MAX = 8;
+
+    final RoundTrip roundTrip;
     private final ObjectMapper mapper;
     private volatile ObjectMapper sorting;
 
@@ -60,14 +72,31 @@ public final class JacksonCodec implements JsonCodec {
     /** Creates a codec with your own mapper. */
     public JacksonCodec(ObjectMapper mapper) {
         this.mapper = Objects.requireNonNull(mapper);
+        roundTrip = new RoundTrip(mapper);
+    }
+
+    /**
+     * Returns a copy that records a class as another one, also inside other values. Use it for a class that Jackson
+     * cannot convert, as in {@code withConverter(Money.class, String.class, Money::toString, Money::parse)}.
+     */
+    public <T, D> JacksonCodec withConverter(Class<T> type, Class<D> data, Function<T, D> toData, Function<D, T> fromData) {
+        var module = new SimpleModule("flotilla-" + type.getName());
+        module.addSerializer(type, new Writer<>((value, out, provider) -> write(toData.apply(value), data, out, provider)));
+        module.addDeserializer(type, new JsonDeserializer<T>() {
+            @Override
+            public T deserialize(JsonParser in, DeserializationContext context) throws IOException {
+                return fromData.apply(context.readValue(in, data));
+            }
+        });
+        return new JacksonCodec(mapper.copy().registerModule(module));
     }
 
     /**
      * Returns a new mapper with the SDK's settings.
      *
      * <p>It writes {@code java.time} values as ISO 8601 text, and supports {@code Optional} and {@link Json}. It
-     * ignores unknown fields, but does not convert between strings, numbers and booleans. Decoded sets keep their
-     * order.
+     * ignores unknown fields, but does not convert between strings, numbers and booleans, except that a
+     * {@code BigDecimal} takes a string. Decoded sets keep their order.
      */
     public static ObjectMapper defaultMapper() {
         var module = new SimpleModule("flotilla");
@@ -86,9 +115,9 @@ public final class JacksonCodec implements JsonCodec {
         addText(module, ZoneId.class, ZoneId::of);
         addText(module, ZoneOffset.class, ZoneOffset::of);
         module.addSerializer(Json.class, new Writer<>((json, out, provider) -> out.writeRawValue(json.toString())));
-        module.addSerializer(Optional.class, new Writer<>(
-                (optional, out, provider) -> provider.defaultSerializeValue(((Optional<?>) optional).orElse(null),
-                        out)));
+        // The modifier replaces this one, which only keeps Jackson from refusing the class.
+        module.addSerializer(Optional.class, NullSerializer.instance);
+        module.setSerializerModifier(new OptionalWriters());
         // RFC 3339, which other languages read, requires the seconds that toString may omit.
         module.addSerializer(OffsetDateTime.class, new Writer<>(
                 (time, out, provider) -> out.writeString(DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time))));
@@ -106,8 +135,10 @@ public final class JacksonCodec implements JsonCodec {
                 .setCoercion(CoercionInputShape.Integer, CoercionAction.Fail)
                 .setCoercion(CoercionInputShape.Float, CoercionAction.Fail)
                 .setCoercion(CoercionInputShape.Boolean, CoercionAction.Fail);
-        // The library records 1.0 as 1.
+        // Other languages and earlier versions write 1.0 as 1.
         mapper.coercionConfigFor(LogicalType.Float).setCoercion(CoercionInputShape.Integer, CoercionAction.TryConvert);
+        // A portable decimal is a string.
+        mapper.coercionConfigFor(BigDecimal.class).setCoercion(CoercionInputShape.String, CoercionAction.TryConvert);
         return mapper;
     }
 
@@ -117,21 +148,65 @@ public final class JacksonCodec implements JsonCodec {
     }
 
     @Override
+    public byte[] encode(Object value, Type type) throws IOException {
+        return encode(mapper, value, type);
+    }
+
+    private static byte[] encode(ObjectMapper mapper, Object value, Type type) throws IOException {
+        if (type instanceof Class) return mapper.writeValueAsBytes(value);
+        return mapper.writer().forType(typeOf(value, type, mapper.getTypeFactory())).writeValueAsBytes(value);
+    }
+
+    /** The declared type arguments say which elements need type names. A subclass still writes all its members. */
+    private static JavaType typeOf(Object value, Type type, TypeFactory types) {
+        JavaType declared = types.constructType(type);
+        return declared.hasGenericTypes() && declared.getRawClass().isInstance(value)
+                ? types.constructSpecializedType(declared, value.getClass(), true)
+                : types.constructType(value.getClass());
+    }
+
+    private static void write(Object value, Type type, JsonGenerator out, SerializerProvider provider) throws IOException {
+        if (value == null) {
+            out.writeNull();
+            return;
+        }
+        provider.findTypedValueSerializer(typeOf(value, type, provider.getTypeFactory()), true, null)
+                .serialize(value, out, provider);
+    }
+
+    @Override
     public Object decode(byte[] json, Type type) throws IOException {
-        try (JsonParser in = new LongParser(mapper.createParser(json))) {
-            return mapper.readValue(in, mapper.constructType(type));
+        for (int round = 0; ; round++) {
+            try (JsonParser in = new LongParser(mapper.createParser(json))) {
+                return mapper.readValue(in, mapper.constructType(type));
+            } catch (MismatchedInputException e) {
+                json = WholeNumbers.corrected(json, e, round >= CORRECTIONS_MAX);
+                if (json == null) throw e;
+            }
         }
     }
 
-    /** Returns a value's JSON with its unstable sets sorted, or the usual JSON if that would change more than the order. */
-    Json withSortedSets(Object value, Json usual) {
-        if (usual.bytes()[0] != '{' && usual.bytes()[0] != '[') return usual;
+    String hazard(Type type) {
+        try {
+            return roundTrip.hazard(mapper.constructType(type), new HashSet<>());
+        } catch (IOException | RuntimeException e) {
+            // Encoding or decoding reports this.
+            return null;
+        }
+    }
+
+    /** Returns a value's JSON with sets sorted, or the usual JSON if that would change more than the order. */
+    Json withSortedSets(Object value, Type type, Json usual, SortedSets.Pass pass) {
+        if (value instanceof Json || usual.bytes()[0] != '{' && usual.bytes()[0] != '[') return usual;
+        SortedSets.PASS.set(pass);
         try {
             if (sorting == null) sorting = SortedSets.addedTo(mapper);
-            Json sorted = Json.parse(sorting.writeValueAsBytes(value));
+            Json sorted = Json.parse(encode(sorting, value, type));
             return sorted.bytes().length == usual.bytes().length ? sorted : usual;
         } catch (IOException | RuntimeException e) {
             return usual;
+        } finally {
+            SortedSets.PASS.remove();
         }
     }
 
@@ -193,6 +268,16 @@ public final class JacksonCodec implements JsonCodec {
         @Override
         public void serialize(T value, JsonGenerator out, SerializerProvider provider) throws IOException {
             writing.write(value, out, provider);
+        }
+    }
+
+    @SuppressWarnings("serial")
+    private static final class OptionalWriters extends BeanSerializerModifier {
+        @Override
+        public JsonSerializer<?> modifySerializer(SerializationConfig config, BeanDescription bean, JsonSerializer<?> usual) {
+            if (bean.getBeanClass() != Optional.class) return usual;
+            JavaType content = bean.getType().containedTypeOrUnknown(0);
+            return new Writer<Optional<?>>((optional, out, provider) -> write(optional.orElse(null), content, out, provider));
         }
     }
 

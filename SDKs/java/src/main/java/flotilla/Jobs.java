@@ -34,7 +34,7 @@ public final class Jobs {
 
     /** Creates a job, such as {@code Json.object("url", url, "delay", Duration.ofHours(1))}. */
     public CompletableFuture<Json> create(String id, Json job) {
-        return client.to("POST", "/v1/jobs").body(job.with("id", Objects.requireNonNull(id))).idempotent(true).json();
+        return client.to("POST", "/v1/jobs").body(job.with("id", Objects.requireNonNull(id))).json();
     }
 
     /** Describes a job and its attempts. */

@@ -34,6 +34,7 @@ final class Link {
     private final int event;
     /** The number of threads that are signalling the event. Negative once the event is closed. */
     private final AtomicInteger signalling = new AtomicInteger();
+    private final AtomicInteger waking = new AtomicInteger();
     private final Queue<byte[]> outbox = new ConcurrentLinkedQueue<>();
     private final ReentrantLock lock = new ReentrantLock();
     private final ByteBuffer in = ByteBuffer.allocateDirect(BUFFER);
@@ -80,6 +81,20 @@ final class Link {
         if (hasEnded || !outbox.isEmpty()) wake();
     }
 
+    /** Notes that a thread is being woken. It must call {@link #arrive} before it runs the user's code. */
+    void expect() {
+        waking.incrementAndGet();
+    }
+
+    void arrive() {
+        if (waking.decrementAndGet() == 0 && !outbox.isEmpty()) flush();
+    }
+
+    /** Leaves the exchange to the last of the threads that are waking, so that their frames make one batch. */
+    void flushSoon() {
+        if (waking.get() == 0) flush();
+    }
+
     /** Releases the handle without a grace period. */
     void end(Throwable reason) {
         if (!hasEnded) failure = reason;
@@ -97,7 +112,7 @@ final class Link {
         long lastTick = System.nanoTime();
         try {
             while (!hasEnded) {
-                if (outbox.isEmpty()) Native.await(descriptor, event, 1_000);
+                if (outbox.isEmpty() || waking.get() > 0) Native.await(descriptor, event, 1_000);
                 lock.lock();
                 exchangeAndUnlock();
                 if (System.nanoTime() - lastTick >= 1_000_000_000L) {

@@ -93,11 +93,11 @@ public final class Node extends Client {
 
     /** Writes bytes to the payload store, so that a run's input can refer to them. */
     public CompletableFuture<StoredPayload> store(byte[] bytes) {
-        return to("POST", "/host/payloads").body(bytes).idempotent(true).send(StoredPayload::of);
+        return to("POST", "/host/payloads").body(bytes).idempotent().send(StoredPayload::of);
     }
 
     /** Reads bytes from the payload store. */
     public CompletableFuture<byte[]> load(StoredPayload stored) {
-        return to("POST", "/host/payloads/load").body(stored.json()).idempotent(true).bytes(bytes -> bytes);
+        return to("POST", "/host/payloads/load").body(stored.json()).idempotent().bytes(bytes -> bytes);
     }
 }

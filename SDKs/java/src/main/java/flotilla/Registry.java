@@ -34,6 +34,10 @@ final class Registry {
     }
 
     Json describe(Json hello, Values values) {
+        for (Workflow<?, ?> workflow : workflows.values()) {
+            values.warnOf(workflow.input, "the input of workflow", workflow.name());
+            values.warnOf(workflow.output, "the output of workflow", workflow.name());
+        }
         return hello.with("workflows", workflows.values().stream().map(Registry::describe).toList())
                 .with("services", describe(services.keySet()))
                 .with("objects", objects.values().stream().map(object -> object.describe(values)).toList());
@@ -60,7 +64,9 @@ final class Registry {
             return objects.get(new Key(options.get("object").asText(), version))
                     .invoke(work.frame.name, Json.wrap(work.frame.payload), work.host.values).bytes();
         }
-        services.get(new Key(work.frame.name, version)).function.run(new ServiceContext(work, options));
+        var function = services.get(new Key(work.frame.name, version)).function;
+        Thread.currentThread().setContextClassLoader(function.getClass().getClassLoader());
+        function.run(new ServiceContext(work, options));
         return Frame.EMPTY;
     }
 }

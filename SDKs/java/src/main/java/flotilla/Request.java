@@ -18,6 +18,8 @@ final class Request {
 
     private final Host host;
     private final Frame frame;
+    /** The future's callbacks get the class loader of their own caller. */
+    private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
     private boolean repeatsWhilePending;
 
     Request(Host host, String method, String target) {
@@ -34,9 +36,9 @@ final class Request {
         return this;
     }
 
-    /** Lets the library repeat the request after a failover. */
-    Request idempotent(boolean isIdempotent) {
-        frame.flags(isIdempotent ? Wire.FLAG_IDEMPOTENT : 0);
+    /** Lets the library repeat a request of its own, which has no route that would say so. */
+    Request idempotent() {
+        frame.flags(Wire.FLAG_IDEMPOTENT);
         return this;
     }
 
@@ -48,7 +50,7 @@ final class Request {
     /** Repeats the request for as long as its status is 202. */
     Request untilDone() {
         repeatsWhilePending = true;
-        return idempotent(true);
+        return this;
     }
 
     CompletableFuture<Json> json() {
@@ -76,12 +78,16 @@ final class Request {
     }
 
     private <T> void ask(CompletableFuture<T> future, Function<byte[], T> reader) {
-        host.ask(frame, reply -> host.callBack(() -> {
+        host.ask(frame, reply -> host.callBack(loader, () -> {
             try {
                 if (reply.kind == Wire.REFUSAL) throw host.errors.restore(Json.wrap(reply.payload));
                 if (reply.scope != 202 || !repeatsWhilePending) {
                     future.complete(reader.apply(reply.payload));
                 } else if (!future.isDone()) {
+                    // The library has chosen the ID of an update or an object call if the caller has not.
+                    if (frame.payload.length > 0) {
+                        body(Json.wrap(frame.payload).with("id", Json.parse(reply.payload).get("id")));
+                    }
                     ask(future, reader);
                     if (future.isDone()) withdraw();
                 }

@@ -2,7 +2,6 @@ package flotilla;
 
 import java.time.Instant;
 import java.util.Objects;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
@@ -54,23 +53,31 @@ public final class Run<O> {
 
     /** Sends a signal. The future completes when the signal is durable. */
     public <T> CompletableFuture<Void> signal(Signal<T> signal, T value) {
-        return signal(signal, value, UUID.randomUUID().toString(), 1);
+        return signal(signal, value, Json.EMPTY);
     }
 
     /** Sends a signal that you can safely send again. A sender numbers its signals to a run from 1. */
     public <T> CompletableFuture<Void> signal(Signal<T> signal, T value, String sender, long number) {
-        return to("POST", "/signals/" + Names.escape(signal.name)).idempotent(true)
-                .body(Json.object("value", host.values.json(value), "sender", sender, "number", number)).done();
+        return signal(signal, value, Json.object("sender", sender, "number", number));
+    }
+
+    private <T> CompletableFuture<Void> signal(Signal<T> signal, T value, Json sender) {
+        return to("POST", "/signals/" + Names.escape(signal.name))
+                .body(sender.with("value", host.values.input(value, signal.value, signal.name))).done();
     }
 
     /** Sends an update, and waits for the reply. Fails with {@code REJECTED} if the workflow rejects it. */
     public <I, R> CompletableFuture<R> update(Update<I, R> update, I input) {
-        return update(update, input, UUID.randomUUID().toString());
+        return send(update, input, null);
     }
 
     /** Sends an update with an idempotency key. All updates with one key get the same reply. */
     public <I, R> CompletableFuture<R> update(Update<I, R> update, I input, String updateId) {
-        Json body = Json.object("input", host.values.json(input), "id", Objects.requireNonNull(updateId, "updateId"));
+        return send(update, input, Objects.requireNonNull(updateId, "updateId"));
+    }
+
+    private <I, R> CompletableFuture<R> send(Update<I, R> update, I input, String updateId) {
+        Json body = Json.object("input", host.values.input(input, update.input, update.name), "id", updateId);
         Request request = to("POST", "/updates/" + Names.escape(update.name) + "?" + Request.WAIT);
         return request.body(body).untilDone().send(json -> {
             Json failure = json.get("failure");
@@ -82,8 +89,9 @@ public final class Run<O> {
 
     /** Asks an open or finished run. Fails with {@code REJECTED} if the handler throws. */
     public <I, R> CompletableFuture<R> query(Query<I, R> query, I input) {
-        return to("POST", "/queries/" + Names.escape(query.name)).body(Json.object("input", host.values.json(input)))
-                .idempotent(true).send(json -> host.values.result(json.get("output"), query.output));
+        return to("POST", "/queries/" + Names.escape(query.name))
+                .body(Json.object("input", host.values.input(input, query.input, query.name)))
+                .send(json -> host.values.result(json.get("output"), query.output));
     }
 
     /** Returns the values that the run emits to a stream. Consuming them blocks, until the run has ended. */
@@ -156,7 +164,7 @@ public final class Run<O> {
     /** Starts a new run with this one's records from before a step. */
     public CompletableFuture<Run<O>> fork(String fromStep, String newId) {
         var fork = new Run<>(host, newId, output);
-        return to("POST", "/fork").body(Json.object("from", fromStep, "id", newId)).idempotent(true).send(json -> fork);
+        return to("POST", "/fork").body(Json.object("from", fromStep, "id", newId)).send(json -> fork);
     }
 
     /** Deletes a finished run, and frees its ID. */

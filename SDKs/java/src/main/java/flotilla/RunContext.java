@@ -16,6 +16,8 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
 
     abstract byte[] call(Frame frame);
 
+    abstract byte[] encode(Object value, TypeRef<?> type, String name);
+
     abstract <T> T decode(byte[] json, TypeRef<T> type, String kind, String name);
 
     /** Returns a logger that prefixes the workflow ID. In a workflow function, it is silent during a replay. */
@@ -33,7 +35,7 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
 
     /** Records a value under a key. Clients can read it and the key's earlier values. */
     public void checkpoint(String key, Object value) {
-        call(new Frame(Wire.CHECKPOINT, key).payload(values.encode(value)));
+        call(new Frame(Wire.CHECKPOINT, key).payload(encode(value, Values.ANY, key)));
     }
 
     /** Returns the last value that was recorded under a key. */
@@ -57,7 +59,7 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
 
     /** Appends a value to a stream, which clients read with {@link Run#stream}. */
     public void emit(String stream, Object value) {
-        call(new Frame(Wire.EMIT, stream).payload(values.encode(value)));
+        call(new Frame(Wire.EMIT, stream).payload(encode(value, Values.ANY, stream)));
     }
 
     /** Changes searchable attributes of the run. A null value removes its attribute. */

@@ -18,7 +18,7 @@ public final class Schedules {
 
     private <I> Json body(Schedule schedule, Workflow<I, ?> workflow, I input) {
         return schedule.json.with("workflow", workflow.name()).with("version", workflow.version())
-                .with("input", client.host.values.json(input));
+                .with("input", client.host.values.input(input, workflow.input, workflow.name()));
     }
 
     /** Creates a schedule. */

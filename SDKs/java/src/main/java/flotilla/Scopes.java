@@ -24,19 +24,19 @@ final class Scopes {
 
     static <I, T> BranchResults<T> map(
             Fiber fiber, Collection<I> items, MapOptions options, Part<? super I, ? extends T> code) {
-        Values values = fiber.execution.host.values;
         List<I> list = new ArrayList<>(items);
         var call = new Frame(Wire.MAP, name(options, "map"));
         Json limits = options.json.with("name", null);
         if (items instanceof Set) {
             Map<I, Json> keys = new IdentityHashMap<>();
-            for (I item : list) keys.put(item, values.stableJson(item));
+            List<Json> encoded = fiber.execution.host.values.keys(list, fiber);
+            for (int i = 0; i < list.size(); i++) keys.put(list.get(i), encoded.get(i));
             boolean isComparable = list.stream().allMatch(
                     item -> item instanceof Comparable && item.getClass() == list.get(0).getClass());
             list.sort(isComparable ? null : Comparator.comparing(item -> keys.get(item).toString()));
             call.options(limits.with("keys", list.stream().map(keys::get).toList()));
         } else {
-            call.options(limits.with("count", list.size())).payload(digestible(list, values));
+            call.options(limits.with("count", list.size())).payload(digestible(list, fiber));
         }
         return run(fiber, call, list, code);
     }
@@ -51,9 +51,9 @@ final class Scopes {
     }
 
     /** Items need not be encodable. A replay then compares only their number. */
-    private static byte[] digestible(List<?> items, Values values) {
+    private static byte[] digestible(List<?> items, Fiber fiber) {
         try {
-            return values.stableJson(items).bytes();
+            return fiber.execution.host.values.items(items, fiber).bytes();
         } catch (Values.Unencodable e) {
             return Frame.EMPTY;
         }

@@ -30,7 +30,7 @@ public final class Services {
 
     /** Returns what applying a blueprint would change. */
     public CompletableFuture<Json> plan(Json blueprint) {
-        return client.to("POST", "/v1/services/plan").body(blueprint).idempotent(true).json();
+        return client.to("POST", "/v1/services/plan").body(blueprint).json();
     }
 
     /** Describes the desired state and all instances. */

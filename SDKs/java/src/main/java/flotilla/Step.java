@@ -15,7 +15,7 @@ record Step(String name, StepFunction<?> function, Retry retry, TypeRef<?> type)
     /** Makes the call, and returns its reply. */
     Frame call(Fiber fiber, StepOptions options) {
         Execution execution = fiber.execution;
-        int number = fiber.send(options.frame(Wire.STEP, name, execution.host.values));
+        int number = fiber.send(options.frame(name, execution.host.values));
         execution.steps.put(number, this);
         Frame reply = fiber.next();
         execution.steps.remove(number);
@@ -33,9 +33,12 @@ record Step(String name, StepFunction<?> function, Retry retry, TypeRef<?> type)
     void attempt(Execution execution, Work work) {
         work.start(execution.stepThreads(), () -> work.run(
                 () -> {
-                    byte[] result = execution.host.values.encode(function.run(new StepContext(execution, work)));
-                    if (!execution.host.values.isExact(result, type)) work.resultFlags = Wire.FLAG_INEXACT;
-                    return result;
+                    Thread.currentThread().setContextClassLoader(execution.loader);
+                    Values values = execution.host.values;
+                    values.warnOf(type, "the result of step", name);
+                    Values.Result result = values.ofStep(function.run(new StepContext(execution, work)), type, name);
+                    if (!result.isExact()) work.resultFlags = Wire.FLAG_INEXACT;
+                    return result.json();
                 },
                 retry == null ? error -> true : retry.isRetryable,
                 "step '" + name + "' of workflow '" + execution.workflowId + "'"));

@@ -25,6 +25,11 @@ public final class StepContext extends RunContext {
     }
 
     @Override
+    byte[] encode(Object value, TypeRef<?> type, String name) {
+        return values.input(value, type, name).bytes();
+    }
+
+    @Override
     public Logger logger() {
         return new RunLogger(Log.WORKFLOWS, workflowId(), () -> false);
     }
@@ -71,7 +76,7 @@ public final class StepContext extends RunContext {
 
     /** Sends a heartbeat with progress, from which a later attempt can resume. */
     public void heartbeat(Object progress) {
-        beat(values.encode(progress));
+        beat(encode(progress, Values.ANY, "heartbeat"));
     }
 
     private void beat(byte[] progress) {

@@ -39,10 +39,17 @@ public final class StepOptions {
         return new StepOptions(key, retry, true);
     }
 
-    Frame frame(int kind, String name, Values values) {
-        var frame = new Frame(kind, name);
-        if (this == DEFAULTS) return frame;
-        return frame.options("key", key == null ? null : values.stableJson(key), "retry", retry == null ? null : retry.json,
-                "atMostOnce", isAtMostOnce ? true : null);
+    Frame frame(String name, Values values) {
+        var frame = new Frame(Wire.STEP, name);
+        return this == DEFAULTS ? frame : fill(frame, values, "atMostOnce", isAtMostOnce ? true : null);
+    }
+
+    Frame undoFrame(String name, int callerScope, Values values) {
+        return fill(new Frame(Wire.UNDO, name), values, "from", callerScope);
+    }
+
+    private Frame fill(Frame frame, Values values, String option, Object value) {
+        return frame.options("key", key == null ? null : values.key(key), "retry", retry == null ? null : retry.json,
+                option, value);
     }
 }

@@ -4,6 +4,7 @@ import java.util.ArrayDeque;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -66,6 +67,7 @@ final class Threads implements Executor {
         return task -> {
             var thread = new Thread(null, task, name + "-" + count.incrementAndGet(), 2 << 20, false);
             thread.setDaemon(true);
+            thread.setContextClassLoader(Threads.class.getClassLoader());
             return thread;
         };
     }
@@ -80,13 +82,22 @@ final class Threads implements Executor {
         }
     }
 
+    /** Runs a task on a platform thread. Code that computes on a virtual thread holds up all others on its carrier. */
+    void executeOnPlatform(Runnable task) {
+        pool.execute(task);
+    }
+
+    /** Runs a task on a new thread, so that it shares no thread-local state with another caller's. */
+    static void startAlone(Runnable task) {
+        STEPS.newThread(task).start();
+    }
+
     /**
-     * Returns threads outside the limit for the steps of one execution, so that they share no thread-local state with
-     * other code. Platform threads are slow to start, so they wait a moment for the next step.
+     * Returns platform threads outside the limit for the steps of one execution, so that they share no thread-local
+     * state with other code. They are slow to start, so they wait a moment for the next step.
      */
-    Executor forSteps() {
-        if (areVirtual) return this;
-        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 20, TimeUnit.MILLISECONDS, new SynchronousQueue<>(), STEPS);
+    static ExecutorService forSteps() {
+        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 200, TimeUnit.MILLISECONDS, new SynchronousQueue<>(), STEPS);
     }
 
     /** Starts a branch now or later. It must call {@link #release} when it ends. */

@@ -66,6 +66,10 @@ public class TypeRef<T> {
         return new TypeRef<>(type == void.class ? Void.class : type);
     }
 
+    static TypeRef<?> ofType(Type type) {
+        return new TypeRef<>(type);
+    }
+
     /** Returns the type of a list. */
     public static <T> TypeRef<List<T>> listOf(Class<T> element) {
         return new TypeRef<>(new Generic(List.class, List.of(element)));

@@ -8,11 +8,13 @@ package flotilla;
  */
 public final class UpdateRequest<I, O> {
     private final WorkflowContext context;
+    private final Update<I, O> update;
     private final int call;
     private final String id;
     private final I input;
 
-    UpdateRequest(WorkflowContext context, Frame reply, I input) {
+    UpdateRequest(WorkflowContext context, Update<I, O> update, Frame reply, I input) {
+        this.update = update;
         this.context = context;
         this.input = input;
         call = reply.call;
@@ -31,7 +33,8 @@ public final class UpdateRequest<I, O> {
 
     /** Sends the reply. */
     public void reply(O output) {
-        context.call(new Frame(Wire.REPLY).options("of", call).payload(context.values.encode(output)));
+        byte[] json = context.encode(output, update.output, update.name);
+        context.call(new Frame(Wire.REPLY).options("of", call).payload(json));
     }
 
     /** Rejects the update. The sender gets the code {@code REJECTED}. */

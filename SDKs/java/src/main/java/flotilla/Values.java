@@ -1,6 +1,12 @@
 package flotilla;
 
+import flotilla.RoundTrip.Difference;
+import flotilla.RoundTrip.Severity;
+import java.lang.System.Logger.Level;
 import java.util.Arrays;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
 /** Applies the user's codec, and turns whatever it throws into a {@link FlotillaException}. */
 final class Values {
@@ -13,17 +19,32 @@ final class Values {
         }
     }
 
+    /** A step's result. It is exact if decoding cannot lose members of its JSON. */
+    record Result(byte[] json, boolean isExact) {}
+
+    /** Missing from histories that were recorded before changed values were refused. */
+    private static final String REFUSAL_PATCH = "flotilla.refuse-changed-values";
+    /** Missing from histories whose maps have the items' sets in their own order. */
+    private static final String SORTING_PATCH = "flotilla.sort-sets";
+    static final TypeRef<Object> ANY = TypeRef.of(Object.class);
+
     private final JsonCodec codec;
+    /** Null for another codec, whose values are not compared. */
+    private final JacksonCodec jackson;
+    private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+    private final Set<Object> inspected = ConcurrentHashMap.newKeySet();
 
     Values(JsonCodec codec) {
         this.codec = codec;
+        jackson = codec instanceof JacksonCodec own ? own : null;
     }
 
     /** For a payload, which the library validates. */
-    byte[] encode(Object value) {
+    private byte[] encode(Object value, TypeRef<?> type) {
         byte[] json;
         try {
-            json = value == null ? Json.NULL.bytes() : value instanceof Json raw ? raw.bytes() : codec.encode(value);
+            json = value == null ? Json.NULL.bytes()
+                    : value instanceof Json raw ? raw.bytes() : codec.encode(value, type.type());
         } catch (Throwable e) {
             throw unencodable(value, e);
         }
@@ -36,7 +57,11 @@ final class Values {
 
     /** For a part of a larger document. */
     Json json(Object value) {
-        byte[] json = encode(value);
+        return json(value, ANY);
+    }
+
+    Json json(Object value, TypeRef<?> type) {
+        byte[] json = encode(value, type);
         try {
             return Json.parse(json);
         } catch (FlotillaException e) {
@@ -47,6 +72,89 @@ final class Values {
     private static Unencodable unencodable(Object value, Throwable cause) {
         String message = "a " + value.getClass().getName() + " cannot be encoded as JSON: " + Errors.message(cause);
         return new Unencodable(ErrorCode.UNENCODABLE, message, cause);
+    }
+
+    /** Returns a value's JSON with a stable order of sets, and refuses one that its type would decode to another. */
+    Json checked(Object value, TypeRef<?> type, String subject) {
+        return checked(value, type, subject, null);
+    }
+
+    /** The same for what a client sends. */
+    Json input(Object value, TypeRef<?> type, String name) {
+        return checked(value, type, "the value for '" + name + "'");
+    }
+
+    /** Workflow code passes its branch, so that a run which was recorded with such a value keeps replaying. */
+    Json checked(Object value, TypeRef<?> type, String subject, Fiber fiber) {
+        Json json = json(value, type);
+        if (isSimple(value, type)) return json;
+        Difference difference = difference(value, type, json.bytes());
+        if (difference.severity() == Severity.CHANGED && (fiber == null || fiber.patched(REFUSAL_PATCH))) {
+            throw new Unencodable(ErrorCode.UNENCODABLE, difference.describe(subject), null);
+        }
+        return sorted(value, type, json, new SortedSets.Pass(SortedSets.Kind.UNORDERED));
+    }
+
+    /** Only its declared type ever reads the result of a step. */
+    Result ofStep(Object value, TypeRef<?> type, String name) {
+        byte[] json = encode(value, type);
+        if (isSimple(value, type)) return new Result(json, true);
+        Object back;
+        try {
+            back = decode(json, type, ErrorCode.UNDECODABLE_RESULT);
+        } catch (FlotillaException e) {
+            if (jackson != null) report(RoundTrip.ofFailure(e.getCause()), name);
+            return new Result(json, false);
+        }
+        report(compare(value, back), name);
+        try {
+            return new Result(json, json[0] != '{' && json[0] != '[' || Arrays.equals(json, encode(back, type)));
+        } catch (FlotillaException e) {
+            return new Result(json, false);
+        }
+    }
+
+    private void report(Difference difference, String step) {
+        if (difference.severity() == Severity.NONE) return;
+        String text = difference.describe("the result of step '" + step + "'");
+        if (difference.severity() != Severity.DECLARED) throw new Unencodable(ErrorCode.UNENCODABLE, text, null);
+        if (warnings.add(difference.text())) Log.LOGGER.log(Level.WARNING, text);
+    }
+
+    private static boolean isSimple(Object value, TypeRef<?> type) {
+        return value == null || value instanceof Json || value.getClass() == type.type()
+                && (value instanceof String || value instanceof Integer || value instanceof Long
+                        || value instanceof Boolean);
+    }
+
+    private Difference difference(Object value, TypeRef<?> type, byte[] json) {
+        if (jackson == null) return Difference.NONE;
+        try {
+            // Without a declared type, the reader probably names the value's own class.
+            boolean isOwn = type.type() == Object.class && !RoundTrip.isOfJdk(value.getClass());
+            TypeRef<?> read = isOwn ? TypeRef.ofType(value.getClass()) : type;
+            return compare(value, decode(json, read, ErrorCode.UNDECODABLE_RESULT));
+        } catch (FlotillaException e) {
+            return Difference.NONE;
+        }
+    }
+
+    private Difference compare(Object value, Object back) {
+        try {
+            return jackson == null ? Difference.NONE : jackson.roundTrip.between(value, back);
+        } catch (RuntimeException | StackOverflowError e) {
+            // The user's `equals` or iterator has failed, which says nothing about the JSON.
+            return Difference.NONE;
+        }
+    }
+
+    /** Logs once that values of a type may be refused. A step has had its effect by the time of a refusal. */
+    void warnOf(TypeRef<?> type, String kind, String name) {
+        if (jackson == null || inspected.contains(type.type()) || !inspected.add(type.type())) return;
+        String hazard = jackson.hazard(type.type());
+        if (hazard == null) return;
+        Log.LOGGER.log(Level.WARNING, kind + " '" + name + "' has the abstract type " + hazard
+                + ", which cannot be decoded; put @JsonTypeInfo on it");
     }
 
     @SuppressWarnings("unchecked")
@@ -60,20 +168,40 @@ final class Values {
         }
     }
 
-    /** Returns whether decoding JSON cannot lose members, as it does for a subclass of the type. */
-    boolean isExact(byte[] json, TypeRef<?> type) {
-        if (json.length == 0 || json[0] != '{' && json[0] != '[') return true;
+    /** For the key of a step. Recorded keys depend on the order of the sets that have a stable one. */
+    Json key(Object value) {
+        return sorted(value, ANY, json(value), new SortedSets.Pass(SortedSets.Kind.UNSTABLE));
+    }
+
+    /** For the items of a map, which every replay compares. Equal sets give the same JSON. */
+    Json items(Object value, Fiber fiber) {
+        var pass = new SortedSets.Pass(SortedSets.Kind.ALL);
+        Json sorted = sorted(value, ANY, json(value), pass);
+        return !pass.hasMetSet || fiber.patched(SORTING_PATCH) ? sorted : key(value);
+    }
+
+    /** The same for items that identify their branches. An element of a list would lack its type name. */
+    List<Json> keys(List<?> items, Fiber fiber) {
+        var pass = new SortedSets.Pass(SortedSets.Kind.ALL);
+        List<Json> sorted = items.stream().map(item -> sorted(item, ANY, json(item), pass)).toList();
+        return !pass.hasMetSet || fiber.patched(SORTING_PATCH) ? sorted : items.stream().map(this::key).toList();
+    }
+
+    /** Returns whether JSON holds a value, apart from the order of its sets. */
+    boolean holds(Json json, Object value, TypeRef<?> type) {
+        var pass = new SortedSets.Pass(SortedSets.Kind.ALL);
+        sorted(value, type, json(value, type), pass);
         try {
-            return Arrays.equals(json, encode(decode(json, type, ErrorCode.UNDECODABLE_RESULT)));
-        } catch (FlotillaException e) {
+            Object other = result(json, type);
+            return pass.hasMetSet && jackson.roundTrip.between(value, other).severity() == Severity.NONE
+                    && jackson.roundTrip.between(other, value).severity() == Severity.NONE;
+        } catch (RuntimeException e) {
             return false;
         }
     }
 
-    /** For keys, items and arguments, which every replay compares. */
-    Json stableJson(Object value) {
-        Json json = json(value);
-        return codec instanceof JacksonCodec jackson ? jackson.withSortedSets(value, json) : json;
+    private Json sorted(Object value, TypeRef<?> type, Json usual, SortedSets.Pass pass) {
+        return jackson == null ? usual : jackson.withSortedSets(value, type.type(), usual, pass);
     }
 
     <T> T result(Json json, TypeRef<T> type) {

@@ -56,6 +56,8 @@ final class Wire {
     static final int ENDPOINTS = 64;
     static final int REPORT = 65;
     static final int SERVICE_LOG = 66;
+    static final int QUEUED = 67;
+    static final int STARTED = 68;
     static final int READY = 100;
     static final int LOG = 101;
     static final int CLOSED = 102;

@@ -27,15 +27,20 @@ final class Work {
     }
 
     boolean start(Runnable task) {
-        return start(host.threads, task);
+        return start(host.threads::executeOnPlatform, task);
     }
 
     /** Runs a task on another thread, or fails the work if there is none. Returns whether it started. */
     boolean start(Executor threads, Runnable task) {
+        host.link.expect();
         try {
-            threads.execute(task);
+            threads.execute(() -> {
+                host.link.arrive();
+                task.run();
+            });
             return true;
         } catch (OutOfMemoryError e) {
+            host.link.arrive();
             answer(failure(Json.object("code", "overloaded", "message", "cannot start a thread: " + e.getMessage())));
             return false;
         }
@@ -62,6 +67,8 @@ final class Work {
             outcome = failure(Errors.unwrap(thrown), wasInterrupted, isRetryable, description);
         }
         attach(null);
+        // A retry predicate cannot know the exceptions that an exit causes, and the library records permanent ones.
+        if (outcome.kind == Wire.FAILED && frame.kind == Wire.ATTEMPT && host.awaitStopIfExiting()) outcome.flags = 0;
         answer(outcome);
     }
 
@@ -110,7 +117,8 @@ final class Work {
     private void answer(Frame outcome) {
         if (!isAnswered.compareAndSet(false, true)) return;
         host.works.remove(frame.call);
-        host.link.send(outcome.call(frame.call));
+        host.link.enqueue(outcome.call(frame.call).encode());
+        host.link.flushSoon();
     }
 
     /** Makes a call on behalf of this work, and waits for its answer. */

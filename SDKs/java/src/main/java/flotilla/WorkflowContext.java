@@ -43,6 +43,11 @@ public final class WorkflowContext extends RunContext {
     }
 
     @Override
+    byte[] encode(Object value, TypeRef<?> type, String name) {
+        return values.checked(value, type, "the value for '" + name + "'", execution.fiber()).bytes();
+    }
+
+    @Override
     public Logger logger() {
         return logger(Log.WORKFLOWS);
     }
@@ -99,7 +104,7 @@ public final class WorkflowContext extends RunContext {
             fiber.hasHeard = false;
         }
         T value = fiber.decode(fiber.value(reply).payload, type, "step", name);
-        if (reply.has(Wire.FLAG_COMPARE)) fiber.compare("step", name, reply.payload, value);
+        if (reply.has(Wire.FLAG_COMPARE)) fiber.compare("step", name, reply.payload, value, type);
         return value;
     }
 
@@ -196,7 +201,7 @@ public final class WorkflowContext extends RunContext {
 
     /** Returns false in runs that passed this point before the named change was deployed, and true in all others. */
     public boolean patched(String change) {
-        return recorded(Wire.PATCHED, change).isTrue();
+        return execution.fiber().patched(change);
     }
 
     /**
@@ -218,7 +223,7 @@ public final class WorkflowContext extends RunContext {
     private <T> T restart(Object input, Integer version) {
         Fiber fiber = execution.fiber();
         Frame call = new Frame(Wire.CONTINUE_AS_NEW).options("version", version, "unwinds", true);
-        fiber.call(call.payload(values.encode(input)));
+        fiber.call(call.payload(encode(input, version == null ? execution.workflow.input : Values.ANY, "continueAsNew")));
         throw Continuation.begin(fiber);
     }
 
@@ -242,7 +247,7 @@ public final class WorkflowContext extends RunContext {
     public <I, O> UpdateRequest<I, O> receive(Update<I, O> update) {
         Frame call = new Frame(Wire.RECEIVE_UPDATE, update.name).options("type", update.input.toString());
         Frame reply = execution.fiber().receive(call, update.input, update.input.type() == Void.class);
-        return new UpdateRequest<>(this, reply, decode(reply.payload, update.input, "update", update.name));
+        return new UpdateRequest<>(this, update, reply, decode(reply.payload, update.input, "update", update.name));
     }
 
     /** Answers a query from now on. The handler runs while the function waits, and must only read its variables. */
@@ -250,8 +255,10 @@ public final class WorkflowContext extends RunContext {
         Objects.requireNonNull(handler, "handler");
         execution.fiber();
         execution.send(new Frame(Wire.ANSWERS, query.name));
-        execution.queries.put(query.name,
-                input -> values.encode(handler.apply(values.decode(input, query.input, ErrorCode.UNDECODABLE_INPUT))));
+        execution.queries.put(query.name, input -> {
+            O output = handler.apply(values.decode(input, query.input, ErrorCode.UNDECODABLE_INPUT));
+            return values.checked(output, query.output, "the answer to '" + query.name + "'").bytes();
+        });
     }
 
     /**
@@ -269,12 +276,14 @@ public final class WorkflowContext extends RunContext {
 
     /** Waits until a function of the variables returns a value other than null, and records that value. */
     public <T> T await(String name, Class<T> type, Supplier<? extends T> condition) {
-        return decode(Condition.await(execution.fiber(), name, null, condition), TypeRef.of(type), "condition", name);
+        byte[] json = Condition.await(execution.fiber(), name, null, TypeRef.of(type), condition);
+        return decode(json, TypeRef.of(type), "condition", name);
     }
 
     /** Waits until a function of the variables returns a value. Returns nothing if the timeout expires first. */
     public <T> Optional<T> await(String name, Class<T> type, Duration timeout, Supplier<? extends T> condition) {
-        byte[] json = Condition.await(execution.fiber(), name, Objects.requireNonNull(timeout, "timeout"), condition);
+        Objects.requireNonNull(timeout, "timeout");
+        byte[] json = Condition.await(execution.fiber(), name, timeout, TypeRef.of(type), condition);
         return optional(json, TypeRef.of(type), "condition", name);
     }
 
@@ -298,18 +307,19 @@ public final class WorkflowContext extends RunContext {
     /** Starts a child workflow with options. */
     public <I, O> Child<O> child(Workflow<I, O> workflow, I input, ChildOptions options) {
         Frame call = new Frame(Wire.CHILD, workflow.name()).options(options.json.with("version", workflow.version()));
-        call.payload(values.stableJson(input).bytes());
+        call.payload(encode(input, workflow.input, workflow.name()));
         return new Child<>(this, workflow.output, execution.fiber().call(call));
     }
 
     /** Sends a signal to another run, exactly once. */
     public <T> void signal(String workflowId, Signal<T> signal, T value) {
-        call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId).payload(values.stableJson(value).bytes()));
+        call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId)
+                .payload(encode(value, signal.value, signal.name)));
     }
 
     /** Calls a method of a durable object, exactly once. If the method throws, the code is {@code REJECTED}. */
     public <I, O> O call(DurableObject<?> object, String key, ObjectMethod<I, O> method, I input) {
-        Frame call = new Frame(Wire.CALL_OBJECT, method.name).payload(values.stableJson(input).bytes())
+        Frame call = new Frame(Wire.CALL_OBJECT, method.name).payload(encode(input, method.input, method.name))
                 .options("object", object.name(), "version", object.version(), "key", key);
         return decode(call(call), method.output, "method", method.name);
     }
@@ -321,13 +331,13 @@ public final class WorkflowContext extends RunContext {
 
     /** Has a task worker run a task whose result has a generic type. */
     public <T> T task(String name, TypeRef<T> type, Object input, TaskOptions options) {
-        Frame call = new Frame(Wire.TASK, name).options(options.json).payload(values.stableJson(input).bytes());
+        Frame call = new Frame(Wire.TASK, name).options(options.json).payload(encode(input, Values.ANY, name));
         return decode(call(call), type, "task", name);
     }
 
     /** Runs a graph of tasks, written as in the HTTP API. Returns its output. */
     public <T> T graph(Json graph, Class<T> type, Object input) {
-        Frame call = new Frame(Wire.GRAPH).options("graph", graph).payload(values.encode(input));
+        Frame call = new Frame(Wire.GRAPH).options("graph", graph).payload(encode(input, Values.ANY, "graph"));
         return decode(call(call), TypeRef.of(type), "the output of", "graph");
     }
 

@@ -51,7 +51,7 @@ class ValueTest {
                 new HashSet<>(Set.of(DayOfWeek.SUNDAY, DayOfWeek.MONDAY, DayOfWeek.FRIDAY)),
                 new LinkedHashSet<>(List.of(2, 1)));
         assertEquals("{'tags':['a','b','c','d','e','f'],'days':['FRIDAY','MONDAY','SUNDAY'],'ordered':[2,1]}",
-                new Values(new JacksonCodec()).stableJson(tagged).toString().replace('"', '\''));
+                new Values(new JacksonCodec()).key(tagged).toString().replace('"', '\''));
     }
 
     @Test

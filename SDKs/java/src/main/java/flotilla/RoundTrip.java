@@ -1,0 +1,288 @@
+package flotilla;
+
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.core.TreeNode;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonMappingException;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.deser.AbstractDeserializer;
+import com.fasterxml.jackson.databind.deser.DefaultDeserializationContext;
+import com.fasterxml.jackson.databind.exc.InvalidDefinitionException;
+import com.fasterxml.jackson.databind.introspect.BeanPropertyDefinition;
+import java.io.IOException;
+import java.lang.reflect.Array;
+import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.IdentityHashMap;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.PriorityQueue;
+import java.util.Set;
+import java.util.SortedMap;
+import java.util.SortedSet;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.regex.Pattern;
+import java.util.stream.IntStream;
+
+/** Compares a value with what Jackson decodes from its JSON. It does not rely on {@code equals}, which many lack. */
+final class RoundTrip {
+    enum Severity {
+        NONE,
+        /** The declaration asks for it, as {@code Object} does for a record that becomes a map. */
+        DECLARED,
+        /** The JSON is complete, but only a reader with another type can use it. */
+        UNREADABLE,
+        CHANGED
+    }
+
+    /** It never quotes a value, which may be personal. */
+    record Difference(Severity severity, String path, String text) {
+        static final Difference NONE = new Difference(Severity.NONE, "", "");
+
+        Difference orWorse(Difference other, String place) {
+            return other.severity.compareTo(severity) > 0
+                    ? new Difference(other.severity, place + other.path, other.text) : this;
+        }
+
+        String describe(String subject) {
+            return subject + " would not come back equal" + (path.isEmpty() ? "" : " at " + path) + ": " + text;
+        }
+    }
+
+    private record Member(Field field, boolean isWritten) {}
+
+    private static final String NAME_THE_CLASS = "declare its own class, or put @JsonTypeInfo on the declared one";
+    private static final Difference LOST = new Difference(Severity.CHANGED, "", "its JSON lacks it or changes it; give"
+            + " it a getter and a plain serializer, or mark it as transient or with @JsonIgnore");
+
+    private final ObjectMapper mapper;
+    private final Map<Class<?>, List<Member>> members = new ConcurrentHashMap<>();
+
+    RoundTrip(ObjectMapper mapper) {
+        this.mapper = mapper;
+    }
+
+    Difference between(Object value, Object back) {
+        return compare(value, back, Collections.newSetFromMap(new IdentityHashMap<>()));
+    }
+
+    /** Other failures are left to the reader. A run then pauses, and continues once its class is fixed. */
+    static Difference ofFailure(Throwable failure) {
+        if (failure instanceof InvalidDefinitionException invalid && invalid.getType() != null
+                && invalid.getType().isAbstract()) {
+            var path = new StringBuilder();
+            invalid.getPath().forEach(part -> path.append(
+                    part.getFieldName() == null ? "[" + part.getIndex() + "]" : "." + part.getFieldName()));
+            return new Difference(Severity.UNREADABLE, path.toString(),
+                    invalid.getType().getRawClass().getSimpleName() + " is abstract; " + NAME_THE_CLASS);
+        }
+        return Difference.NONE;
+    }
+
+    /** Returns an abstract class within a type whose JSON would not name its subclass, or null. */
+    String hazard(JavaType type, Set<JavaType> seen) throws JsonMappingException {
+        if (!seen.add(type)) return null;
+        List<JavaType> parts = new ArrayList<>(type.getBindings().getTypeParameters());
+        if (type.isArrayType()) {
+            parts.add(type.getContentType());
+        } else if (!isOfJdk(type.getRawClass())) {
+            var context = ((DefaultDeserializationContext) mapper.getDeserializationContext())
+                    .createDummyInstance(mapper.getDeserializationConfig());
+            if (context.findRootValueDeserializer(type) instanceof AbstractDeserializer) return type.toCanonical();
+            for (BeanPropertyDefinition property : mapper.getSerializationConfig().introspect(type).findProperties()) {
+                if (property.couldDeserialize() && !property.getPrimaryMember().hasAnnotation(JsonTypeInfo.class)) {
+                    parts.add(property.getPrimaryType());
+                }
+            }
+        }
+        for (JavaType part : parts) {
+            String found = hazard(part, seen);
+            if (found != null) return found;
+        }
+        return null;
+    }
+
+    static boolean isOfJdk(Class<?> type) {
+        return type.getClassLoader() == null || type.getClassLoader() == ClassLoader.getPlatformClassLoader();
+    }
+
+    private static boolean isScalar(Object value) {
+        return value instanceof String || value instanceof Boolean || value instanceof Character || value instanceof Enum
+                || value instanceof Number && value instanceof Comparable && isOfJdk(value.getClass());
+    }
+
+    private Difference compare(Object a, Object b, Set<Object> seen) {
+        if (a == b || a == null) return Difference.NONE;
+        if (isScalar(a) && a.equals(b)) return Difference.NONE;
+        if (b == null) return isEmpty(a) || text(a).equals("null") && isOfJdk(a.getClass()) ? Difference.NONE : LOST;
+        if (a instanceof Json || a instanceof TreeNode) return Difference.NONE;
+        if (a instanceof Optional<?> one && b instanceof Optional<?> other) {
+            return compare(one.orElse(null), other.orElse(null), seen);
+        }
+        if (isScalar(a)) return scalars(a, b);
+        if (!seen.add(a)) return Difference.NONE;
+        if (comparatorOf(a) != null && comparatorOf(b) == null && (a instanceof PriorityQueue || b instanceof SortedMap
+                || b instanceof SortedSet)) {
+            return new Difference(Severity.CHANGED, "", "JSON lacks its comparator; use a List or a plain Map");
+        }
+        if (a instanceof Pattern one && b instanceof Pattern other && one.flags() != other.flags()) {
+            return new Difference(Severity.CHANGED, "", "JSON lacks its flags; put them into its text, as in (?i)");
+        }
+        if (a instanceof Map<?, ?> one && b instanceof Map<?, ?> other) return entries(one, other, seen);
+        if (a instanceof Collection<?> one && b instanceof Collection<?> other) return elements(one, other, seen);
+        Class<?> type = a.getClass().isAnonymousClass() ? a.getClass().getSuperclass() : a.getClass();
+        if (a instanceof Object[] && b instanceof Object[]) return elements(list(a), list(b), seen);
+        if (type.isArray() && type == b.getClass()) return Objects.deepEquals(a, b) ? Difference.NONE : LOST;
+        if (isOfJdk(type) && isOfJdk(b.getClass()) && !isPlainJson(b)) {
+            // A format or a time zone that the user has configured may shorten a time.
+            return a.equals(b) || !definesEquals(type) ? Difference.NONE
+                    : new Difference(Severity.DECLARED, "", "the format of its JSON changes it");
+        }
+        return type == b.getClass() ? fields(a, b, seen) : replacement(a, b);
+    }
+
+    private static Comparator<?> comparatorOf(Object value) {
+        Comparator<?> order = value instanceof SortedMap<?, ?> map ? map.comparator()
+                : value instanceof SortedSet<?> set ? set.comparator()
+                : value instanceof PriorityQueue<?> queue ? queue.comparator() : null;
+        return order == Comparator.naturalOrder() ? null : order;
+    }
+
+    private static boolean isEmpty(Object value) {
+        return value instanceof Collection<?> all && all.isEmpty() || value instanceof Map<?, ?> map && map.isEmpty()
+                || value.equals("");
+    }
+
+    private static boolean isPlainJson(Object value) {
+        return value instanceof Map || value instanceof List || isScalar(value) && !(value instanceof Enum);
+    }
+
+    private static Difference replacement(Object a, Object b) {
+        String text = a.getClass().getSimpleName() + " becomes " + b.getClass().getSimpleName() + "; " + NAME_THE_CLASS;
+        return new Difference(isPlainJson(b) ? Severity.DECLARED : Severity.CHANGED, "", text);
+    }
+
+    private static Difference scalars(Object a, Object b) {
+        if (a instanceof Number && b instanceof Number) {
+            if (new BigDecimal(a.toString()).compareTo(new BigDecimal(b.toString())) != 0) {
+                return new Difference(a.getClass() == b.getClass() ? Severity.CHANGED : Severity.UNREADABLE, "",
+                        "it loses digits; declare its own class");
+            }
+            if (a.getClass() == b.getClass()) return new Difference(Severity.DECLARED, "", "its scale changes");
+        }
+        return a.getClass() == b.getClass() ? LOST : replacement(a, b);
+    }
+
+    private static List<Object> list(Object array) {
+        return IntStream.range(0, Array.getLength(array)).mapToObj(index -> Array.get(array, index)).toList();
+    }
+
+    private Difference elements(Collection<?> a, Collection<?> b, Set<Object> seen) {
+        if (a.size() != b.size()) {
+            return new Difference(Severity.CHANGED, "", "its " + a.size() + " elements become " + b.size());
+        }
+        boolean isSet = a instanceof Set || b instanceof Set;
+        if (isSet && a.equals(b)) return Difference.NONE;
+        Iterator<?> ones = (isSet ? sorted(a) : a).iterator();
+        Iterator<?> others = (isSet ? sorted(b) : b).iterator();
+        Difference worst = Difference.NONE;
+        for (int i = 0; ones.hasNext() && worst.severity != Severity.CHANGED; i++) {
+            Difference found = compare(ones.next(), others.next(), seen);
+            if (found != Difference.NONE) worst = worst.orWorse(found, "[" + i + "]");
+        }
+        return worst;
+    }
+
+    private List<Object> sorted(Collection<?> all) {
+        Map<Object, String> texts = new IdentityHashMap<>();
+        List<Object> list = new ArrayList<>(all);
+        for (Object element : list) texts.put(element, text(element));
+        list.sort(Comparator.comparing(texts::get));
+        return list;
+    }
+
+    /** The characters are sorted, so that the order of inner sets and maps does not count. */
+    private String text(Object value) {
+        try {
+            String json = mapper.writeValueAsString(value);
+            if (json.equals("null") || isScalar(value)) return json;
+            char[] characters = json.toCharArray();
+            Arrays.sort(characters);
+            return new String(characters) + json;
+        } catch (IOException e) {
+            return "";
+        }
+    }
+
+    private Difference entries(Map<?, ?> a, Map<?, ?> b, Set<Object> seen) {
+        Map<Object, Object> others = new HashMap<>(b);
+        Difference worst = Difference.NONE;
+        int missing = 0;
+        for (Map.Entry<?, ?> entry : a.entrySet()) {
+            if (others.containsKey(entry.getKey())) {
+                // The path has no key, so that the message is the same in every replay.
+                worst = worst.orWorse(compare(entry.getValue(), others.get(entry.getKey()), seen), "[key]");
+            } else if (entry.getValue() != null && !isEmpty(entry.getValue())) {
+                missing++;
+            }
+        }
+        if (missing == 0) return worst;
+        return worst.orWorse(b.size() < a.size()
+                ? new Difference(Severity.CHANGED, "", "its " + a.size() + " entries become " + b.size())
+                : new Difference(Severity.DECLARED, "", "its keys change; declare their class"), "");
+    }
+
+    private Difference fields(Object a, Object b, Set<Object> seen) {
+        Difference worst = Difference.NONE;
+        for (Member member : members.computeIfAbsent(b.getClass(), this::membersOf)) {
+            Difference found;
+            try {
+                found = compare(member.field.get(a), member.field.get(b), seen);
+            } catch (IllegalAccessException e) {
+                continue;
+            }
+            // A field that neither the JSON nor `equals` has is a cache.
+            if (found == Difference.NONE || !member.isWritten && a.equals(b)) continue;
+            worst = worst.orWorse(
+                    member.isWritten || found.severity == Severity.CHANGED ? found : LOST, "." + member.field.getName());
+        }
+        return worst;
+    }
+
+    private List<Member> membersOf(Class<?> type) {
+        BeanDescription bean = mapper.getSerializationConfig().introspect(mapper.constructType(type));
+        Set<String> written = new HashSet<>();
+        bean.findProperties().forEach(property -> written.add(property.getInternalName()));
+        Set<String> ignored = new HashSet<>(bean.getIgnoredPropertyNames());
+        var ignorals = mapper.getSerializationConfig().getDefaultPropertyIgnorals(type, bean.getClassInfo());
+        if (ignorals != null) ignored.addAll(ignorals.getIgnored());
+        BeanDescription reading = mapper.getDeserializationConfig().introspect(mapper.constructType(type));
+        reading.findProperties();
+        ignored.addAll(reading.getIgnoredPropertyNames());
+        return Fields.of(type, Object.class).stream()
+                .filter(field -> !field.isAnnotationPresent(JsonIgnore.class) && !ignored.contains(field.getName())
+                        && !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible())
+                .map(field -> new Member(field, written.contains(field.getName()))).toList();
+    }
+
+    private static boolean definesEquals(Class<?> type) {
+        try {
+            return type.getMethod("equals", Object.class).getDeclaringClass() != Object.class;
+        } catch (NoSuchMethodException e) {
+            return false;
+        }
+    }
+}

@@ -1,0 +1,87 @@
+package flotilla;
+
+import static flotilla.Fixtures.MOMENT;
+import static flotilla.Fixtures.failure;
+import static flotilla.Fixtures.node;
+import static flotilla.Fixtures.outputOf;
+import static flotilla.Fixtures.start;
+import static flotilla.Fixtures.workflow;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.Test;
+
+@SuppressWarnings("serial")
+class ErrorsTest {
+    private record Detail(int status, String body, Runnable retry) {}
+
+    private static class Refused extends RuntimeException {
+        final Detail detail;
+
+        Refused(Detail detail) {
+            super("refused with " + detail.status);
+            this.detail = detail;
+        }
+    }
+
+    private static final class Expired extends Refused {
+        final int year;
+        final Runnable renew = () -> { };
+
+        Expired(int year) {
+            super(new Detail(402, "expired", null));
+            this.year = year;
+        }
+    }
+
+    private static final ExceptionType<Refused> REFUSED =
+            ExceptionType.of(Refused.class, Detail.class, error -> error.detail, Refused::new);
+
+    private static StepAction throwing(RuntimeException error) {
+        return step -> {
+            throw error;
+        };
+    }
+
+    @Test
+    void aSubclassOfARegisteredClassComesBackAsItself() {
+        assertEquals("refused with 402, expired, 2020, null", outputOf(w -> {
+            var error = assertThrows(Expired.class, () -> w.step("charge", throwing(new Expired(2020))));
+            return error.getMessage() + ", " + error.detail.body + ", " + error.year + ", " + error.renew;
+        }, REFUSED));
+    }
+
+    @Test
+    void aMemberThatCannotBeRecordedIsDroppedAndTheClassIsNot() {
+        assertEquals("Detail[status=500, body=null, retry=null]", outputOf(w -> assertThrows(Refused.class,
+                () -> w.step("charge", throwing(new Refused(new Detail(500, "x".repeat(100_000), () -> { }))))).detail,
+                REFUSED));
+    }
+
+    @Test
+    void aWrappedExceptionIsTheCauseInTheWorkflowAndInTheClient() {
+        Workflow<Void, String> pay = workflow("pay", w -> {
+            var error = assertThrows(StepFailedException.class,
+                    () -> w.step("charge", throwing(new IllegalStateException("bank", new Expired(2020)))));
+            assertEquals("IllegalStateException", error.failure().orElseThrow().type());
+            throw new RuntimeException("paying", assertInstanceOf(Expired.class, error.getCause()));
+        });
+        try (Node node = node(pay, REFUSED).replayAlways(true).open()) {
+            var error = failure(ErrorCode.FAILED, start(node, pay).result());
+            assertEquals(2020, assertInstanceOf(Expired.class, error.getCause()).year);
+        }
+    }
+
+    @Test
+    void aTimeoutAndTheFailureOfATaskAreCauses() {
+        assertEquals("STEP_TIMED_OUT QueueTimeout", outputOf(w -> {
+            var slow = assertThrows(StepFailedException.class, () -> w.step(
+                    "slow", Retry.attempts(1).attemptTimeout(MOMENT), step -> new CountDownLatch(1).await()));
+            var task = assertThrows(StepFailedException.class, () -> w.task("resize", Void.class, null,
+                    TaskOptions.defaults().queueTimeout(MOMENT).retry(Retry.attempts(1))));
+            return ((FlotillaException) slow.getCause()).code() + " " + ((TaskFailure) task.getCause()).type();
+        }));
+    }
+}

@@ -1,0 +1,112 @@
+package flotilla;
+
+import static flotilla.Fixtures.WORD;
+import static flotilla.Fixtures.get;
+import static flotilla.Fixtures.node;
+import static flotilla.Fixtures.outputOf;
+import static flotilla.Fixtures.result;
+import static flotilla.Fixtures.start;
+import static flotilla.Fixtures.workflow;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.nio.file.Path;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** The SDK inside a program that has concerns of its own. */
+class GuestTest {
+    private static boolean hasOwnLoader() {
+        return Thread.currentThread().getContextClassLoader() == GuestTest.class.getClassLoader();
+    }
+
+    @Test
+    void codeGetsItsOwnClassLoaderAndNotThatOfACaller() throws Exception {
+        ClassLoader before = Thread.currentThread().getContextClassLoader();
+        try (var foreign = new URLClassLoader(new URL[0])) {
+            Thread.currentThread().setContextClassLoader(foreign);
+            assertEquals("true true", outputOf(w -> hasOwnLoader() + " " + w.step("s", Boolean.class, s -> hasOwnLoader())));
+        } finally {
+            Thread.currentThread().setContextClassLoader(before);
+        }
+    }
+
+    @Test
+    void aMethodOfAnObjectSeesNoThreadLocalOfAnEarlierCall() {
+        var caller = new ThreadLocal<String>();
+        var swap = ObjectMethod.of("swap", String.class, String.class);
+        var desk = DurableObject.of("desk", 1, Integer.class, 0).on(swap, (state, name) -> {
+            String before = String.valueOf(caller.get());
+            caller.set(name);
+            return before;
+        });
+        try (Node node = node(desk).open()) {
+            for (int i = 0; i < 20; i++) assertEquals("null", get(node.call(desk, "key" + i, swap, "Ann")));
+        }
+    }
+
+    @Test
+    void aStepNeverRunsOnAVirtualThread() {
+        assertEquals("false", outputOf(
+                w -> w.step("s", Boolean.class, s -> Thread.currentThread().toString().startsWith("VirtualThread"))));
+    }
+
+    @Test
+    void aSignalWithoutASenderGetsOneThatTheRunForgets() {
+        Workflow<Void, String> listen = workflow("listen", w -> w.receive(WORD));
+        try (Node node = node(listen).open()) {
+            Run<String> run = start(node, listen);
+            get(run.signal(WORD, "hello"));
+            get(run.result());
+            Fixtures.assertContains("\"sender\":\"~", get(run.history()).toString());
+        }
+    }
+
+    /** Exits while a step runs. Its own hook breaks the step, and closes the node later. */
+    static final class Exiting {
+        private static final Retry ONLY_IO = Retry.attempts(3).retryIf(java.io.IOException.class::isInstance);
+
+        private Exiting() {}
+
+        public static void main(String[] arguments) throws InterruptedException {
+            var started = new CountDownLatch(1);
+            var poolClosed = new CountDownLatch(1);
+            Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, ONLY_IO, step -> {
+                started.countDown();
+                poolClosed.await();
+                throw new IllegalStateException("the pool is closed");
+            }));
+            Node node = Node.builder().data(Path.of(arguments[0])).add(save).closeOnExit(false).open();
+            Run<String> run = start(node, save);
+            started.await();
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+                poolClosed.countDown();
+                // If the failure were sent, the run would end within this time.
+                run.result().exceptionally(e -> null).completeOnTimeout(null, 500, TimeUnit.MILLISECONDS).join();
+                node.close();
+            }));
+            System.exit(0);
+        }
+    }
+
+    @Test
+    void aStepThatAnotherShutdownHookBreaksRunsAgain(@TempDir Path folder) throws Exception {
+        Path data = folder.resolve("data");
+        Process child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                "-XX:TieredStopAtLevel=1", "-Dflotilla.cache=" + folder.resolve("cache"), "-cp",
+                System.getProperty("java.class.path"), Exiting.class.getName(), data.toString())
+                .redirectErrorStream(true).redirectOutput(folder.resolve("log").toFile()).start();
+        try {
+            assertEquals(0, child.waitFor());
+        } finally {
+            child.destroyForcibly();
+        }
+        Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, step -> "saved"));
+        try (Node node = Node.builder().data(data).add(save).open()) {
+            assertEquals("saved", result(node, save));
+        }
+    }
+}
