@@ -114,7 +114,7 @@ class Suite:
         try:
             summary = fleets.process_orders(fleet, [0, 1, 2, 3] if is_mixed else [0, 1])
             if is_mixed:
-                summary += "; " + fleets.start_children(fleet)
+                summary += "; " + fleets.start_children(fleet) + "; " + fleets.send_values(fleet)
         except Failure as failure:
             raise Failure(f"{failure}\nthe log, the ledger and the data are in {fleet.folder}") from None
         finally:

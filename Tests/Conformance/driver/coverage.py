@@ -13,7 +13,7 @@ _SWIFT_ONLY = {
 }
 
 #: Frames that Swift has no counterpart of. The SDKs' own tests cover them.
-_HOSTED_ONLY = {"FIX_INPUT"}
+_HOSTED_ONLY = {"FIX_INPUT", "QUEUED", "STARTED"}
 
 #: For each frame that workflow code, a step or a service causes, the Swift whose port sends it.
 _FRAMES = {

@@ -198,3 +198,15 @@ def start_children(fleet: Fleet) -> str:
             if (owners := {event["owner"] for event in events}) != {node + 1}:
                 raise Failure(f"{parent}-{child}{suffix} ran on the nodes {owners}; expected {node + 1}")
     return f"{len(pairs)} children in another language"
+
+
+def send_values(fleet: Fleet) -> str:
+    """Sends the portable types from each language to each other one and back, and returns a summary."""
+    pairs = list(permutations((program.language for program in fleet.programs), 2))
+    for sender, receiver in pairs:
+        fleet.run(f"send_portable_{sender}", f"values-{sender}-{receiver}", f"portable_{receiver}")
+    for sender, receiver in pairs:
+        result = fleet.result(f"values-{sender}-{receiver}")
+        if not contains(result, {"status": "completed", "output": True}):
+            raise Failure(f"the values from {sender} to {receiver} and back ended as {result}")
+    return f"portable values between {len(pairs)} pairs of languages"
