@@ -70,6 +70,11 @@ func hasLongDigits(data []byte) bool {
 	return false
 }
 
+// hasDigits reports whether a float64 is encoded as the given integer.
+func hasDigits(number float64, integer string) bool {
+	return strconv.FormatFloat(number, 'f', -1, 64) == integer
+}
+
 // restoreFloats undoes UseNumber for the numbers that a float64 keeps.
 func restoreFloats(v reflect.Value) {
 	if !v.IsValid() || !shapeOf(v.Type()).hasAny {
@@ -81,7 +86,7 @@ func restoreFloats(v reflect.Value) {
 		if !ok {
 			restoreFloats(v.Elem())
 		} else if rounded, err := number.Float64(); err == nil &&
-			(strings.ContainsAny(string(number), ".eE") || strconv.FormatFloat(rounded, 'f', -1, 64) == string(number)) {
+			(strings.ContainsAny(string(number), ".eE") || hasDigits(rounded, string(number))) {
 			v.Set(reflect.ValueOf(rounded))
 		}
 	case reflect.Pointer:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 )
 
@@ -20,8 +21,9 @@ type registeredError struct {
 	name    string
 	matches func(error) bool
 	// restore returns a problem if the value does not fit, and two nils if there is nothing to restore.
-	restore    func(value []byte, inner []error) (restored, problem error)
-	isSentinel bool
+	restore func(value []byte, inner []error) (restored, problem error)
+	// sentinel is nil for a type.
+	sentinel error
 }
 
 // annex holds the members that the SDK adds to the JSON of an error. Other decoders ignore them.
@@ -56,7 +58,7 @@ func RegisterError[E error](name string) {
 			if isNull(value) {
 				return nil, nil
 			}
-			restored, err := decodeRecord[E](value)
+			restored, err := decodeRecord[E](withoutAnnex(value))
 			if err == nil {
 				fillErrorFields(reflect.ValueOf(&restored).Elem(), annexOf(value).Messages, inner)
 				return restored, nil
@@ -73,7 +75,7 @@ func RegisterError[E error](name string) {
 // RegisterSentinel is RegisterError for an error value, such as sql.ErrNoRows, which errors.Is then finds.
 func RegisterSentinel(name string, sentinel error) {
 	register(registeredError{
-		name: name, isSentinel: true,
+		name: name, sentinel: sentinel,
 		matches: func(err error) bool {
 			custom, ok := err.(interface{ Is(error) bool })
 			_, isOwn := err.(*Error)
@@ -109,15 +111,19 @@ func recordChain(err error) recordedError {
 	var links []error
 	var entries []registeredError
 	seen := map[string]bool{}
-	findError(err, func(link error) bool {
-		for _, entry := range registered() {
-			if !seen[entry.name] && entry.matches(link) {
-				seen[entry.name] = true
-				links, entries = append(links, link), append(entries, entry)
+	// A sentinel that only an Is method matches comes last, so that it does not name the failure in place of a type.
+	for _, usesIs := range []bool{false, true} {
+		findError(err, func(link error) bool {
+			for _, entry := range registered() {
+				isDue := usesIs || entry.sentinel == nil || isSame(link, entry.sentinel)
+				if isDue && len(links) < wrappedMax && !seen[entry.name] && entry.matches(link) {
+					seen[entry.name] = true
+					links, entries = append(links, link), append(entries, entry)
+				}
 			}
-		}
-		return len(links) >= wrappedMax
-	})
+			return len(links) >= wrappedMax
+		})
+	}
 	var inner []recordedError
 	for i := 1; i < len(links); i++ {
 		value := entries[i].record(links[i], nil, wrappedSizeMax/(len(links)-1))
@@ -133,7 +139,7 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		return len(value) <= sizeMax && restored != nil && problem == nil
 	}
 	extra, members := annex{Causes: inner}, map[string]json.RawMessage{}
-	if !r.isSentinel {
+	if r.sentinel == nil {
 		fields := exportedFields(reflect.ValueOf(err))
 		extra.Messages = messagesOf(fields, sizeMax/8)
 		if whole, _ := encode(err, "an error"); !fits(whole) && fits([]byte("[]")) {
@@ -153,7 +159,7 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		}
 		largest := ""
 		for name, member := range members {
-			if name[0] != '$' && len(member) > len(members[largest]) {
+			if !strings.HasPrefix(name, "$") && len(member) > len(members[largest]) {
 				largest = name
 			}
 		}
@@ -211,6 +217,18 @@ func annexOf(value []byte) (extra annex) {
 		_ = json.Unmarshal(value, &extra) // The error itself may still decode.
 	}
 	return extra
+}
+
+// withoutAnnex keeps the annex out of the entries of an error that is a map.
+func withoutAnnex(value []byte) []byte {
+	var members map[string]json.RawMessage
+	if extra := annexOf(value); len(extra.Causes)+len(extra.Messages) == 0 || json.Unmarshal(value, &members) != nil {
+		return value
+	}
+	delete(members, "$causes")
+	delete(members, "$messages")
+	value, _ = encode(members, "an error") // Its members are valid JSON.
+	return value
 }
 
 // fillErrorFields gives each field of type error the registered error with its message, or else a plain one.

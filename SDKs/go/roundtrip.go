@@ -106,10 +106,10 @@ func encodeAndCompare[T any](value T, subject string) ([]byte, difference, error
 	}
 	copied := value
 	original := reflect.ValueOf(&copied).Elem()
-	d := roundTrip(original, data)
+	d := comparison{}.roundTrip(original, data)
 	if d.severity > retyped {
 		// encoding/json calls a method with a pointer receiver, such as big.Int's, only through a pointer.
-		if other, err := encode(&copied, subject); err == nil && roundTrip(original, other).severity <= retyped {
+		if other, err := encode(&copied, subject); err == nil && (comparison{}).roundTrip(original, other).severity <= retyped {
 			return other, difference{}, nil
 		}
 	}
@@ -121,7 +121,7 @@ func hasReplacement(data []byte) bool {
 	return bytes.Contains(data, []byte(`\ufffd`)) || bytes.Contains(data, []byte("\uFFFD"))
 }
 
-func roundTrip(value reflect.Value, data []byte) (d difference) {
+func (c comparison) roundTrip(value reflect.Value, data []byte) (d difference) {
 	defer func() {
 		if problem := recover(); problem != nil {
 			d = difference{severity: undecodable}
@@ -135,7 +135,7 @@ func roundTrip(value reflect.Value, data []byte) (d difference) {
 	} else if err != nil {
 		return difference{severity: undecodable}
 	}
-	c := comparison{checksText: hasReplacement(data)}
+	c.checksText = hasReplacement(data)
 	return c.values(value, back.Elem())
 }
 
@@ -169,13 +169,21 @@ func hasUncalledMethod(t reflect.Type, seen map[reflect.Type]bool) bool {
 }
 
 // comparison finds the most severe difference between a value and its decoded JSON.
-type comparison struct{ checksText bool }
+type comparison struct {
+	checksText bool
+	// isInAny says that no reader has declared the type of the value.
+	isInAny bool
+}
 
 var lost = difference{changed, "", "its JSON lacks it or changes it; check the tags, the embedded fields and the " +
 	"MarshalJSON and UnmarshalJSON methods"}
 
 func (c comparison) values(a, b reflect.Value) difference {
 	switch kind := a.Kind(); {
+	case a.CanInterface() && shapeOf(a.Type()).isCustom:
+		return c.custom(a, b)
+	case c.isInAny && encodesItself(a):
+		return c.besideEmbedded(a, b)
 	case kind == reflect.String:
 		if !utf8.ValidString(a.String()) {
 			return difference{changed, "", "the string is not valid UTF-8; use []byte, or strings.ToValidUTF8"}
@@ -189,8 +197,6 @@ func (c comparison) values(a, b reflect.Value) difference {
 			return lostUnless(a.IsNil() || a.Elem().IsZero())
 		}
 		return c.values(a.Elem(), b.Elem())
-	case a.CanInterface() && shapeOf(a.Type()).isCustom:
-		return c.custom(a, b)
 	case kind == reflect.Struct:
 		return c.fields(a, b, func(reflect.StructField) bool { return true })
 	case kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map:
@@ -268,12 +274,29 @@ func addressable(v reflect.Value) reflect.Value {
 
 // custom trusts a type's own methods, if its copy encodes as it does.
 func (c comparison) custom(a, b reflect.Value) difference {
+	if isEmpty(a) && isEmpty(b) {
+		return difference{} // With omitempty, an empty slice or map becomes nil.
+	}
 	one, _ := json.Marshal(addressable(a).Addr().Interface())
 	other, _ := json.Marshal(addressable(b).Addr().Interface())
-	if !bytes.Equal(one, other) || a.Kind() != reflect.Struct {
-		return lostUnless(bytes.Equal(one, other))
+	if !bytes.Equal(one, other) {
+		return lost
 	}
-	// The methods of an embedded field, such as a time.Time, become the struct's and ignore its other fields.
+	return c.besideEmbedded(a, b)
+}
+
+// encodesItself reports whether encoding/json calls a method of a value that is no pointer or interface.
+func encodesItself(v reflect.Value) bool {
+	t := v.Type()
+	return implements(t, marshalers) && (v.CanAddr() || t.Implements(marshalers[0]) || t.Implements(marshalers[1]))
+}
+
+// besideEmbedded compares the fields that a struct omits if its methods are those of an embedded field, such as a
+// time.Time.
+func (c comparison) besideEmbedded(a, b reflect.Value) difference {
+	if a.Kind() != reflect.Struct {
+		return difference{}
+	}
 	lendsMethods := func(field reflect.StructField) bool {
 		return field.Anonymous && implements(pointee(field.Type), marshalers)
 	}
@@ -295,13 +318,14 @@ func (c comparison) dynamic(a, b reflect.Value) difference {
 	}
 	const exactMax = 1 << 53
 	if a.CanInt() && (a.Int() > exactMax || a.Int() < -exactMax) || a.CanUint() && a.Uint() > exactMax {
-		if _, isExact := b.Interface().(json.Number); !isExact && fmt.Sprintf("%.0f", b.Interface()) != fmt.Sprintf("%d", a.Interface()) {
+		if rounded, ok := b.Interface().(float64); ok && !hasDigits(rounded, fmt.Sprintf("%d", a.Interface())) {
 			return difference{unreadable, "", "a float64 cannot hold this integer; declare its type instead of any"}
 		}
 	}
 	if c.checksText || !shapeOf(a.Type()).isPlain {
 		data, _ := json.Marshal(a.Interface()) // It has been encoded before.
-		if d := roundTrip(a, data); d.severity == changed {
+		c.isInAny = true
+		if d := c.roundTrip(a, data); d.severity == changed {
 			return d
 		}
 	}

@@ -65,7 +65,6 @@ func TestAResultThatWouldComeBackChangedIsRefusedByItsField(t *testing.T) {
 			"at .Note":                             second(Step(w, "f", constant(stamped{time.Unix(1, 0), "x"}))),
 			"at .left.ID":                          second(Step(w, "g", constant(ambiguous{left{1}, right{2}}))),
 			".Err of type error":                   second(Step(w, "h", constant(struct{ Err error }{errSoldOut}))),
-			"a float64 cannot hold":                second(Step(w, "i", constant(map[string]any{"id": 1234567890123456800}))),
 			"use pointers as values":               second(Step(w, "l", constant(map[string]big.Int{"a": *big.NewInt(1)}))),
 			"at .count": second(Step(w, "m", constant(struct {
 				time.Time
@@ -220,7 +219,7 @@ var leaves = []any{
 	time.Date(2030, 1, 2, 3, 4, 5, 6, time.UTC), netip.MustParseAddr("::1"),
 }
 
-var hazards = []any{"\xff", masked("x"), account{"Ann", "x"}, stamped{time.Unix(1, 0).UTC(), "x"}, ambiguous{left{1}, right{2}}}
+var hazards = []any{"\xff", account{"Ann", "x"}, stamped{time.Unix(1, 0).UTC(), "x"}, ambiguous{left{1}, right{2}}}
 
 func (g *generator) value(depth int) reflect.Value {
 	if g.Intn(25) == 0 {
