@@ -10,8 +10,10 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.deser.AbstractDeserializer;
 import com.fasterxml.jackson.databind.deser.DefaultDeserializationContext;
 import com.fasterxml.jackson.databind.exc.InvalidDefinitionException;
+import com.fasterxml.jackson.databind.introspect.AnnotatedMember;
 import com.fasterxml.jackson.databind.introspect.BeanPropertyDefinition;
 import java.io.IOException;
+import java.lang.reflect.AccessibleObject;
 import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
@@ -19,7 +21,6 @@ import java.math.BigDecimal;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
-import java.util.Collections;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -64,19 +65,41 @@ final class RoundTrip {
 
     private record Member(Field field, boolean isWritten) {}
 
+    /** A method or a field from which Jackson writes JSON. */
+    private record Getter(String name, AnnotatedMember member, boolean isRestored, boolean isReadOnlyField) {}
+
+    private record Bean(List<Member> members, List<Getter> getters) {}
+
+    /** An object and one of its copies, by identity. */
+    private record Pair(Object value, Object back) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Pair pair && value == pair.value && back == pair.back;
+        }
+
+        @Override
+        public int hashCode() {
+            return 31 * System.identityHashCode(value) + System.identityHashCode(back);
+        }
+    }
+
     private static final String NAME_THE_CLASS = "declare its own class, or put @JsonTypeInfo on the declared one";
     private static final Difference LOST = new Difference(Severity.CHANGED, "", "its JSON lacks it or changes it; give"
             + " it a getter and a plain serializer, or mark it as transient or with @JsonIgnore");
+    private static final Difference DEFAULTED = new Difference(Severity.CHANGED, "",
+            "null becomes a default; write nulls with @JsonInclude(ALWAYS), or remove the default");
+    private static final Difference READ_ONLY = new Difference(Severity.CHANGED, "",
+            "it is read-only; let Jackson set it, or mark its field as transient");
 
     private final ObjectMapper mapper;
-    private final Map<Class<?>, List<Member>> members = new ConcurrentHashMap<>();
+    private final Map<Class<?>, Bean> beans = new ConcurrentHashMap<>();
 
     RoundTrip(ObjectMapper mapper) {
         this.mapper = mapper;
     }
 
     Difference between(Object value, Object back) {
-        return compare(value, back, Collections.newSetFromMap(new IdentityHashMap<>()));
+        return compare(value, back, new HashSet<>());
     }
 
     /** Other failures are left to the reader. A run then pauses, and continues once its class is fixed. */
@@ -124,7 +147,7 @@ final class RoundTrip {
                 || value instanceof Number && value instanceof Comparable && isOfJdk(value.getClass());
     }
 
-    private Difference compare(Object a, Object b, Set<Object> seen) {
+    private Difference compare(Object a, Object b, Set<Pair> seen) {
         if (a == b || a == null) return Difference.NONE;
         if (isScalar(a) && a.equals(b)) return Difference.NONE;
         if (b == null) return isEmpty(a) || text(a).equals("null") && isOfJdk(a.getClass()) ? Difference.NONE : LOST;
@@ -133,7 +156,7 @@ final class RoundTrip {
             return compare(one.orElse(null), other.orElse(null), seen);
         }
         if (isScalar(a)) return scalars(a, b);
-        if (!seen.add(a)) return Difference.NONE;
+        if (!seen.add(new Pair(a, b))) return Difference.NONE;
         if (comparatorOf(a) != null && comparatorOf(b) == null && (a instanceof PriorityQueue || b instanceof SortedMap
                 || b instanceof SortedSet)) {
             return new Difference(Severity.CHANGED, "", "JSON lacks its comparator; use a List or a plain Map");
@@ -190,7 +213,7 @@ final class RoundTrip {
         return IntStream.range(0, Array.getLength(array)).mapToObj(index -> Array.get(array, index)).toList();
     }
 
-    private Difference elements(Collection<?> a, Collection<?> b, Set<Object> seen) {
+    private Difference elements(Collection<?> a, Collection<?> b, Set<Pair> seen) {
         if (a.size() != b.size()) {
             return new Difference(Severity.CHANGED, "", "its " + a.size() + " elements become " + b.size());
         }
@@ -227,7 +250,7 @@ final class RoundTrip {
         }
     }
 
-    private Difference entries(Map<?, ?> a, Map<?, ?> b, Set<Object> seen) {
+    private Difference entries(Map<?, ?> a, Map<?, ?> b, Set<Pair> seen) {
         Map<Object, Object> others = new HashMap<>(b);
         Difference worst = Difference.NONE;
         int missing = 0;
@@ -245,24 +268,43 @@ final class RoundTrip {
                 : new Difference(Severity.DECLARED, "", "its keys change; declare their class"), "");
     }
 
-    private Difference fields(Object a, Object b, Set<Object> seen) {
+    private Difference fields(Object a, Object b, Set<Pair> seen) {
         Difference worst = Difference.NONE;
-        for (Member member : members.computeIfAbsent(b.getClass(), this::membersOf)) {
-            Difference found;
+        Bean bean = beans.computeIfAbsent(b.getClass(), this::beanOf);
+        boolean hasLostNull = false;
+        for (Member member : bean.members) {
+            Object one;
+            Object other;
             try {
-                found = compare(member.field.get(a), member.field.get(b), seen);
+                one = member.field.get(a);
+                other = member.field.get(b);
             } catch (IllegalAccessException e) {
                 continue;
             }
+            hasLostNull |= one == null && other != null;
+            Difference found = compare(one, other, seen);
             // A field that neither the JSON nor `equals` has is a cache.
             if (found == Difference.NONE || !member.isWritten && a.equals(b)) continue;
-            worst = worst.orWorse(
-                    member.isWritten || found.severity == Severity.CHANGED ? found : LOST, "." + member.field.getName());
+            // A getter of another name, or a serializer, may have written it.
+            boolean isExplained = member.isWritten || found.severity == Severity.CHANGED || text(one).equals(text(other))
+                    || bean.getters.stream().anyMatch(getter -> getter.isRestored && one.equals(getter.member.getValue(a)));
+            worst = worst.orWorse(isExplained ? found : LOST, "." + member.field.getName());
+        }
+        // Getters decide these cases, since they may compute a value or supply a default.
+        for (Getter getter : bean.getters) {
+            if (!hasLostNull && !getter.isReadOnlyField) continue;
+            Object one = getter.member.getValue(a);
+            Object other = getter.member.getValue(b);
+            if (one == null && other != null && !isEmpty(other) && !text(other).equals("null")) {
+                worst = worst.orWorse(DEFAULTED, "." + getter.name);
+            } else if (getter.isReadOnlyField && compare(one, other, seen) != Difference.NONE) {
+                worst = worst.orWorse(READ_ONLY, "." + getter.name);
+            }
         }
         return worst;
     }
 
-    private List<Member> membersOf(Class<?> type) {
+    private Bean beanOf(Class<?> type) {
         BeanDescription bean = mapper.getSerializationConfig().introspect(mapper.constructType(type));
         Set<String> written = new HashSet<>();
         bean.findProperties().forEach(property -> written.add(property.getInternalName()));
@@ -272,10 +314,21 @@ final class RoundTrip {
         BeanDescription reading = mapper.getDeserializationConfig().introspect(mapper.constructType(type));
         reading.findProperties();
         ignored.addAll(reading.getIgnoredPropertyNames());
-        return Fields.of(type, Object.class).stream()
-                .filter(field -> !field.isAnnotationPresent(JsonIgnore.class) && !ignored.contains(field.getName())
-                        && !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible())
-                .map(field -> new Member(field, written.contains(field.getName()))).toList();
+        List<Field> fields = Fields.of(type, Object.class).stream()
+                .filter(field -> !field.isAnnotationPresent(JsonIgnore.class)
+                        && !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible()).toList();
+        List<Getter> getters = new ArrayList<>();
+        getters.add(new Getter("*", bean.findAnyGetter(), true, false));
+        for (BeanPropertyDefinition property : bean.findProperties()) {
+            if (ignorals != null && ignorals.findIgnoredForSerialization().contains(property.getName())) continue;
+            String name = property.getInternalName();
+            boolean isReadOnly = ignored.contains(name) && fields.stream().anyMatch(field -> field.getName().equals(name));
+            getters.add(new Getter(name, property.getAccessor(), property.couldDeserialize(), isReadOnly));
+        }
+        getters.removeIf(getter -> getter.member == null
+                || !(getter.member.getMember() instanceof AccessibleObject member && member.trySetAccessible()));
+        return new Bean(fields.stream().filter(field -> !ignored.contains(field.getName()))
+                .map(field -> new Member(field, written.contains(field.getName()))).toList(), getters);
     }
 
     private static boolean definesEquals(Class<?> type) {
