@@ -1,19 +1,20 @@
 """Starts and finds runs, completes awakeables and calls objects."""
 
+import functools
 from collections.abc import AsyncIterator, Iterable, Mapping
 from datetime import datetime
 from typing import Any, TypedDict, TypeVar, Unpack, overload
 
 from . import _failures
 from ._decoding import decoder, parse
-from ._encoding import present
+from ._encoding import encode, present
 from ._fleet import FleetRequests
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
 from ._runs import Run, signal_members
 from ._session import WAIT, Document, addresses, decoded, members, path
 from ._workflows import StartOptions, Workflow, identify, input_codec
-from .errors import Unavailable
+from .errors import Conflict, Unavailable
 
 S = TypeVar("S")
 In = TypeVar("In")
@@ -98,7 +99,14 @@ class Client(FleetRequests):
         if signal:
             label, value = signal_members(*signal)
             body["signal"] = {"name": label} | value
-        started = await self.request("POST", "/v1/workflows", body, traceparent=settings.get("traceparent"))
+        send = functools.partial(self.request, "POST", "/v1/workflows", traceparent=settings.get("traceparent"))
+        try:
+            started = await send(body)
+        except Conflict:
+            # Version 0.2.0 and untyped callers also record the unset fields of a model.
+            if encode(input) == encode(body["input"]):
+                raise
+            started = await send(body | {"input": input})
         return Run(self, started["id"], decode)
 
     @overload

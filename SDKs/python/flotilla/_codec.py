@@ -74,9 +74,10 @@ class Codec:
         else:
             payload = encoder(True, is_internal)(value)
             change = self._change(value, payload)
-            # An alias may be for writing only.
+            # An alias may be for writing only. Readers in other languages still expect it.
             if change is not None and self._change(value, by_name := encoder(False, is_internal)(value)) is None:
-                payload, change = by_name, None
+                both = by_name if is_internal else encode(_pydantic.merged(parse(payload), parse(by_name)))
+                payload, change = both if self._change(value, both) is None else by_name, None
         if change is None:
             return payload, not self._discards
         place = f" at {change.path.lstrip('.')}" if change.path else ""
@@ -123,6 +124,8 @@ class Codec:
         if type(value) is not type(back) and not _is_equal(value, back):
             change = self._replacement(type(value), type(back), path)
             yield change._replace(is_declared=type(value) not in self._rivals)
+        if isinstance(back, Set) and not isinstance(value, Set):
+            value = {encode(item): item for item in value}.values()
         if isinstance(value, Set) or isinstance(back, Set):
             value, back = sorted(value, key=encode), sorted(back, key=encode)
         if len(value) != len(back):
@@ -136,7 +139,7 @@ class Codec:
         if kind is other or {kind, other} <= {int, float} or other is types.NoneType:
             return _Change(path, "encoding omits it or loses precision, or a validator or __post_init__ changes it")
         text = f"{kind.__qualname__} becomes {other.__qualname__}"
-        if kind in self._rivals:
+        if kind in self._rivals and (other in self._rivals or other in (dict, list)):
             return _Change(path, f"{text}; {_UNION_REMEDY}")
         if kind in _PLAIN and other not in _PLAIN:
             return _Change(path, "", True)

@@ -20,10 +20,12 @@ from uuid import UUID
 
 from . import _converters, _pydantic
 from ._converters import decoders as _decoders
+from ._digits import Digits, with_floats
 
 Decoder = Callable[[Any], Any]
 
 _json = json.JSONDecoder()
+_NUMBERS = (int, float, Digits)
 # Classes that are defined inside functions must not accumulate.
 _DECODERS_MAX = 2_000
 _accepts_null = ContextVar("flotilla.accepts_null", default=False)
@@ -45,22 +47,6 @@ _WRAPPERS: tuple[object, ...] = (typing.Annotated, typing.Required, typing.NotRe
 
 class DecodingError(ValueError):
     """A JSON value does not match a type."""
-
-
-class _Digits(float):
-    """A number of another language that a float would round or rescale. Only a `Decimal` reads its text."""
-
-    text: str
-
-
-_NUMBERS = (int, float, _Digits)
-
-
-def _number(text: str) -> float:
-    if repr(value := float(text)) != text:
-        value = _Digits(value)
-        value.text = text
-    return value
 
 
 def parse(payload: bytes) -> Any:
@@ -102,7 +88,7 @@ def name_of(hint: object) -> str:
 
 def unchanged(value: Any) -> Any:
     """The decoder of `Any`."""
-    return value
+    return with_floats(value) if Digits.exist else value
 
 
 def decoder(hint: object) -> Decoder:
@@ -174,10 +160,9 @@ def _needs_pydantic(origin: object, arguments: tuple[Any, ...]) -> bool:
     if origin is typing.Annotated:
         return _pydantic.is_in(arguments[0]) and any(hasattr(each, "discriminator") for each in arguments[1:])
     members = [each for each in arguments if each is not types.NoneType]
+    others = [each for each in members if each not in (str, int, float, bool)]
     return (
-        len(members) > 1
-        and all(_pydantic.is_in(each) or each in (str, int, float, bool) for each in members)
-        and any(map(_pydantic.is_in, members))
+        len(members) > 1 and bool(others) and all(_pydantic.is_in(each) and _pydantic.writes(each) for each in others)
     )
 
 
@@ -203,7 +188,7 @@ def _class(kind: Any, hint: object) -> Decoder:
     if kind is Decimal:
         # The hook slows all parsing, so only programs with decimals get it.
         global _json
-        _json = json.JSONDecoder(parse_float=_number)
+        _json = json.JSONDecoder(parse_float=Digits.parse)
         return _from((str, *_NUMBERS), kind, lambda value: Decimal(getattr(value, "text", None) or str(value)))
     if issubclass(kind, bytes | bytearray):
         return _from((str,), kind, lambda value: kind(base64.b64decode(value, validate=True)))
@@ -272,6 +257,8 @@ def _union(hint: object, members: tuple[Any, ...]) -> Decoder:
             first.setdefault((type(written), written), choice)
 
     def decode(value: Any) -> Any:
+        if type(value) is Digits and float in plain:
+            return float(value)
         if type(value) in plain:
             return first.get((type(value), value), value)
         ranked = choices
@@ -361,7 +348,9 @@ class _Record:
         if type(value) is not dict:
             raise _mismatch(kind.__name__, value)
         # Swift omits a member that is nil.
-        members = dict(value) if issubclass(kind, dict) else dict.fromkeys(self._optional)
+        members = dict.fromkeys(self._optional)
+        if issubclass(kind, dict):
+            members = {name: item if name in fields else unchanged(item) for name, item in value.items()}
         for name, decode in fields.items():
             if name in value:
                 try:

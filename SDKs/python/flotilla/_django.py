@@ -1,5 +1,7 @@
 """Gives steps the handling of database connections that Django's views get."""
 
+import asyncio
+import contextlib
 import functools
 import sys
 from collections.abc import Callable
@@ -33,12 +35,20 @@ def _call(function: Callable[[], Any]) -> Any:
 
 async def _await(function: Callable[[], Any]) -> Any:
     sync = sys.modules["asgiref.sync"]
+    executors = sync.SyncToAsync.context_to_thread_executor
     # As for a request, `sync_to_async` then has a thread of its own, and so a connection of its own.
     async with sync.ThreadSensitiveContext() as context:
         try:
             return await function()
+        except asyncio.CancelledError:
+            # The thread may be stuck in a query, and the context's end would wait for it.
+            if executor := executors.pop(context, None):
+                with contextlib.suppress(RuntimeError):
+                    executor.submit(close_connections)
+                executor.shutdown(wait=False)
+            raise
         finally:
-            if context in sync.SyncToAsync.context_to_thread_executor:
+            if context in executors:
                 await sync.sync_to_async(close_connections)()
 
 

@@ -109,27 +109,27 @@ def members_of(value: Any) -> dict[str, Any] | None:
     if dataclasses.is_dataclass(kind):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind) if field.compare}
     if hasattr(kind, "model_validate_json"):
-        # Other private attributes are locks, clients and the like.
-        private = (getattr(value, "__pydantic_private__", None) or {}).items()
-        data = {name: item for name, item in private if isinstance(item, str | int | float | list | dict | None)}
-        return {name: getattr(value, name, None) for name in kind.model_fields} | (value.model_extra or {}) | data
+        fields = {name: getattr(value, name, None) for name in kind.model_fields}
+        return fields | (value.model_extra or {}) | _pydantic.private_data(value)
     return (
         dict(zip(kind._fields, value, strict=False)) if isinstance(value, tuple) and hasattr(kind, "_fields") else None
     )
 
 
 def _refuse_secrets(value: Any, payload: bytes, path: str = "") -> None:
-    """Raises if pydantic has written asterisks for a secret, unless a serializer has written the secret itself."""
+    """Raises if a secret became asterisks. `payload` is the JSON of the innermost field of a model around the value."""
     if hasattr(type(value), "get_secret_value"):
-        secret = value.get_secret_value()
-        text = secret.decode(errors="replace") if isinstance(secret, bytes) else secret
-        if json.dumps(text, ensure_ascii=False, default=str).encode() not in payload:
+        if _MASK in payload:
             raise ValueError(
                 f"{path.lstrip('.') or 'it'} is a {type(value).__qualname__}, which would arrive as asterisks; "
                 "pass the secret's name and look it up in the step, or declare a str and encrypt payloads"
             )
-    elif (members := value if isinstance(value, Mapping) else members_of(value)) is not None:
-        for name, item in members.items():
+    elif hasattr(type(value), "model_validate_json"):
+        for name, item in (members_of(value) or {}).items():
+            written = value.model_dump_json(include=None if value.__pydantic_root_model__ else {name})
+            _refuse_secrets(item, written.encode(), f"{path}.{name}")
+    elif isinstance(value, Mapping) or (dataclasses.is_dataclass(value) and not _converters.find(type(value))):
+        for name, item in (value if isinstance(value, Mapping) else _simplify(value)).items():
             _refuse_secrets(item, payload, f"{path}.{name}")
     elif isinstance(value, list | tuple | deque | Set):
         for index, item in enumerate(value):

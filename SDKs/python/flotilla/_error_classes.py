@@ -18,7 +18,7 @@ E = TypeVar("E", bound=type[Exception])
 _VALUE_BYTES_MAX = 60_000
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
-_BASE, _WRAPPED, _DROPPED = "$base", "$wrapped", "$dropped"
+_BASE, _WRAPPED, _DROPPED, _TYPED = "$base", "$wrapped", "$dropped", "$typed"
 
 _by_name: dict[str, type[Exception]] = {}
 _names: dict[type[BaseException], str] = {}
@@ -72,6 +72,8 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
             if dataclasses.is_dataclass(link) and not _is_constructible(link, value):
                 value = _encodable(_attributes(link) | _public(link))
                 value.setdefault(_DROPPED, [])
+            if (_DROPPED in value or not dataclasses.is_dataclass(link)) and (typed := list(_typed(type(link), value))):
+                value[_TYPED] = typed
             if base is not type(link) or link is not problem:
                 value[_BASE] = _names[base]
             if link is not problem:
@@ -86,8 +88,17 @@ def _is_constructible(problem: BaseException, value: dict[str, object]) -> bool:
     try:
         return encode(_attributes(decoder(type(problem))(parse(encode(value))))) == encode(value)
     except Exception:
-        # A field that does not fit its annotation pauses the run. A plain subclass may just have other parameters.
-        return "__dataclass_fields__" in vars(type(problem))
+        return False
+
+
+def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
+    """Yields the attributes that need their annotations, and that those restore. An annotation may be wrong."""
+    for name, hint in _hints(kind).items():
+        with contextlib.suppress(Exception):
+            plain = parse(encode(item := attributes[name]))
+            back = decoder(hint)(plain)
+            if repr(back) != repr(plain) and type(back) is type(item) and encode(back) == encode(item):
+                yield name
 
 
 def _public(problem: BaseException) -> dict[str, object]:
@@ -168,6 +179,7 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
 def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
     # The constructor is bypassed if the value has this member, even an empty one.
     kind, dropped, is_whole = type(blank), members.get(_DROPPED, []), _DROPPED not in members
+    typed = members.get(_TYPED, [])
     members = {name: item for name, item in members.items() if name[0] != "$"}
     if dataclasses.is_dataclass(kind) and is_whole:
         blank = decoder(kind)(members)
@@ -175,9 +187,7 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
         blank.args = tuple(members.pop("args", ()))
         hints, slots = _hints(kind), set(_slots(kind))
         for name, item in (members | dict.fromkeys(dropped)).items():
-            # These annotations are not checked anywhere else, so a wrong one only leaves plain JSON.
-            with contextlib.suppress(ValueError, TypeError):
-                item = convert(decoder(hints.get(name, Any)), item)
+            item = convert(decoder(hints.get(name, Any) if name in typed else Any), item)
             with contextlib.suppress(AttributeError, TypeError):
                 object.__setattr__(blank, name, item) if name in slots else vars(blank).update({name: item})
     if dataclasses.is_dataclass(blank) and not blank.args:

@@ -1,11 +1,13 @@
 """Types that pydantic converts. Nothing here imports it before the application has."""
 
+import dataclasses
 import functools
 import inspect
 import json
+import types
 from collections import deque
 from collections.abc import Callable, Set
-from typing import Any, get_args, get_origin
+from typing import Annotated, Any, Literal, get_args, get_origin
 
 
 def owns(kind: object) -> bool:
@@ -16,6 +18,36 @@ def owns(kind: object) -> bool:
 def is_in(hint: object) -> bool:
     """Whether an annotation names such a class."""
     return owns(get_origin(hint) or hint) or any(map(is_in, get_args(hint)))
+
+
+def writes(hint: object) -> bool:
+    """Whether all values of an annotation are written as pydantic reads them. Bytes outside a model are not."""
+    origin, arguments = get_origin(hint), get_args(hint)
+    if arguments and origin is not Literal and not dataclasses.is_dataclass(origin):
+        return all(map(writes, arguments[:1] if origin is Annotated else arguments))
+    return owns(hint) or origin is Literal or hint in (str, int, float, bool, types.NoneType, Any, ...)
+
+
+def private_data(model: Any) -> dict[str, Any]:
+    """Returns a model's private attributes, except locks, clients and what each instance draws, such as its time."""
+    return {
+        name: item
+        for name, item in (getattr(model, "__pydantic_private__", None) or {}).items()
+        if isinstance(item, list | dict)
+        or (
+            isinstance(item, str | int | float | None)
+            and not getattr(model.__private_attributes__.get(name), "default_factory", None)
+        )
+    }
+
+
+def merged(by_alias: Any, by_name: Any) -> Any:
+    """Returns JSON that has each field under both its alias and its name."""
+    if type(by_alias) is dict and type(by_name) is dict:
+        return by_alias | {name: merged(by_alias.get(name), item) for name, item in by_name.items()}
+    if type(by_alias) is list and type(by_name) is list:
+        return list(map(merged, by_alias, by_name))
+    return by_name
 
 
 def _adapter(hint: Any) -> Any:

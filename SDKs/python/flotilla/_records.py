@@ -10,7 +10,7 @@ from uuid import UUID, uuid4
 
 from . import _attempts
 from . import _frames as frames
-from ._codec import Codec
+from ._codec import ANY, Codec
 from ._decoding import convert, decoder, parse
 from ._encoding import Duration, duration, encode, moment, options, seconds
 from ._execution import required, running
@@ -89,7 +89,7 @@ async def _record(what: str, kind: int, name: str = "", payload: bytes = b"") ->
 
 async def checkpoint(key: str, value: object) -> None:
     """Records a value under a key. Clients can read all values of the key."""
-    await _record("checkpoint", frames.CHECKPOINT, key, encode(value))
+    await _record("checkpoint", frames.CHECKPOINT, key, await encode_in_run(ANY, value))
 
 
 @overload
@@ -109,7 +109,7 @@ async def latest(key: str, type: object = Any) -> Any:
 
 async def emit(value: object, stream: str = "progress") -> None:
     """Appends a value to one of the run's streams. A step that is repeated emits its values again."""
-    await _record("emit", frames.EMIT, stream, encode(value))
+    await _record("emit", frames.EMIT, stream, await encode_in_run(ANY, value))
 
 
 class Stream(Generic[Value]):

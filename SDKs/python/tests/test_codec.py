@@ -420,3 +420,67 @@ def test_a_private_attribute_that_json_lacks_is_refused():
     cart._coupon = "half"
     with pytest.raises(flotilla.Unencodable, match="_coupon"):
         Codec(Cart).encode(cart)
+
+
+class Timed(pydantic.BaseModel):
+    _created: float = pydantic.PrivateAttr(default_factory=random.random)
+
+
+@dataclass
+class Event:
+    when: datetime | date
+    details: dict[str, Any]
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "written"),
+    [
+        (Timed, Timed(), b"{}"),
+        (set[int], [1, 1], b"[1,1]"),
+        (tuple[Cat, bytes] | str, (Cat(), b"ab"), b'[{"kind":"cat"},"YWI="]'),
+        (
+            Event,
+            Event(datetime(2030, 1, 2), {"on": date(2030, 1, 3)}),
+            b'{"when":"2030-01-02T00:00:00","details":{"on":"2030-01-03"}}',
+        ),
+    ],
+)
+def test_a_value_that_loses_nothing_unasked_is_not_refused(hint, value, written):
+    assert Codec(hint).encode(value) == written
+
+
+def test_an_output_keeps_its_alias_for_other_readers_and_comes_back_equal():
+    codec, value = Codec(list[Outgoing]), [Outgoing(cents=5)]
+    written = parse(codec.encode(value))
+    assert (written[0]["amountCents"], codec.decode(written)) == (5, value)
+
+
+def test_a_secret_is_refused_even_if_another_field_has_its_text():
+    class Admin(Login):
+        user: str
+
+    @dataclass
+    class Key:
+        secret: pydantic.SecretStr = dataclasses.field(compare=False)
+
+    for value in Admin(user="admin", password="admin"), Key(pydantic.SecretStr("made-up")):
+        with pytest.raises(flotilla.Unencodable, match="is a SecretStr"):
+            Codec(Any).encode(value)
+
+
+def test_numbers_stay_plain_floats_in_a_program_with_decimals():
+    decode = decoder(tuple[Decimal, Any, int | float, Message])
+    _, loose, either, message = decode(parse(b'[1.50,{"a":[1.50]},2.00,{"role":"","cost":1.50}]'))
+    assert {type(each) for each in (loose["a"][0], either, message["cost"])} == {float}
+
+
+async def test_a_repeated_start_finds_a_run_whose_input_was_recorded_with_all_its_fields():
+    @flotilla.workflow
+    async def apply(patch: Patch) -> None:
+        pass
+
+    async with node_with(apply) as node:
+        await node.start("apply", {"name": "ann", "email": None, "phone": None}, id="run")
+        await node.start(apply, Patch(name="ann"), id="run")
+        with pytest.raises(flotilla.Conflict):
+            await node.start(apply, Patch(name="bob"), id="run")

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from dataclasses import dataclass
+from datetime import timedelta
 from decimal import Decimal
 
 import pytest
@@ -150,3 +151,23 @@ async def test_a_constructor_that_would_change_an_error_is_not_called_again():
 
     async with node_with(pay) as node:
         assert await (await node.start(pay)).result() == ["Overdrawn 500 ", "Frozen 100 F7"]
+
+
+@flotilla.error
+class Busy(Exception):
+    def __init__(self, wait: timedelta):
+        self.wait = wait // timedelta(milliseconds=1)
+
+
+async def test_an_attribute_does_not_take_the_type_of_a_parameter_with_its_name():
+    assert [error.wait for error in await caught(lambda: Busy(timedelta(seconds=2)))] == [2000, 2000]
+
+
+@flotilla.error
+@dataclass
+class Refused(Exception):
+    code: int
+
+
+async def test_a_field_that_does_not_fit_its_annotation_comes_back_as_it_was():
+    assert await caught(lambda: Refused(None)) == [Refused(None)] * 2

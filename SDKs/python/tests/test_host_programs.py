@@ -252,3 +252,33 @@ def test_a_step_that_the_end_of_its_program_breaks_runs_again(cause, tmp_path):
     python(program, tmp_path, cause)
     ended = python(program, tmp_path, "again")
     assert ended.stdout == "saved\n", ended.stderr
+
+
+def test_a_timeout_ends_an_async_django_step_whose_query_hangs(tmp_path):
+    program = """
+        import threading, django, flotilla
+        from asgiref.sync import sync_to_async
+        from django.conf import settings
+        settings.configure()
+        django.setup()
+        import django.db
+        released = threading.Event()
+
+        @flotilla.step(retry=flotilla.Retry(attempts=100, attempt_timeout=0.5))
+        async def query() -> str:
+            if flotilla.current_step().attempt == 1:
+                await sync_to_async(released.wait)()
+            return "retried"
+
+        @flotilla.workflow
+        async def report() -> str:
+            return await query()
+
+        with flotilla.BlockingNode([report], memory=True) as node:
+            try:
+                print(node.start(report).result(timeout=20))
+            finally:
+                released.set()
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "retried\n", finished.stderr
