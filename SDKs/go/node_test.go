@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -61,6 +62,36 @@ func TestAStepThatAStopInterruptsRunsAgainWithTheSameKey(t *testing.T) {
 		returns(t, true)(workflow.Attach(openNode(t, config, workflow), "run").Result(ctx))
 		equal(t, <-attempts, key)
 	}
+}
+
+func TestAStepWhoseSubprocessDiesJustBeforeCloseRunsAgain(t *testing.T) {
+	for script, format := range map[string]string{"kill $$": "%w", "exit 130": "converting: %v"} {
+		died := make(chan None, 1)
+		var attempts atomic.Int32
+		workflow := simple(func(w *Context) (None, error) {
+			return none, Do(w, "convert", func(context.Context) error {
+				if attempts.Add(1) > 1 {
+					return nil
+				}
+				defer close(died)
+				return Permanent(fmt.Errorf(format, exec.Command("sh", "-c", script).Run()))
+			})
+		})
+		config := Config{Data: t.TempDir()}
+		node := openNode(t, config, workflow)
+		must(t, second(workflow.Start(limited(t), node, "run", none)))
+		<-died
+		time.Sleep(50 * time.Millisecond)
+		must(t, node.Close())
+		must(t, second(workflow.Attach(openNode(t, config, workflow), "run").Result(limited(t))))
+	}
+}
+
+func TestAStepWhoseSubprocessDiesWithoutACloseFails(t *testing.T) {
+	_, err := runOnce(t, Config{}, func(w *Context) (None, error) {
+		return none, Do(w, "convert", func(context.Context) error { return exec.Command("sh", "-c", "kill $$").Run() })
+	})
+	fails(t, err, ErrFailed, "signal: terminated")
 }
 
 func TestASecondNodeOnOneDirectoryIsAClientUntilTheFirstEnds(t *testing.T) {

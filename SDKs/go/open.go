@@ -139,7 +139,10 @@ func (c *Client) Close() error { return c.Shutdown(context.Background()) }
 func (c *Client) Shutdown(ctx context.Context) error {
 	s := c.session
 	if ctx.Err() == nil {
-		s.stop.Do(func() { s.conn.Send(wire.Frame{Kind: wire.Stop}) })
+		s.stop.Do(func() {
+			s.conn.Send(wire.Frame{Kind: wire.Stop})
+			close(s.stopSent)
+		})
 	}
 	select {
 	case <-s.done:

@@ -32,7 +32,11 @@ type annex struct {
 	Causes []recordedError `json:"$causes,omitempty"`
 	// Messages are those of its fields of type error.
 	Messages map[string]string `json:"$messages,omitempty"`
+	// Lists are the elements of its fields that are slices or maps of errors.
+	Lists map[string][]listedError `json:"$lists,omitempty"`
 }
+
+func (a annex) isEmpty() bool { return len(a.Causes)+len(a.Messages)+len(a.Lists) == 0 }
 
 type recordedError struct {
 	Type  string          `json:"type"`
@@ -60,7 +64,11 @@ func RegisterError[E error](name string) {
 			}
 			restored, err := decodeRecord[E](withoutAnnex(value))
 			if err == nil {
-				fillErrorFields(reflect.ValueOf(&restored).Elem(), annexOf(value).Messages, inner)
+				target, extra := reflect.ValueOf(&restored).Elem(), annexOf(value)
+				fillErrorFields(target, extra.Messages, inner)
+				if err := fillErrorLists(target, extra.Lists); err != nil {
+					return nil, err
+				}
 				return restored, nil
 			}
 			// Version 0.2.0 recorded fields of interface types, which never decode. That is no change of the code.
@@ -142,12 +150,13 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 	if r.sentinel == nil {
 		fields := exportedFields(reflect.ValueOf(err))
 		extra.Messages = messagesOf(fields, sizeMax/8)
+		extra.Lists = listsOf(fields, sizeMax/4)
 		if whole, _ := encode(err, "an error"); !fits(whole) && fits([]byte("[]")) {
 			// The elements of a list of errors do not decode. The type still matches.
 			return []byte("[]")
 		} else if !fits(whole) {
 			members = decodableMembers(fields, fits)
-		} else if len(inner)+len(extra.Messages) == 0 || json.Unmarshal(whole, &members) != nil {
+		} else if extra.isEmpty() || json.Unmarshal(whole, &members) != nil {
 			return whole
 		}
 	}
@@ -222,11 +231,12 @@ func annexOf(value []byte) (extra annex) {
 // withoutAnnex keeps the annex out of the entries of an error that is a map.
 func withoutAnnex(value []byte) []byte {
 	var members map[string]json.RawMessage
-	if extra := annexOf(value); len(extra.Causes)+len(extra.Messages) == 0 || json.Unmarshal(value, &members) != nil {
+	if annexOf(value).isEmpty() || json.Unmarshal(value, &members) != nil {
 		return value
 	}
 	delete(members, "$causes")
 	delete(members, "$messages")
+	delete(members, "$lists")
 	value, _ = encode(members, "an error") // Its members are valid JSON.
 	return value
 }

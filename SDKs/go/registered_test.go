@@ -33,7 +33,43 @@ func TestARegisteredListOfErrorsKeepsItsType(t *testing.T) {
 	}))
 }
 
+type batchError struct {
+	All    []error
+	ByName map[string]error
+}
+
+func (*batchError) Error() string { return "the batch has failed" }
+
+func TestARegisteredErrorKeepsTheErrorsInItsSlicesAndMaps(t *testing.T) {
+	carry := func(sent *batchError) (back *batchError) {
+		_, err := runOnce(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
+			return none, Do(w, "batch", func(context.Context) error { return sent })
+		})
+		if !errors.As(err, &back) {
+			t.Fatalf("got %#v", err)
+		}
+		return back
+	}
+	sent := &batchError{
+		[]error{errSoldOut, nil, Declined{[]string{"a"}}, Declined{[]string{"b"}}, errors.New("plain")},
+		map[string]error{"hat": fmt.Errorf("hat: %w", errSoldOut)},
+	}
+	back := carry(sent)
+	if fmt.Sprint(back.All) != fmt.Sprint(sent.All) {
+		t.Fatalf("got %v", back.All)
+	}
+	equal(t, back.All[:4], sent.All[:4])
+	fails(t, back.ByName["hat"], errSoldOut, "hat: sold out")
+
+	// Neither size nor a cycle costs the type.
+	for len(sent.All) < 5000 {
+		sent.All = append(sent.All, sent)
+	}
+	equal(t, carry(sent).All[0], errSoldOut)
+}
+
 func init() {
+	RegisterError[*batchError]("Batch")
 	RegisterError[errorList]("List")
 	RegisterError[*gatewayError]("Gateway")
 	RegisterSentinel("Exist", fs.ErrExist)

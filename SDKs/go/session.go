@@ -30,6 +30,8 @@ type session struct {
 	// ending takes the reason to end, which is empty after an orderly stop.
 	ending chan []byte
 	stop   sync.Once
+	// stopSent is closed after STOP.
+	stopSent chan struct{}
 	// running counts executions and work.
 	running sync.WaitGroup
 	// failedRuns holds the run IDs of the failed histories that a replayer was given.
@@ -67,7 +69,7 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 		return nil, err
 	}
 	s := &session{
-		config: config, catalog: catalog, logs: make(chan wire.Frame, logBacklog),
+		config: config, catalog: catalog, logs: make(chan wire.Frame, logBacklog), stopSent: make(chan struct{}),
 		ready: make(chan struct{}), done: make(chan struct{}), ending: make(chan []byte, 1),
 		executions: map[uint64]*execution{}, works: map[uint32]*work{}, requests: map[uint32]chan wire.Frame{},
 	}

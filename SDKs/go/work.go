@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
 	"runtime/pprof"
 	"sync/atomic"
 	"time"
@@ -14,6 +17,12 @@ import (
 // abandonAfter is how long code may ignore its cancelled context once nobody wants its result. Go cannot stop it, so
 // it keeps running.
 const abandonAfter = 2 * time.Second
+
+// closeWithin is how long a program may take from a signal to Close.
+const closeWithin = 3 * time.Second
+
+// signalText matches an *exec.ExitError for SIGHUP, SIGINT or SIGTERM. A shell exits with 128 plus the signal.
+var signalText = regexp.MustCompile(`signal: (hangup|interrupt|terminated)|exit status (129|130|143)\b`)
 
 // work is an attempt, an object's method or a service's instance. The library gets exactly one answer for it.
 type work struct {
@@ -45,10 +54,40 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 			if result, err = code(w); err != nil {
 				var marked *permanentError
 				isPermanent = errors.As(err, &marked) || isRetryable != nil && !isRetryable(err)
+				// After STOP, the library records only permanent failures.
+				if e != nil && isFromSignal(err) && w.awaitStop() {
+					isPermanent = false
+				}
 			}
 			return err
 		}, func(err error) { w.answer(answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
 	}()
+}
+
+// isFromSignal reports whether a subprocess has died of a signal that its whole process group may have got, as at
+// Ctrl-C. It goes by the text, which also survives formatting with %v.
+func isFromSignal(err error) bool {
+	var exit *exec.ExitError
+	if errors.As(err, &exit) {
+		err = exit
+	}
+	return signalText.MatchString(fmt.Sprint(err))
+}
+
+// awaitStop holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
+func (w *work) awaitStop() bool {
+	ctx, cancel := context.WithTimeout(w.ctx, closeWithin)
+	defer cancel()
+	select {
+	case <-w.session.stopSent:
+	case <-ctx.Done():
+	}
+	select {
+	case <-w.session.stopSent:
+		return true
+	default:
+		return false
+	}
 }
 
 // dropProfilerLabels keeps a new goroutine from inheriting the labels of whichever caller has exchanged frames.

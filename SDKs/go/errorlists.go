@@ -1,0 +1,112 @@
+package flotilla
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"sort"
+)
+
+// listedError is an element of a slice or a map of errors, in a field of a registered error.
+type listedError struct {
+	Key string `json:"key,omitempty"`
+	// Message is nil for a nil error.
+	Message *string `json:"message,omitempty"`
+	// Cause is the outermost registered error of its chain.
+	Cause *recordedError `json:"cause,omitempty"`
+}
+
+func (f errorField) isList() bool {
+	t := f.Type
+	isContainer := t.Kind() == reflect.Slice || t.Kind() == reflect.Map && t.Key().Kind() == reflect.String
+	return isContainer && t.Elem() == typeOf[error]() && f.Tag.Get("json") != "-"
+}
+
+// listsOf records as many elements as fit. Nested lists get less room, which ends a cycle.
+func listsOf(fields []errorField, room int) map[string][]listedError {
+	lists := map[string][]listedError{}
+	for _, field := range fields {
+		if !field.isList() {
+			continue
+		}
+		var keys []reflect.Value
+		if field.Type.Kind() == reflect.Map {
+			keys = field.value.MapKeys()
+			sort.Slice(keys, func(i, j int) bool { return keys[i].String() < keys[j].String() })
+		}
+		for i := 0; i < field.value.Len() && room > 0; i++ {
+			var element listedError
+			if keys == nil {
+				element = listed("", field.value.Index(i), room/2)
+			} else {
+				element = listed(keys[i].String(), field.value.MapIndex(keys[i]), room/2)
+			}
+			data, _ := json.Marshal(element) // Its value is valid JSON.
+			if room -= len(data) + 1; room >= 0 {
+				lists[field.Name] = append(lists[field.Name], element)
+			}
+		}
+	}
+	return lists
+}
+
+func listed(key string, value reflect.Value, sizeMax int) listedError {
+	element := listedError{Key: key}
+	err, ok := value.Interface().(error)
+	if !ok {
+		return element
+	}
+	message := cut(fmt.Sprint(err), sizeMax)
+	element.Message = &message
+	findError(err, func(link error) bool {
+		for _, entry := range registered() {
+			if entry.matches(link) {
+				element.Cause = &recordedError{entry.name, entry.record(link, nil, sizeMax)}
+				return true
+			}
+		}
+		return false
+	})
+	return element
+}
+
+func (l listedError) restore() (restored, problem error) {
+	if l.Message == nil {
+		return nil, nil
+	}
+	if l.Cause != nil {
+		restored, problem = l.Cause.restore(nil)
+	}
+	switch {
+	case restored == nil:
+		return &wrappedError{message: *l.Message}, problem
+	case fmt.Sprint(restored) != *l.Message:
+		return &wrappedError{*l.Message, causes{restored}}, nil
+	}
+	return restored, nil
+}
+
+// fillErrorLists sets the lists that decoding has left empty.
+func fillErrorLists(restored reflect.Value, lists map[string][]listedError) error {
+	for _, field := range exportedFields(restored) {
+		if !field.isList() || !field.value.CanSet() || field.value.Len() > 0 {
+			continue
+		}
+		for _, element := range lists[field.Name] {
+			err, problem := element.restore()
+			if problem != nil {
+				return problem
+			}
+			value := reflect.ValueOf(&err).Elem()
+			if field.Type.Kind() == reflect.Slice {
+				field.value.Set(reflect.Append(field.value, value))
+				continue
+			}
+			if field.value.IsNil() {
+				field.value.Set(reflect.MakeMap(field.Type))
+			}
+			field.value.SetMapIndex(reflect.ValueOf(element.Key).Convert(field.Type.Key()), value)
+		}
+	}
+	return nil
+}
