@@ -10,7 +10,7 @@ import java.util.concurrent.Callable;
  * A concurrent part of a workflow function, made by {@link WorkflowContext#fork}.
  *
  * <p>A branch cannot outlive the function, branch or scope that forked it. When that ends, it cancels the branch and
- * waits for it. The error of a branch that nobody joins is dropped.
+ * waits for it. The error of a branch that nobody joins is logged when the function ends.
  *
  * @param <T> the type of its result
  */
@@ -43,6 +43,7 @@ public final class Branch<T> {
             new Fiber(execution, parent, hasHeard, fiber -> {
                 outcome = fiber.runScope(number, code);
                 hasHeard = fiber.hasHeard;
+                if (isFailure(outcome.error())) execution.unjoined.put(this, outcome.error());
             }).wake();
         } else {
             reply = event;
@@ -50,6 +51,11 @@ public final class Branch<T> {
             parent.branches.remove(this);
             waiters.forEach(Fiber::wake);
         }
+    }
+
+    private static boolean isFailure(Throwable error) {
+        return error != null && Errors.chain(error).stream().noneMatch(link -> link instanceof Errors.BranchCancelled
+                || link instanceof RunCancelledException || link instanceof Continuation);
     }
 
     /**
@@ -63,6 +69,7 @@ public final class Branch<T> {
         if (!isCancelled) fiber.hasHeard |= hasHeard;
         if (!isResolved && reply.kind != Wire.VALUE) outcome = new Outcome<>(null, fiber.error(reply, outcome));
         isResolved = true;
+        execution.unjoined.remove(this);
         return outcome.get();
     }
 

@@ -1,12 +1,14 @@
 package flotilla;
 
 import java.io.InterruptedIOException;
+import java.lang.reflect.Field;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -88,7 +90,34 @@ final class Errors {
             value = value.with("$class", error.getClass().getName()).with("$fields",
                     within(VALUE_MAX / 2, Fields.encodable(error, Fields.of(error.getClass(), type.type), values)));
         }
-        return within(VALUE_MAX, value);
+        value = within(VALUE_MAX, value);
+        if (!type.hasData) value = withBaseFields(value, type, error);
+        if (!type.hasData || error.getClass() != type.type) value = withMessage(value, type, error);
+        return value;
+    }
+
+    /** Adds the fields of the registered class that its function does not restore from the message. */
+    private Json withBaseFields(Json value, ExceptionType<?> type, Throwable error) {
+        List<Field> fields = Fields.of(type.type, RuntimeException.class);
+        if (fields.isEmpty()) return value;
+        Map<String, Json> lost = new LinkedHashMap<>(Fields.encodable(error, fields, values).members());
+        Fields.encodable(copy(value, type), fields, values).members().forEach(lost::remove);
+        return lost.isEmpty() ? value : annexed(value, type, "$baseFields", within(VALUE_MAX / 2, Json.of(lost)));
+    }
+
+    /** Adds the stored message, if a constructor or getMessage would add its text a second time. */
+    private Json withMessage(Json value, ExceptionType<?> type, Throwable error) {
+        if (message(copy(value, type)).equals(message(error))) return value;
+        return annexed(value, type, "$message", Json.object("text", Subclasses.storedMessage(error)));
+    }
+
+    private RuntimeException copy(Json value, ExceptionType<?> type) {
+        return cause(Json.object("type", type.name(), "value", value));
+    }
+
+    private static Json annexed(Json value, ExceptionType<?> type, String name, Json member) {
+        Json larger = value.with("$base", type.name()).with(name, member);
+        return larger.bytes().length <= VALUE_MAX ? larger : value;
     }
 
     /** Drops the largest members until the rest fits. */
@@ -184,8 +213,7 @@ final class Errors {
             Json data = value;
             for (String name : value.members().keySet()) data = isMarked && name.startsWith("$") ? data.with(name, null) : data;
             RuntimeException base = type.decode(isMarked ? value.members().getOrDefault("$value", data) : data, values);
-            String subclass = value.get("$class").asText();
-            return subclass == null ? base : Subclasses.extend(base, type.type, subclass, value.get("$fields"), values);
+            return isMarked ? Subclasses.extend(base, type.type, value, values) : base;
         } catch (Throwable e) {
             // Only its message was recorded.
             if (cause.get("value").isNull()) return null;

@@ -16,21 +16,24 @@ import java.util.function.Function;
  */
 public final class ExceptionType<E extends RuntimeException> implements Definition {
     final Class<E> type;
+    /** Whether the user has chosen what to record. */
+    final boolean hasData;
     private final String name;
     private final BiFunction<E, Values, Json> encoder;
     private final BiFunction<Json, Values, E> decoder;
 
-    private ExceptionType(
-            Class<E> type, String name, BiFunction<E, Values, Json> encoder, BiFunction<Json, Values, E> decoder) {
+    private ExceptionType(Class<E> type, String name, boolean hasData, BiFunction<E, Values, Json> encoder,
+            BiFunction<Json, Values, E> decoder) {
         this.type = type;
+        this.hasData = hasData;
         this.name = Objects.requireNonNull(name);
         this.encoder = encoder;
         this.decoder = decoder;
     }
 
-    /** Describes an exception that only has a message, as in {@code ExceptionType.of(Refused.class, Refused::new)}. */
+    /** Describes an exception by its message and fields, as in {@code ExceptionType.of(Refused.class, Refused::new)}. */
     public static <E extends RuntimeException> ExceptionType<E> of(Class<E> type, Function<String, E> fromMessage) {
-        return new ExceptionType<>(type, type.getSimpleName(),
+        return new ExceptionType<>(type, type.getSimpleName(), false,
                 (error, values) -> Json.object("message", error.getMessage() == null ? null : Errors.message(error)),
                 (json, values) -> fromMessage.apply(json.get("message").asText()));
     }
@@ -38,7 +41,7 @@ public final class ExceptionType<E extends RuntimeException> implements Definiti
     /** Describes an exception with data, which is usually a record. */
     public static <E extends RuntimeException, D> ExceptionType<E> of(
             Class<E> type, Class<D> data, Function<E, D> toData, Function<D, E> fromData) {
-        return new ExceptionType<>(type, type.getSimpleName(),
+        return new ExceptionType<>(type, type.getSimpleName(), true,
                 (error, values) -> decodable(toData.apply(error), TypeRef.of(data), values),
                 (json, values) -> fromData.apply(values.result(json, TypeRef.of(data))));
     }
@@ -56,7 +59,7 @@ public final class ExceptionType<E extends RuntimeException> implements Definiti
 
     /** Returns a copy that is recorded under another name than the class's simple name. */
     public ExceptionType<E> named(String recordedName) {
-        return new ExceptionType<>(type, recordedName, encoder, decoder);
+        return new ExceptionType<>(type, recordedName, hasData, encoder, decoder);
     }
 
     @Override

@@ -54,6 +54,8 @@ final class Execution {
     final Map<Throwable, Integer> origins = new IdentityHashMap<>(2);
     /** The exceptions that were decoded from records, and so were not thrown by workflow code. */
     final Set<Throwable> restored = Collections.newSetFromMap(new IdentityHashMap<>(2));
+    /** The exceptions of the branches that nobody has joined yet. */
+    final Map<Branch<?>, Throwable> unjoined = new LinkedHashMap<>();
     int endedBranches;
     boolean isContinuing;
     /** How many messages and results of each name were decoded. */

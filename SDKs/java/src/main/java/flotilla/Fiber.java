@@ -247,6 +247,10 @@ final class Fiber implements Runnable {
             O output = workflow.function.run(Input.decode(this, input, workflow.input), new WorkflowContext(execution));
             return values.checked(output, workflow.output, "the output", this).bytes();
         });
+        if (!execution.isReplaying) {
+            execution.unjoined.values().forEach(dropped -> Log.failure(
+                    "a branch of workflow '" + execution.workflowId + "' failed, and nobody has joined it", dropped));
+        }
         Throwable error = outcome.error();
         if (error == null || execution.isReplaying || error instanceof RunCancelledException
                 || error instanceof Continuation || endsAsCancelled(error)) {

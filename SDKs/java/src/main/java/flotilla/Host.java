@@ -15,7 +15,8 @@ import java.util.function.Consumer;
 
 /** The SDK's end of one handle: it routes each frame to an execution, a piece of work or a request. */
 final class Host implements Link.Listener {
-    private static final Thread UNREGISTERED = Threads.platform("flotilla-unused").newThread(() -> { });
+    /** How long the JVM may take from a signal to its shutdown hooks. */
+    private static final Duration SIGNAL_DELAY = Duration.ofMillis(500);
 
     final Registry registry;
     final Values values;
@@ -39,6 +40,8 @@ final class Host implements Link.Listener {
     private final CompletableFuture<FlotillaException> ended = new CompletableFuture<>();
     private final CompletableFuture<Void> stopSent = new CompletableFuture<>();
     private final Duration closeTimeout;
+    /** Null in a simulation, which no exit can harm. */
+    private final Subprocesses subprocesses;
     private final Thread exitHook = new Thread(this::close, "flotilla-exit");
     private volatile Frame lastRefusal;
 
@@ -51,6 +54,7 @@ final class Host implements Link.Listener {
         int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.maxThreads;
         threads = new Threads(builder.usesVirtualThreads, limit);
         closeTimeout = builder.closeTimeout;
+        subprocesses = role.equals("simulation") ? null : new Subprocesses();
         Json hello = builder.hello.with("protocol", 1).with("role", role).with("logLevel", Log.threshold())
                 .with("verbatim", true).with("settings", builder.settings);
         // Waiting runs hold platform threads, which new runs may need.
@@ -91,16 +95,23 @@ final class Host implements Link.Listener {
      * Shutdown hooks run concurrently, so another one may close a step's resources before this node is stopping. The
      * library records no failure after STOP. The wait is limited, because a hook may be waiting for the run.
      *
-     * @return whether the JVM is exiting and STOP was sent
+     * @return whether the JVM may be exiting and STOP was sent
      */
     boolean awaitStopIfExiting() {
+        // A signal to the process group, as at Ctrl-C, kills a subprocess before the JVM begins to exit.
+        if (subprocesses != null && subprocesses.mayHaveJustDied() && awaitStop(SIGNAL_DELAY)) return true;
         try {
-            Runtime.getRuntime().removeShutdownHook(UNREGISTERED);
+            // This thread is no hook, so the call only tells whether the JVM is exiting.
+            Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
             return false;
         } catch (IllegalStateException e) {
-            stopSent.copy().completeOnTimeout(null, TimeUnit.NANOSECONDS.convert(closeTimeout), TimeUnit.NANOSECONDS).join();
-            return stopSent.isDone();
+            return awaitStop(closeTimeout);
         }
+    }
+
+    private boolean awaitStop(Duration limit) {
+        stopSent.copy().completeOnTimeout(null, TimeUnit.NANOSECONDS.convert(limit), TimeUnit.NANOSECONDS).join();
+        return stopSent.isDone();
     }
 
     /** Sends a request or a call of a piece of work. The handler runs once, and must not run the user's code. */
@@ -216,16 +227,19 @@ final class Host implements Link.Listener {
     }
 
     void close() {
+        // An earlier interrupt is often the request to close. Only a later one cuts the grace period short.
+        boolean wasInterrupted = Thread.interrupted();
         link.send(new Frame(Wire.STOP));
         stopSent.complete(null);
         try {
             ended.get(TimeUnit.NANOSECONDS.convert(closeTimeout), TimeUnit.NANOSECONDS);
         } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
+            wasInterrupted = true;
         } catch (ExecutionException | TimeoutException e) {
             log.write(Level.WARNING, "steps or services still run after " + closeTimeout + "; closing anyway", null);
         }
         link.end(null);
         ended.join();
+        if (wasInterrupted) Thread.currentThread().interrupt();
     }
 }

@@ -20,7 +20,9 @@ import com.fasterxml.jackson.databind.SerializerProvider;
 import com.fasterxml.jackson.databind.cfg.CoercionAction;
 import com.fasterxml.jackson.databind.cfg.CoercionInputShape;
 import com.fasterxml.jackson.databind.deser.ContextualDeserializer;
+import com.fasterxml.jackson.databind.exc.InvalidDefinitionException;
 import com.fasterxml.jackson.databind.exc.MismatchedInputException;
+import com.fasterxml.jackson.databind.introspect.JacksonAnnotationIntrospector;
 import com.fasterxml.jackson.databind.json.JsonMapper;
 import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
@@ -28,6 +30,8 @@ import com.fasterxml.jackson.databind.ser.std.NullSerializer;
 import com.fasterxml.jackson.databind.ser.std.ToStringSerializer;
 import com.fasterxml.jackson.databind.type.LogicalType;
 import com.fasterxml.jackson.databind.type.TypeFactory;
+import com.fasterxml.jackson.databind.util.LRUMap;
+import com.fasterxml.jackson.databind.util.LookupCache;
 import java.io.IOException;
 import java.io.StringWriter;
 import java.lang.reflect.Type;
@@ -125,7 +129,11 @@ public final class JacksonCodec implements JsonCodec {
         module.addDeserializer(Optional.class, new OptionalReader(null));
         // The order of a HashSet of enums differs between processes, and so between replays.
         module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
+        // Jackson's global caches of types and annotations would keep the application's class loader alive.
+        LookupCache<Object, JavaType> types = new LRUMap<>(16, 200);
         ObjectMapper mapper = JsonMapper.builder().addModule(module)
+                .typeFactory(TypeFactory.defaultInstance().withCache(types))
+                .annotationIntrospector(new JacksonAnnotationIntrospector())
                 .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
                 .disable(MapperFeature.ALLOW_COERCION_OF_SCALARS)
                 .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES, DeserializationFeature.ACCEPT_FLOAT_AS_INT)
@@ -186,9 +194,13 @@ public final class JacksonCodec implements JsonCodec {
         }
     }
 
+    /** Describes the part of a type that cannot be decoded, or returns null. */
     String hazard(Type type) {
         try {
-            return roundTrip.hazard(mapper.constructType(type), new HashSet<>());
+            String name = roundTrip.hazard(mapper.constructType(type), new HashSet<>());
+            return name == null ? null : "the abstract type " + name + ", which cannot be decoded; put @JsonTypeInfo on it";
+        } catch (InvalidDefinitionException e) {
+            return "a type that cannot be decoded: " + e.getOriginalMessage();
         } catch (IOException | RuntimeException e) {
             // Encoding or decoding reports this.
             return null;

@@ -2,10 +2,11 @@ package flotilla;
 
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
-import com.fasterxml.jackson.core.TreeNode;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonDeserializer;
 import com.fasterxml.jackson.databind.JsonMappingException;
+import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.deser.AbstractDeserializer;
 import com.fasterxml.jackson.databind.deser.DefaultDeserializationContext;
@@ -30,10 +31,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.PriorityQueue;
 import java.util.Set;
-import java.util.SortedMap;
-import java.util.SortedSet;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Pattern;
 import java.util.stream.IntStream;
@@ -117,14 +115,15 @@ final class RoundTrip {
 
     /** Returns an abstract class within a type whose JSON would not name its subclass, or null. */
     String hazard(JavaType type, Set<JavaType> seen) throws JsonMappingException {
+        // These throw for a part without a reader, such as a map's key. An Optional looks for its reader only later.
+        if (seen.isEmpty()) readerOf(type);
+        if (type.hasRawClass(Optional.class)) readerOf(type.containedTypeOrUnknown(0));
         if (!seen.add(type)) return null;
         List<JavaType> parts = new ArrayList<>(type.getBindings().getTypeParameters());
         if (type.isArrayType()) {
             parts.add(type.getContentType());
         } else if (!isOfJdk(type.getRawClass())) {
-            var context = ((DefaultDeserializationContext) mapper.getDeserializationContext())
-                    .createDummyInstance(mapper.getDeserializationConfig());
-            if (context.findRootValueDeserializer(type) instanceof AbstractDeserializer) return type.toCanonical();
+            if (readerOf(type) instanceof AbstractDeserializer) return type.toCanonical();
             for (BeanPropertyDefinition property : mapper.getSerializationConfig().introspect(type).findProperties()) {
                 if (property.couldDeserialize() && !property.getPrimaryMember().hasAnnotation(JsonTypeInfo.class)) {
                     parts.add(property.getPrimaryType());
@@ -136,6 +135,11 @@ final class RoundTrip {
             if (found != null) return found;
         }
         return null;
+    }
+
+    private JsonDeserializer<?> readerOf(JavaType type) throws JsonMappingException {
+        return ((DefaultDeserializationContext) mapper.getDeserializationContext())
+                .createDummyInstance(mapper.getDeserializationConfig()).findRootValueDeserializer(type);
     }
 
     static boolean isOfJdk(Class<?> type) {
@@ -151,37 +155,80 @@ final class RoundTrip {
         if (a == b || a == null) return Difference.NONE;
         if (isScalar(a) && a.equals(b)) return Difference.NONE;
         if (b == null) return isEmpty(a) || text(a).equals("null") && isOfJdk(a.getClass()) ? Difference.NONE : LOST;
-        if (a instanceof Json || a instanceof TreeNode) return Difference.NONE;
+        if (a instanceof Json) return Difference.NONE;
+        if (a instanceof JsonNode tree) {
+            return b instanceof JsonNode other ? trees(tree, other, Severity.CHANGED)
+                    : trees(tree, mapper.valueToTree(b), Severity.UNREADABLE);
+        }
         if (a instanceof Optional<?> one && b instanceof Optional<?> other) {
             return compare(one.orElse(null), other.orElse(null), seen);
         }
         if (isScalar(a)) return scalars(a, b);
         if (!seen.add(new Pair(a, b))) return Difference.NONE;
-        if (comparatorOf(a) != null && comparatorOf(b) == null && (a instanceof PriorityQueue || b instanceof SortedMap
-                || b instanceof SortedSet)) {
-            return new Difference(Severity.CHANGED, "", "JSON lacks its comparator; use a List or a plain Map");
-        }
         if (a instanceof Pattern one && b instanceof Pattern other && one.flags() != other.flags()) {
             return new Difference(Severity.CHANGED, "", "JSON lacks its flags; put them into its text, as in (?i)");
         }
-        if (a instanceof Map<?, ?> one && b instanceof Map<?, ?> other) return entries(one, other, seen);
-        if (a instanceof Collection<?> one && b instanceof Collection<?> other) return elements(one, other, seen);
+        if (a instanceof Map<?, ?> one && b instanceof Map<?, ?> other) {
+            return besideElements(a, b, seen).orWorse(entries(one, other, seen), "");
+        }
+        if (a instanceof Collection<?> one && b instanceof Collection<?> other) {
+            return besideElements(a, b, seen).orWorse(elements(one, other, seen), "");
+        }
         Class<?> type = a.getClass().isAnonymousClass() ? a.getClass().getSuperclass() : a.getClass();
         if (a instanceof Object[] && b instanceof Object[]) return elements(list(a), list(b), seen);
         if (type.isArray() && type == b.getClass()) return Objects.deepEquals(a, b) ? Difference.NONE : LOST;
         if (isOfJdk(type) && isOfJdk(b.getClass()) && !isPlainJson(b)) {
-            // A format or a time zone that the user has configured may shorten a time.
-            return a.equals(b) || !definesEquals(type) ? Difference.NONE
-                    : new Difference(Severity.DECLARED, "", "the format of its JSON changes it");
+            if (a instanceof Map.Entry<?, ?> one && b instanceof Map.Entry<?, ?> other) {
+                return compare(one.getKey(), other.getKey(), seen)
+                        .orWorse(compare(one.getValue(), other.getValue(), seen), "[key]");
+            }
+            return a.equals(b) || !definesEquals(type) ? Difference.NONE : JdkValues.ofUnequal(a);
         }
         return type == b.getClass() ? fields(a, b, seen) : replacement(a, b);
     }
 
-    private static Comparator<?> comparatorOf(Object value) {
-        Comparator<?> order = value instanceof SortedMap<?, ?> map ? map.comparator()
-                : value instanceof SortedSet<?> set ? set.comparator()
-                : value instanceof PriorityQueue<?> queue ? queue.comparator() : null;
-        return order == Comparator.naturalOrder() ? null : order;
+    /** A tree is JSON already, but Jackson reads its decimals as doubles. */
+    private static Difference trees(JsonNode a, JsonNode b, Severity ofLostDigits) {
+        if (a.isBigDecimal() && b.isNumber() && !a.asText().equals(b.asText())) {
+            boolean isSame = !b.asText().endsWith("Infinity") && a.decimalValue().compareTo(b.decimalValue()) == 0;
+            if (isSame && a.decimalValue().equals(b.decimalValue())) return Difference.NONE;
+            return new Difference(isSame ? Severity.DECLARED : ofLostDigits, "",
+                    (isSame ? "its scale changes" : "it loses digits") + "; use flotilla.Json or BigDecimal");
+        }
+        Difference worst = Difference.NONE;
+        for (int i = 0; a.isArray() && i < a.size(); i++) {
+            Difference found = trees(a.get(i), b.path(i), ofLostDigits);
+            if (found != Difference.NONE) worst = worst.orWorse(found, "[" + i + "]");
+        }
+        for (Iterator<String> names = a.fieldNames(); names.hasNext(); ) {
+            String name = names.next();
+            worst = worst.orWorse(trees(a.get(name), b.path(name), ofLostDigits), "[key]");
+        }
+        return worst;
+    }
+
+    /** Jackson writes only the elements of a map or a collection. */
+    private Difference besideElements(Object a, Object b, Set<Pair> seen) {
+        Difference worst = JdkValues.ofBehavior(a, b);
+        if (isOfJdk(a.getClass())) return worst;
+        boolean isSameClass = a.getClass() == b.getClass();
+        for (Member member : beans.computeIfAbsent(a.getClass(), this::beanOf).members) {
+            Field field = member.field;
+            if (isOfJdk(field.getDeclaringClass()) || !isSameClass && !member.isWritten) continue;
+            try {
+                Severity found = compare(field.get(a), isSameClass ? field.get(b) : null, seen).severity;
+                if (found != Severity.CHANGED) continue;
+            } catch (IllegalAccessException e) {
+                continue;
+            }
+            // A field that the reader cannot see may be storage or a cache.
+            boolean isVisible = isSameClass && (member.isWritten || Arrays.stream(field.getDeclaringClass()
+                    .getDeclaredMethods()).anyMatch(method -> method.getName().equals(field.getName())));
+            worst = worst.orWorse(new Difference(isVisible ? Severity.CHANGED : Severity.DECLARED, "",
+                    "JSON has only the elements of a collection; put it into a record, or mark the field as transient"),
+                    "." + field.getName());
+        }
+        return worst;
     }
 
     private static boolean isEmpty(Object value) {
@@ -218,7 +265,16 @@ final class RoundTrip {
             return new Difference(Severity.CHANGED, "", "its " + a.size() + " elements become " + b.size());
         }
         boolean isSet = a instanceof Set || b instanceof Set;
-        if (isSet && a.equals(b)) return Difference.NONE;
+        if (isSet && a.equals(b)) {
+            if (a.stream().allMatch(RoundTrip::isScalar)) return Difference.NONE;
+            // `equals` may compare only IDs, so it serves to pair the elements.
+            Map<Object, Object> copies = new HashMap<>();
+            for (Object copy : b) copies.put(copy, copy);
+            if (copies.size() == b.size() && copies.keySet().containsAll(a)) {
+                List<Object> ones = sorted(a);
+                return elements(ones, ones.stream().map(copies::get).toList(), seen);
+            }
+        }
         Iterator<?> ones = (isSet ? sorted(a) : a).iterator();
         Iterator<?> others = (isSet ? sorted(b) : b).iterator();
         Difference worst = Difference.NONE;

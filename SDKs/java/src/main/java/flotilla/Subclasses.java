@@ -1,36 +1,67 @@
 package flotilla;
 
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.MethodType;
 import java.lang.reflect.Constructor;
 import java.lang.reflect.Field;
+import java.util.Map;
 
-/** Restores an exception whose class extends a registered one. Its constructors are unknown, so none of them runs. */
+/** Restores what the function of a registered exception cannot: a subclass, fields and the message. No constructor runs. */
 final class Subclasses {
     private Subclasses() {}
 
     /**
-     * Returns an instance of the named subclass, with the fields of a restored base and its own recorded ones. Returns
-     * the base if this process has no such subclass, or may not set its fields.
+     * Returns a copy of a restored base, with the class, the fields and the message that a value records. Returns the
+     * base if this process may not set its fields.
      */
-    static RuntimeException extend(RuntimeException base, Class<?> registered, String name, Json fields, Values values) {
+    static RuntimeException extend(RuntimeException base, Class<?> registered, Json value, Values values) {
+        Class<?> type = named(value.get("$class").asText(), registered, base.getClass());
+        Json message = value.get("$message");
+        Map<String, Json> corrected = value.get("$baseFields").members();
+        Json fields = type.getName().equals(value.get("$class").asText()) ? value.get("$fields") : Json.NULL;
+        if (type == base.getClass() && message.isNull() && corrected.isEmpty() && fields.isNull()) return base;
         try {
-            // The name is from a record, so the class must not be initialized before it is known to be a subclass.
-            ClassLoader loader = registered.getClassLoader();
-            Class<?> type = Class.forName(
-                    name, false, loader == null ? Thread.currentThread().getContextClassLoader() : loader);
-            if (!registered.isAssignableFrom(type)) return base;
-            RuntimeException error = blank(type, base.getMessage());
-            for (Field field : Fields.of(registered, RuntimeException.class)) {
+            RuntimeException error = blank(type, message.isNull() ? storedMessage(base) : message.get("text").asText());
+            for (Field field : Fields.of(type == base.getClass() ? type : registered, RuntimeException.class)) {
                 if (!field.trySetAccessible()) return base;
-                field.set(error, field.get(base));
+                Json json = corrected.get(field.getName());
+                field.set(error, json == null ? field.get(base) : values.result(json, TypeRef.ofType(field.getGenericType())));
             }
             for (Field field : Fields.of(type, registered)) {
                 if (!field.trySetAccessible()) return base;
                 Json json = fields.get(field.getName());
                 if (!json.isNull()) field.set(error, values.result(json, TypeRef.ofType(field.getGenericType())));
             }
+            if (base.getCause() != null && error.getCause() == null) error.initCause(base.getCause());
             return error;
         } catch (ReflectiveOperationException e) {
             return base;
+        }
+    }
+
+    private static Class<?> named(String name, Class<?> registered, Class<?> fallback) {
+        if (name == null) return fallback;
+        try {
+            // The name is from a record, so the class must not be initialized before it is known to be a subclass.
+            ClassLoader loader = registered.getClassLoader();
+            Class<?> type = Class.forName(
+                    name, false, loader == null ? Thread.currentThread().getContextClassLoader() : loader);
+            return registered.isAssignableFrom(type) ? type : fallback;
+        } catch (ClassNotFoundException e) {
+            return fallback;
+        }
+    }
+
+    /** Returns the message without what the user's overrides of getMessage add to it. */
+    static String storedMessage(Throwable error) {
+        Class<?> type = error.getClass();
+        while (!RoundTrip.isOfJdk(type.getSuperclass())) type = type.getSuperclass();
+        try {
+            return (String) MethodHandles.privateLookupIn(type, MethodHandles.lookup())
+                    .findSpecial(type.getSuperclass(), "getMessage", MethodType.methodType(String.class), type).invoke(error);
+        } catch (Throwable e) {
+            // Its module is closed.
+            return error.getMessage();
         }
     }
 

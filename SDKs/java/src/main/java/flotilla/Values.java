@@ -31,7 +31,7 @@ final class Values {
     private final JsonCodec codec;
     /** Null for another codec, whose values are not compared. */
     private final JacksonCodec jackson;
-    private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+    private final Set<Object> warnings = ConcurrentHashMap.newKeySet();
     private final Set<Object> inspected = ConcurrentHashMap.newKeySet();
 
     Values(JsonCodec codec) {
@@ -92,6 +92,9 @@ final class Values {
         if (difference.severity() == Severity.CHANGED && (fiber == null || fiber.patched(REFUSAL_PATCH))) {
             throw new Unencodable(ErrorCode.UNENCODABLE, difference.describe(subject), null);
         }
+        if (difference.severity() == Severity.UNREADABLE && type.type() != Object.class) {
+            warnOnce(difference, type, difference.describe(subject));
+        }
         return sorted(value, type, json, new SortedSets.Pass(SortedSets.Kind.UNORDERED));
     }
 
@@ -103,10 +106,10 @@ final class Values {
         try {
             back = decode(json, type, ErrorCode.UNDECODABLE_RESULT);
         } catch (FlotillaException e) {
-            if (jackson != null) report(RoundTrip.ofFailure(e.getCause()), name);
+            if (jackson != null) report(RoundTrip.ofFailure(e.getCause()), type, name);
             return new Result(json, false);
         }
-        report(compare(value, back), name);
+        report(compare(value, back), type, name);
         try {
             return new Result(json, json[0] != '{' && json[0] != '[' || Arrays.equals(json, encode(back, type)));
         } catch (FlotillaException e) {
@@ -114,11 +117,15 @@ final class Values {
         }
     }
 
-    private void report(Difference difference, String step) {
+    private void report(Difference difference, TypeRef<?> type, String step) {
         if (difference.severity() == Severity.NONE) return;
         String text = difference.describe("the result of step '" + step + "'");
         if (difference.severity() != Severity.DECLARED) throw new Unencodable(ErrorCode.UNENCODABLE, text, null);
-        if (warnings.add(difference.text())) Log.LOGGER.log(Level.WARNING, text);
+        warnOnce(difference, type, text);
+    }
+
+    private void warnOnce(Difference difference, TypeRef<?> type, String text) {
+        if (warnings.add(List.of(type.type(), difference.text()))) Log.LOGGER.log(Level.WARNING, text);
     }
 
     private static boolean isSimple(Object value, TypeRef<?> type) {
@@ -158,8 +165,7 @@ final class Values {
         if (jackson == null || inspected.contains(type.type()) || !inspected.add(type.type())) return;
         String hazard = jackson.hazard(type.type());
         if (hazard == null) return;
-        Log.LOGGER.log(Level.WARNING, kind + " '" + name + "' has the abstract type " + hazard
-                + ", which cannot be decoded; put @JsonTypeInfo on it");
+        Log.LOGGER.log(Level.WARNING, kind + " '" + name + "' has " + hazard);
     }
 
     @SuppressWarnings("unchecked")

@@ -10,6 +10,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
 
@@ -83,5 +84,55 @@ class ErrorsTest {
                     TaskOptions.defaults().queueTimeout(MOMENT).retry(Retry.attempts(1))));
             return ((FlotillaException) slow.getCause()).code() + " " + ((TaskFailure) task.getCause()).type();
         }));
+    }
+
+    private static class NotFound extends RuntimeException {
+        final String id;
+        int status;
+
+        NotFound(String id) {
+            super("not found: " + id);
+            this.id = id;
+        }
+    }
+
+    private static final class Gone extends NotFound {
+        Gone(String id) {
+            super(id);
+        }
+
+        @Override
+        public String getMessage() {
+            return status + " " + super.getMessage();
+        }
+    }
+
+    @Test
+    void anExceptionThatBuildsItsMessageKeepsItAndItsFields() {
+        for (NotFound thrown : List.of(new NotFound("7"), new Gone("7"))) {
+            thrown.status = 404;
+            assertEquals(thrown + ", 7, 404", outputOf(w -> {
+                var error = assertThrows(NotFound.class, () -> w.step("find", throwing(thrown)));
+                return error + ", " + error.id + ", " + error.status;
+            }, ExceptionType.of(NotFound.class, NotFound::new)));
+        }
+        assertEquals("0 not found: 7", outputOf(
+                w -> assertThrows(Gone.class, () -> w.step("find", throwing(new Gone("7")))).getMessage(),
+                ExceptionType.of(Gone.class, Gone::new)));
+    }
+
+    @Test
+    void onlyAFailedBranchThatNobodyJoinsIsLogged() {
+        Workflow<Void, String> forget = workflow("forget", w -> {
+            Branch<Integer> forgotten = w.fork(() -> Integer.parseInt("a"));
+            w.fork(() -> w.receive(Fixtures.WORD));
+            assertThrows(NumberFormatException.class, w.fork(() -> Integer.parseInt("b"))::join);
+            while (!forgotten.isDone()) w.sleep(MOMENT);
+            return "done";
+        });
+        try (var lines = new Fixtures.Lines(); Node node = node(forget).open()) {
+            assertEquals("done", Fixtures.result(node, forget));
+            assertEquals(1, lines.all.stream().filter(line -> line.contains("nobody has joined")).count());
+        }
     }
 }

@@ -8,10 +8,14 @@ import static flotilla.Fixtures.result;
 import static flotilla.Fixtures.start;
 import static flotilla.Fixtures.workflow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.databind.type.TypeFactory;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Path;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
@@ -94,10 +98,36 @@ class GuestTest {
 
     @Test
     void aStepThatAnotherShutdownHookBreaksRunsAgain(@TempDir Path folder) throws Exception {
+        assertStepRunsAgainAfter(Exiting.class, folder);
+    }
+
+    /** Begins to exit only after its step has failed of the death of a subprocess. */
+    static final class Signalled {
+        private Signalled() {}
+
+        public static void main(String[] arguments) {
+            var failed = new CompletableFuture<Thread>();
+            Retry never = Retry.attempts(3).retryIf(error -> !failed.complete(Thread.currentThread()));
+            Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, never, step -> {
+                throw new IllegalStateException("status " + new ProcessBuilder("sh", "-c", "kill $$").start().waitFor());
+            }));
+            Node.builder().data(Path.of(arguments[0])).add(save).open().start(save, "save", null);
+            Thread thread = failed.join();
+            while (thread.getState() == Thread.State.RUNNABLE) Thread.onSpinWait();
+            System.exit(0);
+        }
+    }
+
+    @Test
+    void aStepWhoseSubprocessDiesJustBeforeTheExitRunsAgain(@TempDir Path folder) throws Exception {
+        assertStepRunsAgainAfter(Signalled.class, folder);
+    }
+
+    private static void assertStepRunsAgainAfter(Class<?> program, Path folder) throws Exception {
         Path data = folder.resolve("data");
         Process child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
                 "-XX:TieredStopAtLevel=1", "-Dflotilla.cache=" + folder.resolve("cache"), "-cp",
-                System.getProperty("java.class.path"), Exiting.class.getName(), data.toString())
+                System.getProperty("java.class.path"), program.getName(), data.toString())
                 .redirectErrorStream(true).redirectOutput(folder.resolve("log").toFile()).start();
         try {
             assertEquals(0, child.waitFor());
@@ -108,5 +138,29 @@ class GuestTest {
         try (Node node = Node.builder().data(data).add(save).open()) {
             assertEquals("saved", result(node, save));
         }
+    }
+
+    @Test
+    void closingOnAnInterruptedThreadLetsAStepFinish() throws InterruptedException {
+        var started = new CountDownLatch(1);
+        var finished = new CompletableFuture<Void>();
+        Workflow<Void, String> slow = workflow("slow", w -> w.step("slow", Boolean.class, step -> {
+            started.countDown();
+            Thread.sleep(300);
+            return finished.complete(null);
+        }));
+        try (Node node = node(slow).open()) {
+            start(node, slow);
+            started.await();
+            Thread.currentThread().interrupt();
+        }
+        assertTrue(Thread.interrupted());
+        assertTrue(finished.isDone());
+    }
+
+    @Test
+    void theApplicationsClassesStayOutOfJacksonsGlobalCache() {
+        assertNotSame(JacksonCodec.defaultMapper().constructType(GuestTest.class),
+                TypeFactory.defaultInstance().constructType(GuestTest.class));
     }
 }

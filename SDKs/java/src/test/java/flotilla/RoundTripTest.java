@@ -20,7 +20,11 @@ import com.fasterxml.jackson.annotation.JsonSubTypes;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.annotation.JsonValue;
 import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.DecimalNode;
+import com.fasterxml.jackson.databind.node.JsonNodeFactory;
 import com.fasterxml.jackson.databind.type.TypeFactory;
+import java.io.File;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.nio.file.Path;
@@ -29,13 +33,19 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.BitSet;
+import java.util.Comparator;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.PriorityQueue;
+import java.util.Properties;
+import java.util.Queue;
 import java.util.Random;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.UUID;
 import java.util.concurrent.locks.ReentrantLock;
@@ -207,6 +217,109 @@ class RoundTripTest {
                 w -> w.step("price", TypeRef.listOf(Money.class), step -> List.of(new Money(7))).get(0).cents);
         try (Node node = node(pay).codec(codec).replayAlways(true).open()) {
             assertEquals("7", result(node, pay));
+        }
+    }
+
+    private static <T> String warnings(TypeRef<T> type, T value) {
+        try (var lines = new Fixtures.Lines()) {
+            new Values(new JacksonCodec()).ofStep(value, type, "make");
+            return String.join("\n", lines.all.stream().filter(line -> line.contains("would not come back")).toList());
+        }
+    }
+
+    @Test
+    void aTreeDoesNotLoseDigitsOrScaleSilently() {
+        var type = TypeRef.of(JsonNode.class);
+        var tree = JsonNodeFactory.instance.objectNode().put("a", 1L).put("b", 0.1f).put("c", new BigDecimal("1.5"));
+        assertEquals("", warnings(type, tree));
+        tree.putArray("d").add(new BigDecimal("0.12345678901234567891"));
+        assertContains("at [key][0]: it loses digits", refusal(type, tree));
+        assertContains("it loses digits", refusal(Values.ANY, tree));
+        assertContains("its scale changes", warnings(type, new DecimalNode(new BigDecimal("1.50"))));
+    }
+
+    @SuppressWarnings("serial")
+    static final class Page extends ArrayList<String> {
+        public String next;
+    }
+
+    @Test
+    void aCollectionDoesNotLoseItsOwnFieldSilently() {
+        var page = new Page();
+        assertEquals("", warnings(TypeRef.of(Page.class), page));
+        page.next = "token";
+        assertContains("at .next", refusal(TypeRef.of(Page.class), page));
+        assertContains("at .next", warnings(TypeRef.listOf(String.class), page));
+    }
+
+    @Test
+    void aCollectionIsRefusedOnlyIfItsCopyWouldAnswerDifferently() {
+        var type = TypeRef.mapOf(String.class, String.class);
+        var reversed = new TreeMap<String, String>(Comparator.reverseOrder());
+        reversed.put("ETag", "1");
+        assertEquals("", warnings(type, reversed));
+        var headers = new TreeMap<String, String>(String.CASE_INSENSITIVE_ORDER);
+        headers.put("ETag", "1");
+        assertContains("ignores case", refusal(type, headers));
+        assertContains("ignores case", refusal(new TypeRef<Set<String>>() {}, headers.keySet()));
+        var queue = new PriorityQueue<>(List.of(1, 5, 2));
+        assertEquals("", warnings(new TypeRef<PriorityQueue<Integer>>() {}, queue));
+        assertContains("priorities", refusal(new TypeRef<Queue<Integer>>() {}, queue));
+        var defaults = new Properties();
+        defaults.put("a", "1");
+        assertEquals("", warnings(TypeRef.of(Properties.class), defaults));
+        assertContains("defaults", refusal(TypeRef.of(Properties.class), new Properties(defaults)));
+    }
+
+    static class Account {
+        public int id;
+
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Account account && account.id == id;
+        }
+
+        @Override
+        public int hashCode() {
+            return id;
+        }
+    }
+
+    static final class Gold extends Account {
+        public int limit = 9;
+    }
+
+    @Test
+    void anEqualIdDoesNotHideASubclassInASet() {
+        assertContains("Gold becomes Account", refusal(new TypeRef<Set<Account>>() {}, Set.of(new Gold())));
+    }
+
+    @Test
+    void aChangedValueOfTheJdkIsRefused() {
+        assertContains("BitSet", refusal(TypeRef.of(BitSet.class), BitSet.valueOf(new long[] {5})));
+        assertEquals("", warnings(new TypeRef<Map.Entry<String, Animal>>() {}, Map.entry("a", new Animal())));
+    }
+
+    @Test
+    void aRelativePathIsLoggedOnceForEachType() {
+        var values = new Values(new JacksonCodec());
+        try (var lines = new Fixtures.Lines()) {
+            for (int i = 0; i < 2; i++) {
+                values.ofStep(Path.of("a"), TypeRef.of(Path.class), "path");
+                values.ofStep(new File("a"), TypeRef.of(File.class), "file");
+            }
+            assertEquals(2, lines.all.stream().filter(line -> line.contains("becomes absolute")).count());
+        }
+    }
+
+    @Test
+    void aMapWhoseKeysCannotBeDecodedIsLoggedBeforehand() {
+        for (TypeRef<?> type : List.of(TypeRef.mapOf(Square.class, String.class),
+                new TypeRef<Box<Optional<Map<Square, String>>>>() {})) {
+            try (var lines = new Fixtures.Lines()) {
+                new Values(new JacksonCodec()).warnOf(type, "the result of step", "make");
+                assertContains("Square", lines.all.toString());
+            }
         }
     }
 

@@ -1,0 +1,97 @@
+package flotilla;
+
+import flotilla.RoundTrip.Difference;
+import flotilla.RoundTrip.Severity;
+import java.io.File;
+import java.net.InetSocketAddress;
+import java.nio.file.Path;
+import java.util.Arrays;
+import java.util.Calendar;
+import java.util.Comparator;
+import java.util.Date;
+import java.util.Locale;
+import java.util.Map;
+import java.util.PriorityQueue;
+import java.util.Properties;
+import java.util.Queue;
+import java.util.Set;
+import java.util.SortedMap;
+import java.util.SortedSet;
+import java.util.TimeZone;
+import java.util.concurrent.PriorityBlockingQueue;
+
+/** What JSON loses of the JDK's classes, whose fields {@link RoundTrip} cannot read. */
+final class JdkValues {
+    private JdkValues() {}
+
+    /** Judges a value that does not equal its copy. Those that still mean the same are only logged. */
+    static Difference ofUnequal(Object value) {
+        if (value instanceof Path path && !path.isAbsolute() || value instanceof File file && !file.isAbsolute()) {
+            return new Difference(Severity.DECLARED, "", "a relative path becomes absolute; use a String");
+        }
+        String origin = value.getClass().getPackageName();
+        boolean isTime = value instanceof Date || value instanceof Calendar || value instanceof TimeZone
+                || origin.startsWith("java.time") || origin.endsWith("jaxp.datatype");
+        return new Difference(isTime || value instanceof InetSocketAddress ? Severity.DECLARED : Severity.CHANGED, "",
+                "the format of its JSON changes a " + value.getClass().getSimpleName() + "; add a converter");
+    }
+
+    /** Compares two maps or collections, apart from their elements. */
+    static Difference ofBehavior(Object a, Object b) {
+        if (comparatorOf(a) != null && comparatorOf(b) == null
+                && (hasPriorities(b) || b instanceof SortedMap || b instanceof SortedSet)) {
+            return new Difference(Severity.CHANGED, "", "JSON lacks its comparator; use a List or a plain Map");
+        }
+        if (hasPriorities(a) && b instanceof Queue && !hasPriorities(b)) {
+            return new Difference(isInOrder((Queue<?>) a) ? Severity.DECLARED : Severity.CHANGED, "",
+                    "it becomes a queue without priorities; use a sorted List");
+        }
+        if (a instanceof Properties one && b instanceof Properties other
+                && !other.stringPropertyNames().containsAll(one.stringPropertyNames())) {
+            return new Difference(Severity.CHANGED, "", "JSON lacks its defaults; copy them into it");
+        }
+        if ((comparatorOf(a) != null || !RoundTrip.isOfJdk(a.getClass())) && losesSpellings(keysOf(a), keysOf(b))) {
+            return new Difference(Severity.UNREADABLE, "",
+                    "it ignores case and its copy does not; use a plain Map or Set with lowercase keys");
+        }
+        return Difference.NONE;
+    }
+
+    private static boolean hasPriorities(Object value) {
+        return value instanceof PriorityQueue || value instanceof PriorityBlockingQueue;
+    }
+
+    @SuppressWarnings("unchecked")
+    private static boolean isInOrder(Queue<?> queue) {
+        Object[] sorted = queue.toArray();
+        Arrays.sort(sorted, (Comparator<Object>) comparatorOf(queue));
+        return Arrays.equals(sorted, queue.toArray());
+    }
+
+    private static Comparator<?> comparatorOf(Object value) {
+        Comparator<?> order = value instanceof SortedMap<?, ?> map ? map.comparator()
+                : value instanceof SortedSet<?> set ? set.comparator()
+                : value instanceof PriorityQueue<?> queue ? queue.comparator()
+                : value instanceof PriorityBlockingQueue<?> queue ? queue.comparator() : null;
+        return order == Comparator.naturalOrder() ? null : order;
+    }
+
+    private static Set<?> keysOf(Object value) {
+        return value instanceof Map<?, ?> map ? map.keySet() : value instanceof Set<?> set ? set : Set.of();
+    }
+
+    /** Looks up one key in another case. */
+    private static boolean losesSpellings(Set<?> a, Set<?> b) {
+        try {
+            for (Object key : b) {
+                if (!(key instanceof String text)) return false;
+                String upper = text.toUpperCase(Locale.ROOT);
+                String other = upper.equals(text) ? text.toLowerCase(Locale.ROOT) : upper;
+                if (!other.equals(text)) return a.contains(other) && !b.contains(other);
+            }
+        } catch (RuntimeException e) {
+            // The comparator only takes the keys that it knows.
+        }
+        return false;
+    }
+}
