@@ -5,8 +5,10 @@ import atexit
 import concurrent.futures
 import contextlib
 import functools
+import importlib
 import os
 import threading
+import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
@@ -34,7 +36,8 @@ class _LoopThread:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._lock = threading.Lock()
+        # A signal handler may close the node while its thread is opening it.
+        self._lock = threading.RLock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._process = 0
@@ -55,17 +58,19 @@ class _LoopThread:
             if self._loop is None:
                 if self._is_closed and not again:
                     raise Stopped("the node or client is closed")
+                was_closed, self._is_closed = self._is_closed, False
                 self._start()
                 try:
                     self._wait(self._client.open(), self._running_loop())
                 except BaseException:
+                    self._is_closed |= was_closed
                     self._end()
                     raise
-                self._is_closed = False
             return self._running_loop()
 
     def _running_loop(self) -> asyncio.AbstractEventLoop:
-        assert self._loop is not None
+        if self._loop is None:
+            raise Stopped("the node or client is closed")
         return self._loop
 
     def _start(self) -> None:
@@ -73,16 +78,24 @@ class _LoopThread:
 
         def serve() -> None:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:
-                runner.run(done.wait())
+                while not done.is_set():
+                    # A task that raises one of these also interrupts the loop. The step that awaits it still gets it.
+                    with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                        runner.run(done.wait())
 
         self._loop, self._done, self._process = loop, done, os.getpid()
         self._thread = threading.Thread(target=serve, name="flotilla", daemon=True)
         self._thread.start()
+        # Exit handlers run in reverse order, and these two remove the temporary files and the pools of running steps.
+        weakref.finalize(self, int).detach()
+        importlib.import_module("multiprocessing.util")
         atexit.register(self.close)
 
     def _end(self) -> None:
+        if self._loop is None:
+            return
         atexit.unregister(self.close)
-        self._running_loop().call_soon_threadsafe(self._done.set)
+        self._loop.call_soon_threadsafe(self._done.set)
         self._loop = None
         if self._thread is not None:
             # A step that ignores its cancellation must not block the caller.

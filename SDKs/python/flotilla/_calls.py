@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from . import _failures
+from . import _cleanup, _failures
 from . import _frames as frames
 from ._decoding import Decoder
 from ._loop import Branch
@@ -74,6 +74,7 @@ class Call(asyncio.Future[None]):
         if self.flags & frames.HEARD:
             branch.has_heard = True
         if branch.owed:
+            branch.owed_depth = _cleanup.depth()
             self.execution.call_soon(branch.deliver_owed)
         if self.kind != frames.FAILURE:
             return self.payload

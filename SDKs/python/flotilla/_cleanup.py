@@ -14,12 +14,17 @@ _TESTS = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
 
 def is_running() -> bool:
     """Whether the current task is in cleanup code, or in a function that such code awaits."""
+    return depth() > 0
+
+
+def depth() -> int:
+    """Returns how many of the current task's functions are in cleanup code."""
     frame: types.FrameType | None = sys._getframe(1)
+    count = 0
     while frame is not None and (code := frame.f_code) is not WorkflowLoop.drain.__code__:
-        if code.co_name == "__aexit__" or frame.f_lineno in _awaits_in_finally(code):
-            return True
+        count += code.co_name == "__aexit__" or frame.f_lineno in _awaits_in_finally(code)
         frame = frame.f_back
-    return False
+    return count
 
 
 def handled_error() -> Exception | None:

@@ -50,6 +50,10 @@ class Codec:
         unions = [part for part in parts if get_origin(part) in (typing.Union, types.UnionType) and _is_choice(part)]
         #: The classes that compete for a value with other members of a union.
         self._rivals = {kind for union in unions for kind in _classes(union)}
+        #: Whether a value can change although it is a scalar, or although `==` finds no difference.
+        self._is_subtle = (
+            bool(self._rivals) or hint is bytes or any(part is time or hasattr(part, "__post_init__") for part in parts)
+        )
         self._has_models = any(_pydantic.owns(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
             _warn(f"{what} {hazard}")
@@ -60,13 +64,13 @@ class Codec:
 
     def plain(self, value: object, is_internal: bool = False) -> Any:
         """Like `encode`, for a member of a request."""
-        if self is ANY or (type(value) in _SCALARS and not self._rivals):
+        if self is ANY or (type(value) in _SCALARS and not self._is_subtle):
             return value
         return parse(self.encode(value, is_internal))
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         """Like `encode`. It also returns whether decoding gives back every member of the JSON."""
-        if self is ANY or (type(value) in _SCALARS and not self._rivals):
+        if self is ANY or (type(value) in _SCALARS and not self._is_subtle):
             return encode(value), True
         if not self._has_models:
             payload = encode(value)
@@ -95,7 +99,7 @@ class Codec:
             # Its reader reports that. A run pauses, and continues once the annotation is fixed.
             return _Change("", "", True)
         with contextlib.suppress(Exception):
-            if not self._rivals and back == value:
+            if not self._is_subtle and back == value:
                 return None
         return min(self._changes(value, back, ""), key=lambda change: change.is_declared, default=None)
 
@@ -141,7 +145,7 @@ class Codec:
         text = f"{kind.__qualname__} becomes {other.__qualname__}"
         if kind in self._rivals and (other in self._rivals or other in (dict, list)):
             return _Change(path, f"{text}; {_UNION_REMEDY}")
-        if kind in _PLAIN and other not in _PLAIN:
+        if kind in _PLAIN and other not in _PLAIN and (other is not bytes or path):
             return _Change(path, "", True)
         return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN)
 
@@ -150,6 +154,8 @@ def _is_equal(value: Any, back: Any) -> bool:
     if isinstance(value, datetime) and isinstance(back, datetime) and value.tzinfo and back.tzinfo:
         # `==` is false across zones for the hour that the end of summer time repeats.
         return value - back == timedelta(0)
+    if isinstance(value, time) and isinstance(back, time) and value.tzinfo and not back.tzinfo:
+        return False
     try:
         return bool(value == back) or (type(value) is type(back) and value != value and back != back)
     except Exception:

@@ -56,6 +56,8 @@ def _with_plain_keys(value: Any, simplify: Callable[[Any], Any], path: str = "")
     if value is None or isinstance(value, str | int) or (isinstance(value, float) and math.isfinite(value)):
         return value
     if isinstance(value, dict):
+        if any(isinstance(key, tuple) for key in value):
+            raise ValueError(f"{path.lstrip('.') or 'it'} has a tuple as a key; use a string, or a list of pairs")
         return {
             _with_plain_keys(key, simplify, path): _with_plain_keys(item, simplify, f"{path}.{key}")
             for key, item in value.items()
@@ -107,7 +109,13 @@ def members_of(value: Any) -> dict[str, Any] | None:
     """Returns the fields of a dataclass, a NamedTuple or a pydantic model by name."""
     kind = type(value)
     if dataclasses.is_dataclass(kind):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind) if field.compare}
+        # `__post_init__` may add collections. Other attributes are caches, locks and the like.
+        added = getattr(value, "__dict__", {}).items() if hasattr(kind, "__post_init__") else ()
+        return {
+            name: item
+            for name, item in added
+            if isinstance(item, list | dict | set) and name[0] != "_" and not hasattr(kind, name)
+        } | {field.name: getattr(value, field.name) for field in dataclasses.fields(kind)}
     if hasattr(kind, "model_validate_json"):
         fields = {name: getattr(value, name, None) for name in kind.model_fields}
         return fields | (value.model_extra or {}) | _pydantic.private_data(value)

@@ -18,7 +18,7 @@ E = TypeVar("E", bound=type[Exception])
 _VALUE_BYTES_MAX = 60_000
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
-_BASE, _WRAPPED, _DROPPED, _TYPED = "$base", "$wrapped", "$dropped", "$typed"
+_BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED = "$base", "$place", "$wrapped", "$dropped", "$typed"
 
 _by_name: dict[str, type[Exception]] = {}
 _names: dict[type[BaseException], str] = {}
@@ -75,7 +75,7 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
             if (_DROPPED in value or not dataclasses.is_dataclass(link)) and (typed := list(_typed(type(link), value))):
                 value[_TYPED] = typed
             if base is not type(link) or link is not problem:
-                value[_BASE] = _names[base]
+                value[_BASE], value[_PLACE] = _names[base], [type(link).__module__, type(link).__qualname__]
             if link is not problem:
                 value[_WRAPPED] = name_of(type(link))
             return value
@@ -139,12 +139,14 @@ def _encodable(attributes: dict[str, object]) -> dict[str, object]:
     return {name: attributes[name] for name in sizes} | ({_DROPPED: dropped} if dropped else {})
 
 
-def _subclass(base: type[Exception], name: str) -> type[Exception]:
-    """Returns the subclass of that name. It is the base if this process has no such class, or several."""
+def _subclass(base: type[Exception], name: str, place: list[str]) -> type[Exception]:
+    """Returns the subclass of that name, or else the base. Its module and qualified name decide among several."""
     family = [base]
     for kind in family:
         family += kind.__subclasses__()
-    found = {(kind.__module__, kind.__qualname__): kind for kind in family[1:] if name_of(kind) == name}
+    found = {(kind.__module__, kind.__qualname__): kind for kind in family if name_of(kind) == name}
+    for index, part in reversed(list(enumerate(place))):
+        found = {key: kind for key, kind in found.items() if key[index] == part} or found
     return next(iter(found.values())) if len(found) == 1 else base
 
 
@@ -160,7 +162,7 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     if _BASE not in marks:
         kind = _by_name.get(name)
     elif (kind := _by_name.get(marks[_BASE])) is not None:
-        kind = _subclass(kind, marks.get(_WRAPPED, name))
+        kind = _subclass(kind, marks.get(_WRAPPED, name), marks.get(_PLACE, []))
     if kind is None:
         is_task = name == "TaskFailure" and marks.keys() >= {"type", "message"}
         return (TaskFailure(marks["type"], marks["message"]) if is_task else None), True

@@ -372,6 +372,8 @@ class Execution(WorkflowLoop):
         super().branch_ended(branch)
         if self.is_over:
             return
+        if branch._exception is not None:
+            _failures.make_printable(branch._exception)
         # Pauses come before other tasks are cancelled, because those would compensate.
         if branch is self._main:
             self.pause_if_refused(problem := outcome_of(branch))

@@ -176,6 +176,13 @@ def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:
     return 0, False
 
 
+def make_printable(problem: BaseException) -> None:
+    """Keeps `traceback` from asking an exception's `__getattr__` for its notes, which may raise anything."""
+    for link in chain(problem):
+        if hasattr(type(link), "__getattr__"):
+            vars(link).setdefault("__notes__", [])
+
+
 def trace(problem: BaseException) -> str:
     """Returns an exception's traceback as text, which keeps no frames alive."""
     return "".join(traceback.format_exception(problem)).rstrip()[-_MESSAGE_MAX:]

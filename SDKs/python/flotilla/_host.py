@@ -104,6 +104,7 @@ class Host(Connection):
             if _failures.is_interrupt(problem):
                 raise
             if not isinstance(problem, FlotillaError):
+                _failures.make_printable(problem)
                 log.info("a query handler or an object's method has raised an exception", exc_info=problem)
             frame = frames.pack(frames.FAILED, call, payload=_failures.describe(problem))
         self.send(frame)

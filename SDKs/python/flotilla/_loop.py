@@ -109,6 +109,8 @@ class Branch(asyncio.Task[Any]):
     has_heard = False
     #: The value of `cancelling()` at a cancellation that a call has delayed, or 0.
     owed = 0
+    #: The number of cleanup blocks around the call that has delayed it.
+    owed_depth = 0
     is_in_call = False
     #: The task that has started this one while it handled the run's cancellation.
     cleaner: "Branch | None" = None
@@ -294,7 +296,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         problem = context.get("exception")
-        if not isinstance(problem, asyncio.CancelledError) and getattr(problem, "code", None) != "cancelled":
+        if not isinstance(problem, asyncio.CancelledError | RunCancelled):
             log.error("in a workflow: %s", context["message"], exc_info=problem)
 
     def call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]

@@ -24,8 +24,9 @@ P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")
 
-# Histories from before this patch lack the cleanup steps that a cancellation has hit.
+# Histories from before these patches lack the cleanup steps that a cancellation has hit.
 _CLEANUP_PATCH = "flotilla.cleanup-after-cancellation"
+_OWED_PATCH = "flotilla.cleanup-after-timeout"
 _SHAPES_MAX = 64
 
 
@@ -194,12 +195,14 @@ class Step(Generic[P, R]):
     async def _record(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
         if running() is not execution:
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
+        if (branch := execution.branch()).owed and _cleanup.depth() > branch.owed_depth:
+            return await self._record_before_owed(execution, args, kwargs)
         codec = self._result.codec
         self._check_arguments(execution, args, kwargs)
         if execution.is_replaying:
             execution.note_handler()
         call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
-        branch, had_heard = call.branch, call.branch.has_heard
+        had_heard = branch.has_heard
         self._bind(execution, call.number, args, kwargs, codec)
         try:
             payload = await call.reply()
@@ -219,6 +222,21 @@ class Step(Generic[P, R]):
         finally:
             # The task's own code has not seen the cancellation, so its next call gets it.
             branch.has_heard = False
+
+    async def _record_before_owed(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
+        """Runs a cleanup step although its task was cancelled during the call before the cleanup."""
+        branch = execution.branch()
+        owed, branch.owed = branch.owed, 0
+        if not await patched(_OWED_PATCH):
+            raise branch.take_cancellation()
+        try:
+            return await self._record(execution, args, kwargs)
+        except asyncio.CancelledError:
+            owed = 0
+            raise
+        finally:
+            branch.owed = branch.owed or owed
+            execution.call_soon(branch.deliver_owed)
 
     async def _is_cleanup(self) -> bool:
         """Whether the current call has to run although it was the first to get the run's cancellation."""

@@ -114,6 +114,7 @@ class Work:
 
     def raised(self, problem: BaseException) -> None:
         """Fails, unless the interpreter's exit has caused the exception."""
+        _failures.make_printable(problem)
         if self.is_aborted:
             self.fail(problem)
         elif _is_from_exit(problem):
@@ -150,7 +151,9 @@ class Work:
 
     def _thread_ended(self, result: Any, failure: BaseException | None, context: Context) -> None:
         self.host.threads.job_ended(self, self.host.has_execution(self.owner))
-        if failure is not None:
+        if isinstance(failure, asyncio.CancelledError) and not self.is_aborted:
+            self._cancelled_by_others(failure)
+        elif failure is not None:
             self.raised(failure)
         elif inspect.isawaitable(result):
             # A lambda or a decorator has hidden an async function.

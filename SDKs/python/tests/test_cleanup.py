@@ -355,3 +355,38 @@ async def test_a_running_step_finishes_although_its_sibling_gets_the_cancellatio
         with pytest.raises(flotilla.RunCancelled):
             await run.result()
     assert effects == ["work", "refund"]
+
+
+@pytest.mark.parametrize("is_inside_cleanup", [False, True])
+async def test_a_timeout_during_a_step_that_completes_skips_all_but_the_cleanup_after_it(is_inside_cleanup):
+    effects = []
+
+    @flotilla.step
+    async def act(name: str) -> None:
+        if name == "work":
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+        effects.append(name)
+
+    async def locked():
+        async with asyncio.timeout(2):
+            try:
+                await act("work")
+            finally:
+                await act("flush")
+                await act("release")
+            await act("more")
+
+    @flotilla.workflow
+    async def job() -> None:
+        with contextlib.suppress(TimeoutError):
+            try:
+                if not is_inside_cleanup:
+                    await locked()
+            finally:
+                if is_inside_cleanup:
+                    await locked()
+
+    async with flotilla.Node([job], memory=True) as node:
+        await (await node.start(job)).result()
+    assert effects == ["work", "flush", "release"]

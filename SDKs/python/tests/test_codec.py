@@ -484,3 +484,20 @@ async def test_a_repeated_start_finds_a_run_whose_input_was_recorded_with_all_it
         await node.start(apply, Patch(name="ann"), id="run")
         with pytest.raises(flotilla.Conflict):
             await node.start(apply, Patch(name="bob"), id="run")
+
+
+@dataclass
+class Basket:
+    cents: int = dataclasses.field(default=0, compare=False)
+
+    def __post_init__(self):
+        self.cents, self.items = self.cents * 100, []
+
+
+def test_a_change_that_equality_overlooks_is_refused():
+    filled, opening = Basket(), time(9, tzinfo=ZoneInfo("Europe/Berlin"))
+    filled.items.append("tea")
+    for hint, value in (Basket, Basket(1)), (Basket, filled), (time, opening), (bytes, "abcd"):
+        with pytest.raises(flotilla.Unencodable, match="would not come back equal"):
+            Codec(hint).encode(value)
+    assert Codec(Basket).encode(Basket()) == b'{"cents":0}'

@@ -171,3 +171,49 @@ class Refused(Exception):
 
 async def test_a_field_that_does_not_fit_its_annotation_comes_back_as_it_was():
     assert await caught(lambda: Refused(None)) == [Refused(None)] * 2
+
+
+class Card:
+    class Missing(BillingError):
+        pass
+
+
+class Invoice:
+    class Missing(BillingError):
+        pass
+
+
+async def test_subclasses_with_one_name_are_told_apart():
+    assert [type(error) for error in await caught(lambda: Card.Missing(1))] == [Card.Missing] * 2
+
+
+@pytest.mark.parametrize("in_step", [True, False])
+async def test_an_error_that_raises_for_unknown_attributes_fails_its_run(in_step):
+    class ApiError(Exception):
+        def __getattr__(self, name):
+            raise KeyError(name)
+
+    async def call() -> None:
+        raise ApiError
+
+    @flotilla.workflow
+    async def fetch() -> None:
+        await (flotilla.step(call) if in_step else call)()
+
+    async with node_with(fetch) as node:
+        with pytest.raises(flotilla.RunFailed, match="ApiError"):
+            await (await node.start(fetch)).result(timeout=20)
+
+
+async def test_a_cancellation_that_leaks_from_a_plain_step_is_its_failure():
+    @flotilla.step
+    def upload() -> None:
+        raise asyncio.CancelledError
+
+    @flotilla.workflow
+    async def publish() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(upload())
+
+    with pytest.raises(flotilla.RunFailed, match="something other than Flotilla"):
+        await result_of(publish)

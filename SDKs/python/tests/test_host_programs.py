@@ -282,3 +282,74 @@ def test_a_timeout_ends_an_async_django_step_whose_query_hangs(tmp_path):
     """
     finished = python(program, tmp_path)
     assert finished.stdout == "retried\n", finished.stderr
+
+
+def test_the_exit_leaves_a_running_step_its_temporary_files(tmp_path):
+    program = """
+        import atexit, os, sys, tempfile, threading, flotilla
+        started, exiting = threading.Event(), threading.Event()
+
+        @flotilla.step
+        def export() -> None:
+            with tempfile.TemporaryDirectory(dir=".") as folder:
+                started.set()
+                exiting.wait()
+                print(os.path.exists(folder))
+
+        @flotilla.workflow
+        async def report() -> None:
+            await export()
+
+        node = flotilla.BlockingNode([report], memory=True).open()
+        atexit.register(exiting.set)
+        node.start(report)
+        started.wait()
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "True\n", finished.stderr
+
+
+def test_a_signal_handler_can_close_a_node_that_is_still_opening(tmp_path):
+    program = """
+        import fcntl, logging, os, signal, sys, flotilla
+
+        logging.basicConfig(stream=sys.stdout, format="%(message)s")
+        os.mkdir("data")
+        lock = open("data/host.lock", "w")
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        node = flotilla.BlockingNode(data="data")
+        signal.signal(signal.SIGTERM, lambda *_: node.close())
+        try:
+            node.open()
+        except flotilla.Stopped:
+            sys.exit(3)
+    """
+    with started(program, tmp_path) as process:
+        assert process.stdout.readline().startswith("waiting for")
+        process.terminate()
+        assert process.wait(30) == 3
+
+
+def test_an_exit_in_a_task_of_a_step_fails_the_step_and_not_the_node(tmp_path):
+    program = """
+        import asyncio, sys, flotilla
+
+        async def tool():
+            sys.exit(2)
+
+        @flotilla.step
+        async def convert() -> None:
+            await asyncio.create_task(tool())
+
+        @flotilla.workflow
+        async def report() -> str:
+            try:
+                await convert()
+            except flotilla.StepFailed as error:
+                return error.failure.type
+
+        with flotilla.BlockingNode([report], memory=True) as node:
+            print(node.start(report).result(timeout=20))
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "SystemExit\n", finished.stderr

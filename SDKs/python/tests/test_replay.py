@@ -70,11 +70,11 @@ async def test_a_run_that_an_error_has_paused_continues_when_the_class_fits_agai
     def declare(kind: type) -> Any:
         return flotilla.error(make_dataclass("Late", [("days", kind)], bases=(Exception,)))
 
-    late = declare(str)
+    old, late = declare(int), declare(str)
 
     @flotilla.step
     async def deliver() -> None:
-        raise late(3)
+        raise old(3)
 
     @flotilla.workflow
     async def delivering() -> int:
