@@ -123,7 +123,8 @@ extension BulkRequest {
     /// Tells a repeated start from a different request with the same ID.
     fileprivate var fingerprint: String {
         var hash = StableHash()
-        let value = String(decoding: signal?.value ?? [], as: UTF8.self)
+        let json = signal?.value ?? []
+        let value = String(decoding: (try? JSONCoding.canonical(json)) ?? json, as: UTF8.self)
         for part in [action.rawValue, subject.rawValue, selectionText, signal?.name ?? "", value] + (ids ?? []) {
             hash.add(part)
             hash.add(UInt8(0))

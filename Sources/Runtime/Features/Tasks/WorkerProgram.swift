@@ -239,7 +239,7 @@ struct WorkerProgram: Sendable {
     /// The outcome of a program that has succeeded. What is not JSON is text.
     static func outcome(printing output: [UInt8]) -> [String: JSONText] {
         do throws(JSONError) {
-            return ["output": try JSONText(parsing: output)]
+            return ["output": try JSONText(verbatim: output)]
         } catch {
             // A document with a duplicate key or a huge integer must not silently become a string.
             let isDocument = output.first { $0 > 0x20 }.map("{[".utf8.contains) == true

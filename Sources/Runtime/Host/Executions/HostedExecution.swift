@@ -88,7 +88,7 @@ final class HostedExecution: Sendable {
         do {
             let exit = try await serve(scope: CallTree.root, of: CallTree.root, announcedBy: begin)
             await finishCalls()
-            if !execution.isContinuing { return try exit.value.bytes }
+            if !execution.isContinuing { return execution.recordedForm(of: try exit.value).bytes }
         } catch {
             await finishCalls()
             if !execution.isContinuing { throw error }

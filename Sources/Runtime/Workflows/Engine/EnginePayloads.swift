@@ -29,13 +29,31 @@ extension WorkflowEngine {
     package func repetition(of start: WorkflowOperation.StartRun) async throws -> OperationResult? {
         let key = RunKey(defaultNamespace, start.workflowID)
         let found = try await environment.withMachine { $0.state.runs[key] }
-        guard let run = found, run.origin == nil, run.contentType == start.contentType,
-            run.type == (start.isVersionOpen ? WorkflowType(start.type.name, version: run.type.version) : start.type),
-            run.relations?.parent == start.parent, says(try await withContent(run, key).input, as: start.input)
+        guard let run = found, run.contentType == start.contentType, run.relations?.parent == start.parent,
+            try await hasInput(of: start, run, key)
         else { return nil }
         var result = OperationResult(wasDone: true, runID: run.runID)
         result.version = run.type.version
         return result
+    }
+
+    /// Whether a run's first execution had the type of a start, and an equal input.
+    private func hasInput(of start: WorkflowOperation.StartRun, _ run: Run, _ key: RunKey) async throws -> Bool {
+        let type = start.isVersionOpen ? WorkflowType(start.type.name, version: run.type.version) : start.type
+        guard let origin = run.origin else {
+            guard run.type == type else { return false }
+            return says(try await withContent(run, key).input, as: start.input)
+        }
+        // A continued run keeps only a digest of its input, which was canonical before `FeatureLevel.release4`.
+        if let input = try? environment.codec.encode(JSONCoding.canonical(environment.codec.decode(start.input))),
+            origin == Run.identity(type: type, contentType: start.contentType, input: input)
+        {
+            return true
+        }
+        let firstKey = RunKey(defaultNamespace, ExecutionID.text(start.workflowID, execution: 1))
+        let found = try await environment.withMachine { $0.state.runs[firstKey] }
+        guard let first = found, first.origin == nil, first.identity == origin else { return false }
+        return try await hasInput(of: start, first, firstKey)
     }
 
     /// Behind a conflict.
@@ -78,9 +96,12 @@ extension WorkflowEngine {
 }
 
 extension EngineEnvironment {
-    /// Returns an input or a message as it is recorded. Earlier versions compare and deliver those bytes as they are.
+    /// Earlier versions compare the bytes of inputs and messages, and sort the keys of the results that they replay.
+    var recordsVerbatim: Bool { context.featureLevel.agreed >= FeatureLevel.release4 }
+
+    /// Returns an input or a message as it is recorded.
     func recordedForm(of json: [UInt8]) throws(JSONError) -> [UInt8] {
-        guard context.featureLevel.agreed >= FeatureLevel.release4 else { return try JSONCoding.canonical(json) }
+        guard recordsVerbatim else { return try JSONCoding.canonical(json) }
         return try JSONText(verbatim: json).bytes
     }
 }

@@ -4,9 +4,17 @@ package import FlotillaValues
 
 extension RunExecution {
     package func encode<Value: Encodable>(_ value: Value, _ what: @autoclosure () -> String) throws -> [UInt8] {
-        let bytes = try encodeValue(value, what(), isCompared: false)
+        var bytes = try encodeValue(value, what(), isCompared: false)
+        if !environment.recordsVerbatim, Value.self == JSONText.self || Value.self is any JSONEnvelope.Type {
+            bytes = try JSONCoding.canonical(bytes)
+        }
         try checkSize(bytes, what())
         return try environment.codec.encode(bytes)
+    }
+
+    /// Returns a hosted function's output as it is recorded.
+    package func recordedForm(of output: JSONText) -> JSONText {
+        environment.recordsVerbatim ? output : output.canonical
     }
 
     package func checkSize(_ bytes: [UInt8], _ what: @autoclosure () -> String) throws {

@@ -58,11 +58,11 @@ extension RunExecution {
         let (step, value) = try await recordedStep(call, scope) { context, step in
             let result = try await body(context)
             do {
-                let bytes = try encode(result, "the result of step \(step)")
                 // Other types may come out of JSON otherwise than they went in, and have to be the same in each life.
                 let isPlain =
                     Result.self == Int.self || Result.self == String.self || Result.self == Bool.self
-                    || Result.self == JSONText.self
+                    || Result.self == JSONText.self && environment.recordsVerbatim
+                let bytes = try encode(result, "the result of step \(step)")
                 made = .some(isPlain ? result : try decode(bytes, "step \(step)") as Result)
                 return bytes
             } catch let error as WorkflowError {
