@@ -16,6 +16,10 @@ extension CallMatcher {
         /// Timers have the same number if no outcome was recorded between their starts. Empty if no timer is reserved.
         fileprivate var batches: [StepKey: Int] = [:]
         fileprivate var reservedCount = 0
+        /// The latest position at which a step took a record from before it.
+        fileprivate(set) var reorderedUntil = Int64.min
+        /// By fingerprint, the timers that equal calls have skipped as too early.
+        fileprivate var skipped: [UInt64: [RecordKey]] = [:]
 
         init() {}
 
@@ -41,10 +45,17 @@ extension CallMatcher {
     /// Each reserved timer costs a replay.
     private static let reservedTimersMax = 32
 
+    mutating func noteReordering(at position: Int64) { timers.reorderedUntil = position }
+
     /// - Parameter isInOrder: the function takes its steps' records in their order, so even an equal timer can be too early.
     mutating func matchTimer(_ fingerprint: UInt64, cursor: inout StepKey, at position: Int64, isInOrder: Bool)
         -> Decision
     {
+        // The step before a skipped timer has turned out to be moved, and not removed.
+        if position == timers.reorderedUntil, let key = timers.skipped[fingerprint]?.popLast() {
+            (open[key], unclaimed[key]) = ((fingerprint, nil), nil)
+            return .take(key.key)
+        }
         var key = RecordKey(.sleep, cursor)
         let isAccepted = isAccepted(passing: key)
         while true {
@@ -67,6 +78,7 @@ extension CallMatcher {
                 if isGuarded(key, record), !hasLater { return .differs(key) }
                 break
             }
+            if isStale, record.fingerprint == fingerprint { timers.skipped[fingerprint, default: []].append(key) }
             key.key.occurrence += 1
         }
         if hasRecords, let start = noteShift(of: fingerprint, to: key, at: position) {

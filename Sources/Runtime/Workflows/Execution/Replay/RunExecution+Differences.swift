@@ -108,8 +108,18 @@ extension RunExecution {
         state.withLock { $0.unclaimed.noteInterruption(at: position, isAccepted: isAccepted) }
     }
 
+    /// The steps that an earlier owner has begun and this code has not called. After a rollback, they must finish before
+    /// the cancellation, so that they are undone.
+    var unreachedStepsInDoubt: [StepKey] {
+        guard recorded.interruptedAt != 0, followsRelease4 else { return [] }
+        return state.withLock { $0.claims.startedCalls }.filter(\.isEffect).map(\.key).filter { step in
+            recorded.begunAt(of: step) != nil && recorded.attempts[step]?.nextAt ?? .min <= recorded.interruptedAt
+        }.sorted()
+    }
+
     /// Pauses the run if it would end as cancelled before steps that it may have to undo.
     func checkCancelledEnd() throws {
+        try checkCompensation("ends as cancelled", accepting: "ends the run without the remaining undo steps")
         guard let step = state.withLock({ $0.unclaimed.firstUnreached }) else { return }
         throw pause(
             "the run was cancelled at a call that this code has added before the recorded step \(step.key)",
@@ -118,7 +128,8 @@ extension RunExecution {
 
     /// Pauses the run if a saga that began at `start` would compensate without a step that it may have to undo.
     func checkUndoSteps(since start: Int64, after error: any Error) throws {
-        guard !isContinuing, let step = state.withLock({ $0.unclaimed.firstEffect(after: start) }), laterRecord == nil
+        guard !isContinuing, !state.withLock({ $0.unclaimed.hasRecord(after: $0.scheduler.position.ofWaits) }),
+            let step = state.withLock({ $0.unclaimed.firstEffect(after: start) }), laterRecord == nil
         else { return }
         try checkFailedBranch()
         throw pause(
@@ -155,6 +166,7 @@ extension RunExecution {
     func checkReturn() throws {
         try checkCompensation("returns")
         try checkOutlastedWait()
+        try checkDroppedSignals("returns")
         guard let later = laterRecord else { return }
         notes?.note(loss: "this code returns before the recorded \(later.kind) \(later.key)")
         guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
@@ -174,11 +186,13 @@ extension RunExecution {
     }
 
     /// Pauses the run if the function continues where an earlier execution began to compensate.
-    func checkCompensation(_ action: @autoclosure () -> String) throws {
+    func checkCompensation(
+        _ action: @autoclosure () -> String, accepting: String = "continues although work was undone"
+    ) throws {
         guard let undo = state.withLock({ $0.unclaimed.firstUndo }) else { return }
         throw pause(
             "the run had begun to compensate with the undo step \(undo.key), and this code \(action()) instead",
-            remedy: "deploy the code that compensates", accepting: "continues although work was undone")
+            remedy: "deploy the code that compensates", accepting: accepting)
     }
 
     /// The replay's position, if the history has an expired timeout that no call has claimed.
@@ -222,6 +236,7 @@ extension RunExecution {
 
     /// Pauses the run if it would continue as new before the end of its history, and so repeat the rest.
     func checkContinuation() throws {
+        try checkDroppedSignals("continues as new")
         guard let later = laterRecord else { return }
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",

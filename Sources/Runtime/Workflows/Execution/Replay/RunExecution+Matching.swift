@@ -82,9 +82,7 @@ extension RunExecution {
         if let marker { record(marker) }
         let isInOrder = state.withLock { state in
             let key = RecordKey(.sleep, state.names.cursor(name, .timers))
-            // Only a timer from before the position needs the answer, which takes a search.
-            return state.matcher.unclaimed[key]?.time ?? .max < state.scheduler.position.ofWaits
-                && !state.hasReorderedLoop
+            return state.hasPassedInOrder(state.matcher.unclaimed[key]?.time ?? .max)
         }
         return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2, isInOrder: isInOrder) }
     }

@@ -80,14 +80,15 @@ extension RunExecution {
             let endedAt = wait.kind == .receipt ? known.recordedAt : recorded.steps[wait.key]?.recordedAt,
             endedAt >= deadline, endedAt > recorded.replayBaseline, wait.kind == .step || known.outcome == .timedOut
         else { return }
-        if state.withLock({ endedAt < $0.scheduler.position.ofWaits && !$0.hasReorderedLoop }) {
+        if state.withLock({ $0.hasPassedInOrder(endedAt) }) {
             throw pause(
                 "the recorded wait \(ask) had expired earlier in the run than this code's wait begins",
                 accepting: "ends this code's wait at once, as expired")
         }
         // The recorded wait began after the latest outcome, so its limit was at most this long.
-        let longest = Duration.nanoseconds(deadline &- deliveredTime) + .milliseconds(10)
-        if let limit, limit > longest { state.withLock { $0.outlastedWait = (wait, next) } }
+        let start = max(recorded.startedAt, state.withLock { $0.scheduler.position.ofWaits })
+        let longest = Duration.nanoseconds(deadline &- start) + .milliseconds(10)
+        if let limit, limit > longest, start <= deadline { state.withLock { $0.outlastedWait = (wait, next) } }
     }
 
     /// Pauses the run if a longer wait has taken an expired record, and the code has not reached the next wait of that name.
@@ -140,9 +141,41 @@ extension RunExecution {
             "the recorded wait \(ask) came earlier in the run than this code's, which would get its message again",
             accepting: "delivers that message again")
     }
+
+    /// Pauses the run if its execution would end without signals that earlier code was collecting. They count as received,
+    /// so nothing else would report them. An acceptance of another difference does not cover this.
+    func checkDroppedSignals(_ action: String) throws {
+        guard let messages = recorded.messages, followsRelease4 else { return }
+        for (name, box) in messages.boxes.sorted() {
+            let delivered = state.withLock { $0.scheduler.inbox.deliveredCount(in: name) }
+            guard delivered < box.takenCount, let mailbox = Mailbox(name), mailbox.kind == .signal,
+                let sentAt = messages.messages[StepKey(name.text, box.takenCount - 1)]?.sentAt,
+                sentAt > recorded.replayBaseline || recorded.isBaselineOfOperator
+            else { continue }
+            let wasCollecting = state.withLock { state in
+                sentAt > state.scheduler.position.ofWaits
+                    || delivered > 0
+                        && state.claims.startedCalls.contains { $0.kind == .receipt && $0.key.name == name }
+            }
+            let marker = ReplayMarker(.stale, RecordKey(.step, StepKey("dropped \(name)", box.takenCount)))
+            guard wasCollecting, recorded.steps[marker.key]?.recordedAt ?? .max > recorded.replayBaseline else {
+                continue
+            }
+            record(marker, beforeStop: true)
+            throw pause(
+                "this code \(action) before the recorded receipt of the last \(box.takenCount - delivered) of the run's "
+                    + "signals to '\(mailbox.name)'",
+                accepting: "drops those signals and the rest of the history; 'workflow history' has their values")
+        }
+    }
 }
 
 extension ExecutionState {
-    /// A loop over a set takes its steps' records in another order in each replay, so its waits seem to come too late.
-    var hasReorderedLoop: Bool { matcher.hasJumps || unclaimed.hasKeyedStep(before: scheduler.position.ofWaits) }
+    /// Whether the replay is past a time of the history. A loop over a set takes its steps' records in another order in
+    /// each replay, so its waits only seem to come too late.
+    func hasPassedInOrder(_ time: Int64) -> Bool {
+        let position = scheduler.position.ofWaits
+        return time < position && time > matcher.timers.reorderedUntil && !matcher.hasJumps
+            && !unclaimed.hasKeyedStep(before: position)
+    }
 }

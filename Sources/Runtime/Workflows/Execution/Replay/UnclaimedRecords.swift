@@ -38,6 +38,9 @@ struct UnclaimedRecords {
     /// The steps and children, latest first, once a timer has needed them.
     private var effects: [(key: RecordKey, value: Int64)]?
 
+    /// The records in order, once a saga has needed them. Claimed ones are removed lazily.
+    private var ordered: [RecordKey]?
+
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
             && (interruptedAt == nil && failedBranch == nil || passed.isEmpty)
@@ -160,6 +163,16 @@ struct UnclaimedRecords {
 
     static func text(_ record: RecordKey) -> String { "\(record.kind) \(record.key)" }
 
+    /// Whether a record is later than a position. Unlike `first(after:)`, it is cheap enough for unchanged code.
+    mutating func hasRecord(after position: Int64) -> Bool {
+        if ordered == nil { ordered = times.sorted { $0.value < $1.value }.map(\.key) }
+        while let record = ordered?.last {
+            if let time = times[record] { return time > position }
+            ordered?.removeLast()
+        }
+        return false
+    }
+
     /// Returns the earliest record after `position`, which never decreases.
     mutating func first(after position: Int64) -> RecordKey? {
         guard !times.isEmpty else { return nil }
@@ -276,7 +289,8 @@ struct UnclaimedRecords {
 }
 
 extension RecordKey {
-    fileprivate var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
+    /// Whether it is a step or a child of the user's.
+    var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
 }
 
 extension StepKey {

@@ -63,6 +63,8 @@ struct Inbox {
         }
     }
 
+    func deliveredCount(in box: ByteText) -> UInt64 { next[box] ?? 0 }
+
     /// Whether a mailbox has a message that was not delivered.
     func hasNext(in box: ByteText) -> Bool {
         let key = StepKey(box.text, next[box] ?? 0)

@@ -160,7 +160,11 @@ extension RunExecution {
         if known == nil { known = try await archivedOutcome(of: record) }
         guard known != nil || record.kind == .sleep && recorded.timers[record.key] != nil else { return nil }
         claim(record)
-        state.withLock { $0.scheduler.hasOldCallInTurn = true }
+        state.withLock { state in
+            state.scheduler.hasOldCallInTurn = true
+            let position = state.scheduler.position.ofWaits
+            if let known, known.place.time < position, record.isEffect { state.matcher.noteReordering(at: position) }
+        }
         return known
     }
 
@@ -216,7 +220,7 @@ extension RunExecution: RunExecutorHost {
             }
             for waiter in waiters { waiter.resume(returning: reply) }
         case .work(let work): work()
-        case .recordCancellation(let steps): recordCancellation(withoutAddedSteps(steps))
+        case .recordCancellation(let steps): recordCancellation(withoutAddedSteps(steps) + unreachedStepsInDoubt)
         case .recordVersion1Cancellation(let call): recordCancellation(Version1Cancellation.name(of: call))
         case .drained:
             _ = halt(.drained)

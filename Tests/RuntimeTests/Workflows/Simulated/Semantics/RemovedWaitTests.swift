@@ -57,6 +57,48 @@ import Testing
         }
     }
 
+    @Test("a loop that replays in another order neither pauses nor sleeps again", arguments: [false, true])
+    func reorderedLoop(hasKeys: Bool) async throws {
+        @Sendable func code(_ items: [String]) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                for item in items {
+                    if hasKeys {
+                        _ = try await context.step("send", key: item) { _ in item }
+                    } else {
+                        try await world.step("send-\(item)", context)
+                    }
+                    if item == "a" || !hasKeys { try await context.sleep(for: .seconds(20)) }
+                }
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow]
+        }
+        try await play(code(["a", "b", "c"])) { simulation in
+            await simulation.advance(by: .seconds(65))
+            try await deploy(code(["c", "b", "a"]), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
+    @Test("a step that is added between expired waits does not make their limits look longer")
+    func addedToPolling() async throws {
+        @Sendable func code(reminds: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                while try await context.receive(Self.paid, within: .seconds(20)) == nil {
+                    if reminds { try await world.step("remind", context) }
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(reminds: false)) { simulation in
+            await simulation.advance(by: .seconds(62))
+            try await deploy(code(reminds: true), simulation)
+            try await simulation.signal("run", Self.paid, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
     /// Reminds after each of the short waits, and cancels the order after a long one.
     private func dunning(_ limits: [Int?], isCondition: Bool) -> [any RegisterableWorkflow] {
         let workflow = Semantics.workflow { context in

@@ -1,0 +1,88 @@
+import Flotilla
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import RuntimeTestSupport
+
+/// Deploys after which an execution would end without work that the old code had begun.
+@Suite struct EarlyEndTests: Deploying {
+    private let world = Semantics.World()
+
+    @Test("a cancelled run pauses if the new code lacks the undo step that is running")
+    func abandonedCompensation() async throws {
+        @Sendable func code(undoes: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    try await world.step("charge", context)
+                    if undoes {
+                        scope.undo("refund") { step in
+                            try await step.clock.sleep(for: .seconds(30))
+                            world.add("refund")
+                        }
+                    }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(undoes: true)) { simulation in
+            try await simulation.control("run", .cancel)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await check(code(undoes: false), simulation) == [.pauses])
+            try await simulation.redeploy(code(undoes: false))
+            try #require(try await pauseReason(simulation).contains("had begun to compensate"))
+            try await deploy(code(undoes: true), simulation)
+            #expect(try await simulation.status(after: 35) == .cancelled)
+        }
+        #expect(world.effects == ["charge", "refund"])
+    }
+
+    @Test("a step in doubt is undone after a rollback, although the run was cancelled under code without it")
+    func stepInDoubt() async throws {
+        @Sendable func code(charges: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    if charges {
+                        try await world.step("charge", context, seconds: 30)
+                        scope.undo("refund") { _ in world.add("refund") }
+                    }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(charges: true)) { simulation in
+            try await simulation.redeploy(code(charges: false))
+            try await simulation.control("run", .cancel)
+            #expect(try await simulation.status() == .paused)
+            try await deploy(code(charges: true), simulation)
+            #expect(try await simulation.status(after: 35) == .cancelled)
+        }
+        #expect(world.effects == ["charge", "refund"])
+    }
+
+    @Test("a smaller batch pauses before it drops a received signal", arguments: [false, true], [false, true])
+    func smallerBatch(continues: Bool, isStrict: Bool) async throws {
+        @Sendable func code(size: Int) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                guard context.executionNumber == 1 else { return }
+                for _ in 0..<size { _ = try await context.receive(Semantics.proceed) }
+                try await world.step("flush", context)
+                if continues { try await context.continueAsNew(NoInput()) }
+            }
+            return [isStrict ? workflow.strict() : workflow.definition]
+        }
+        try await play(code(size: 5)) { simulation in
+            for value in 1...3 { try await simulation.signal("run", Semantics.proceed, value) }
+            await simulation.advance(by: .seconds(2))
+            try await deploy(code(size: 2), simulation)
+            if isStrict { try await accept(simulation) }
+            try #require(try await pauseReason(simulation).contains("the last 1 of the run's signals to 'proceed'"))
+            try await accept(simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["flush"])
+    }
+}
