@@ -64,8 +64,13 @@ func TestAStepThatAStopInterruptsRunsAgainWithTheSameKey(t *testing.T) {
 	}
 }
 
-func TestAStepWhoseSubprocessDiesJustBeforeCloseRunsAgain(t *testing.T) {
-	for script, format := range map[string]string{"kill $$": "%w", "exit 130": "converting: %v"} {
+func TestAStepThatASignalBreaksJustBeforeCloseRunsAgain(t *testing.T) {
+	for _, failure := range []error{
+		fmt.Errorf("%w", exec.Command("sh", "-c", "kill $$").Run()),
+		fmt.Errorf("converting: %v", exec.Command("sh", "-c", "exit 130").Run()),
+		fmt.Errorf("querying: %w", context.Canceled),
+	} {
+		failure := failure
 		died := make(chan None, 1)
 		var attempts atomic.Int32
 		workflow := simple(func(w *Context) (None, error) {
@@ -74,7 +79,7 @@ func TestAStepWhoseSubprocessDiesJustBeforeCloseRunsAgain(t *testing.T) {
 					return nil
 				}
 				defer close(died)
-				return Permanent(fmt.Errorf(format, exec.Command("sh", "-c", script).Run()))
+				return Permanent(failure)
 			})
 		})
 		config := Config{Data: t.TempDir()}

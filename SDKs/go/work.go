@@ -55,7 +55,7 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 				var marked *permanentError
 				isPermanent = errors.As(err, &marked) || isRetryable != nil && !isRetryable(err)
 				// After STOP, the library records only permanent failures.
-				if e != nil && isFromSignal(err) && w.awaitStop() {
+				if e != nil && (isFromSignal(err) || e.isFromOtherContext(err)) && w.awaitStop() {
 					isPermanent = false
 				}
 			}
@@ -72,6 +72,17 @@ func isFromSignal(err error) bool {
 		err = exit
 	}
 	return signalText.MatchString(fmt.Sprint(err))
+}
+
+// isFromOtherContext reports whether a context of the program's may have ended a step, as that of
+// signal.NotifyContext does just before Close.
+func (e *execution) isFromOtherContext(err error) bool {
+	select {
+	case <-e.runCancelled:
+		return false
+	default:
+		return errors.Is(err, context.Canceled)
+	}
 }
 
 // awaitStop holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
