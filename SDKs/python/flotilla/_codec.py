@@ -36,10 +36,15 @@ class _Change(NamedTuple):
 
 
 class Codec:
-    """A declared type. `what` names its values in messages."""
+    """A declared type. `what` names its values in messages.
 
-    def __init__(self, hint: object, what: str = "") -> None:
+    With `must_decode`, it also refuses a value that does not decode, because its reader could not recover from that.
+    """
+
+    def __init__(self, hint: object, what: str = "", must_decode: bool = False) -> None:
+        self.hint = hint
         self.decode = decoder(hint)
+        self._must_decode = must_decode
         self._what = what
         self._discards = hint is None or hint is types.NoneType
         self._has_warned = not what
@@ -54,9 +59,10 @@ class Codec:
         self._is_subtle = (
             bool(self._rivals) or hint is bytes or any(part is time or hasattr(part, "__post_init__") for part in parts)
         )
+        self._skips_scalars = not self._is_subtle and not must_decode
         self._has_models = any(_pydantic.owns(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
-            _warn(f"{what} {hazard}")
+            warn(f"{what} {hazard}")
 
     def encode(self, value: object, is_internal: bool = False) -> bytes:
         """Returns a value's JSON, or raises `Unencodable`. An internal value is read only through this type."""
@@ -64,13 +70,13 @@ class Codec:
 
     def plain(self, value: object, is_internal: bool = False) -> Any:
         """Like `encode`, for a member of a request."""
-        if self is ANY or (type(value) in _SCALARS and not self._is_subtle):
+        if self is ANY or (type(value) in _SCALARS and self._skips_scalars):
             return value
         return parse(self.encode(value, is_internal))
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         """Like `encode`. It also returns whether decoding gives back every member of the JSON."""
-        if self is ANY or (type(value) in _SCALARS and not self._is_subtle):
+        if self is ANY or (type(value) in _SCALARS and self._skips_scalars):
             return encode(value), True
         if not self._has_models:
             payload = encode(value)
@@ -89,13 +95,15 @@ class Codec:
             raise Unencodable(f"{self._what or 'a value'} would not come back equal{place}: {change.text}")
         if change.text and not self._has_warned:
             self._has_warned = True
-            _warn(f"{self._what} comes back changed{place}: {change.text}")
+            warn(f"{self._what} comes back changed{place}: {change.text}")
         return payload, b"{" not in payload
 
     def _change(self, value: object, payload: bytes) -> _Change | None:
         try:
             back = convert(self.decode, parse(payload))
-        except (ValueError, RecursionError):
+        except (ValueError, RecursionError) as error:
+            if self._must_decode:
+                return _Change("", f"it does not decode: {error}")
             # Its reader reports that. A run pauses, and continues once the annotation is fixed.
             return _Change("", "", True)
         with contextlib.suppress(Exception):
@@ -216,7 +224,8 @@ def _ambiguities(union: object) -> Iterator[str]:
 
 
 @functools.lru_cache(maxsize=1_024)
-def _warn(text: str) -> None:
+def warn(text: str) -> None:
+    """Logs a text once."""
     log.warning("%s", text)
 
 

@@ -8,6 +8,7 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
 
+from ._codec import Codec, warn
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode
 from .errors import TaskFailure, Unencodable
@@ -86,6 +87,7 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
 def _is_constructible(problem: BaseException, value: dict[str, object]) -> bool:
     """Whether a dataclass's constructor gives back its fields. `__post_init__` or a subclass may not."""
     try:
+        Codec(type(problem)).encode(problem)
         return encode(_attributes(decoder(type(problem))(parse(encode(value))))) == encode(value)
     except Exception:
         return False
@@ -93,12 +95,17 @@ def _is_constructible(problem: BaseException, value: dict[str, object]) -> bool:
 
 def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
     """Yields the attributes that need their annotations, and that those restore. An annotation may be wrong."""
-    for name, hint in _hints(kind).items():
+    hints = _hints(kind)
+    for name, item in attributes.items():
+        payload = encode(item)
         with contextlib.suppress(Exception):
-            plain = parse(encode(item := attributes[name]))
-            back = decoder(hint)(plain)
-            if repr(back) != repr(plain) and type(back) is type(item) and encode(back) == encode(item):
+            if name == "args" or repr(parse(payload)) == repr(item):
+                continue
+            codec = Codec(hints[name], must_decode=True)
+            if codec.encode(item) == payload and type(codec.decode(parse(payload))) is type(item):
                 yield name
+                continue
+        warn(f"{kind.__qualname__}.{name} comes back as plain JSON; annotate it with a type that restores it")
 
 
 def _public(problem: BaseException) -> dict[str, object]:

@@ -22,7 +22,8 @@ class _Message:
 
     def __init__(self, name: str, type: object) -> None:
         self.name = name
-        self._codec = Codec(type, f"the value of '{name}'")
+        # A run drops a signal that does not decode, and its sender would not learn of that.
+        self._codec = Codec(type, f"the value of '{name}'", must_decode=isinstance(self, Signal))
         self._decode = self._codec.decode
         self._type = None if self._decode is unchanged else name_of(type)
 

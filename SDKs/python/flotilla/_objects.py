@@ -4,12 +4,12 @@ import contextlib
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, Generic, TypeVar, get_args, get_origin, overload
 
 from ._annotations import Annotation
 from ._codec import ANY, Codec
 from ._decoding import Decoder, convert, decoder, parse
-from ._encoding import encode
+from ._encoding import encode, members_of
 from ._workflows import Input
 from .errors import InvalidInput
 
@@ -40,15 +40,29 @@ class Method(Generic[In, Out]):
 
 
 class Object(Generic[S]):
-    """A durable object. `type` decodes its state, and defaults to the type of `initial`."""
+    """A durable object. `type` decodes its state, and defaults to a method's `State[...]` or the type of `initial`."""
 
     def __init__(self, name: str, initial: S, *, type: object = None, version: int = 1) -> None:
         self.name = name
         self.version = version
         self._initial = parse(encode(initial))
-        self._codec = Codec(type or (Any if initial is None else initial.__class__), f"the state of object {name}")
-        self._decode = self._codec.decode
+        self._has_type = type is not None or members_of(initial) is not None
+        self._set_type(type or (Any if initial is None else initial.__class__))
         self._methods: dict[str, Method[Any, Any]] = {}
+
+    def _set_type(self, hint: object) -> None:
+        self._codec = Codec(hint, f"the state of object {self.name}", must_decode=True)
+        self._decode = self._codec.decode
+
+    def _adopt_type(self, function: Callable[..., Any]) -> None:
+        """Takes the type of a method's state, if the initial value fits it. `{}` says nothing about its keys."""
+        code = getattr(inspect.unwrap(function), "__code__", None)
+        hint = Annotation(function, code.co_varnames[0] if code and code.co_varnames else None).lenient.hint
+        if get_origin(hint) is State and (declared := get_args(hint)[0]) is not Any:
+            with contextlib.suppress(ValueError, TypeError):
+                convert(decoder(declared), self._initial)
+                self._set_type(declared)
+                self._has_type = True
 
     @overload
     def method(self, function: Callable[[State[S], In], Out], /, *, name: str | None = None) -> Method[In, Out]: ...
@@ -59,6 +73,8 @@ class Object(Generic[S]):
         method: Method[Any, Out] = Method(self, function, name)
         if self._methods.setdefault(method.name, method) is not method:
             raise ValueError(f"the object {self.name} already has a method {method.name}")
+        if not self._has_type:
+            self._adopt_type(function)
         return method
 
     def _invoke(self, name: str, payload: bytes) -> bytes:
@@ -71,8 +87,7 @@ class Object(Generic[S]):
         payload, is_exact = self._codec.check(state.value)
         if not is_exact:
             # Members that the type lacks would later look like a change of the code.
-            with contextlib.suppress(ValueError):
-                payload = encode(convert(self._decode, parse(payload)))
+            payload = encode(convert(self._decode, parse(payload)))
         return b'{"state":%b,"output":%b}' % (payload, method._output.lenient.encode(output))
 
 

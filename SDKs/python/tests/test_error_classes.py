@@ -217,3 +217,24 @@ async def test_a_cancellation_that_leaks_from_a_plain_step_is_its_failure():
 
     with pytest.raises(flotilla.RunFailed, match="something other than Flotilla"):
         await result_of(publish)
+
+
+@dataclass
+class Temporary:
+    code: int
+
+
+@dataclass
+class Permanent:
+    code: int
+
+
+@flotilla.error
+@dataclass
+class Bounced(Exception):
+    reasons: list[Temporary | Permanent]
+
+
+async def test_a_field_that_would_change_its_class_comes_back_as_json_with_a_warning(caplog):
+    assert await caught(lambda: Bounced([Permanent(1)])) == [Bounced([{"code": 1}])] * 2
+    assert "Bounced.reasons comes back as plain JSON" in caplog.text

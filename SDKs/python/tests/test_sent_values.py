@@ -1,10 +1,12 @@
 """Workflow code refuses changed values, except where a history already has them."""
 
 from dataclasses import dataclass
+from decimal import Decimal
 
 import pytest
 
 import flotilla
+from support import node_with
 
 pytestmark = pytest.mark.flotilla
 
@@ -48,3 +50,38 @@ async def test_a_run_that_has_recorded_a_changed_value_keeps_replaying(tmp_path)
         await old.signal(GO, True)
         assert await old.result() == "packed"
         assert await (await node.start(after, id="new")).result() == "refused"
+
+
+async def test_a_signal_that_its_receiver_would_drop_is_refused_by_the_sender():
+    async with node_with(pack := version(Item("tea"))) as node:
+        run = await node.start(pack)
+        for value in "yes", Decimal(1):
+            with pytest.raises(flotilla.Unencodable, match="expected bool"):
+                await run.signal(GO, value)
+
+
+async def test_an_object_keeps_its_state_if_it_could_not_read_the_new_one():
+    balance = flotilla.Object("balance", 0)
+
+    @balance.method
+    def add(state, amount):
+        state.value += amount
+        return state.value
+
+    async with node_with(balance) as node:
+        with pytest.raises(flotilla.Rejected, match="expected int"):
+            await node.call(add, "ann", 9.5)
+        assert await node.call(add, "ann", 2) == 2
+
+
+async def test_an_object_without_a_type_takes_that_of_its_methods():
+    cart = flotilla.Object("cart", {})
+
+    @cart.method
+    def add(state: flotilla.State[dict[int, int]], item: int) -> int:
+        state.value[item] = state.value.get(item, 0) + 1
+        return state.value[item]
+
+    async with node_with(cart) as node:
+        assert [await node.call(add, "ann", 7) for _ in range(2)] == [1, 2]
+        assert await node.state(cart, "ann") == {7: 2}
