@@ -1,7 +1,10 @@
 package flotilla
 
 import (
+	"reflect"
 	"sort"
+	"strconv"
+	"time"
 
 	"flotilla.example/flotilla/internal/wire"
 )
@@ -34,7 +37,8 @@ func (r MapResult[T]) Values() []T {
 }
 
 // Map runs code for each item in concurrent branches, and waits for them. Each branch has its own names, so each can
-// have a step named "resize". If the items can be encoded, a replay with other items pauses the run.
+// have a step named "resize". A replay with other items pauses the run. Items without JSON are compared by their
+// strings, numbers and booleans.
 //
 // If more branches fail than are tolerated, the others are cancelled. Map then returns the first error together with
 // the outcomes.
@@ -43,8 +47,65 @@ func (r MapResult[T]) Values() []T {
 func Map[I, O any](w *Context, items []I, code func(w *Context, item I) (O, error), opts ...Option) (MapResult[O], error) {
 	// The branches start later, and the caller's other branches may change the slice meanwhile.
 	items = append([]I{}, items...)
-	payload, _ := encode(items, "the items")
+	payload, err := describeItems(w, items)
+	if err != nil {
+		return MapResult[O]{}, err
+	}
 	return fanOut(w, len(items), "count", len(items), payload, opts, func(i int) (O, error) { return code(w, items[i]) })
+}
+
+// itemsPatch is missing from histories that have only the number of items without JSON.
+const itemsPatch = "flotilla.describe-items"
+
+// describeItems returns what a replay compares.
+func describeItems[I any](w *Context, items []I) ([]byte, error) {
+	payload, err := encode(items, "the items")
+	if err == nil && shapeOf(typeOf[I]()).isPlain {
+		return payload, nil
+	}
+	described, hasScalars := make([]any, len(items)), false
+	for i := range items {
+		if described[i] = &items[i]; isWrittenEmpty(&items[i]) {
+			scalars := appendScalars(nil, reflect.Indirect(reflect.ValueOf(items[i])))
+			described[i], hasScalars = scalars, hasScalars || len(scalars) > 0
+		}
+	}
+	if !hasScalars {
+		return payload, nil
+	}
+	if describes, err := Patched(w, itemsPatch); err != nil || !describes {
+		return payload, err
+	}
+	return encode(described, "the items")
+}
+
+// appendScalars leaves out what may differ between replays, such as pointers, times and locks.
+func appendScalars(all []any, v reflect.Value) []any {
+	switch kind := v.Kind(); {
+	case !v.IsValid() || kind == reflect.Uintptr || v.Type().PkgPath() == "sync/atomic":
+	case v.Type().ConvertibleTo(typeOf[time.Time]()) || v.Type() == typeOf[time.Duration]():
+	case kind == reflect.String:
+		return append(all, []byte(v.String()))
+	case kind == reflect.Bool:
+		return append(all, v.Bool())
+	case v.CanInt():
+		return append(all, v.Int())
+	case v.CanUint():
+		return append(all, v.Uint())
+	case v.CanFloat():
+		return append(all, strconv.FormatFloat(v.Float(), 'g', -1, 64))
+	case kind == reflect.Array:
+		for i := 0; i < v.Len(); i++ {
+			all = appendScalars(all, v.Index(i))
+		}
+	case kind == reflect.Struct:
+		for i := 0; i < v.NumField(); i++ {
+			if !isLeftOut(v.Type(), v.Type().Field(i)) {
+				all = appendScalars(all, v.Field(i))
+			}
+		}
+	}
+	return all
 }
 
 // MapKey is the type of a key that MapEntries can sort.

@@ -56,20 +56,37 @@ func (s Signal[T]) Send(ctx context.Context, c Caller, id string, value T, opts 
 	if err != nil {
 		return err
 	}
-	o.set("value", checked[T]{value, "the value of signal '" + s.name + "'"})
+	o.set("value", s.checked(value))
 	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o)
 	return err
 }
 
 // SendFrom sends the signal from a workflow, exactly once.
 func (s Signal[T]) SendFrom(w *Context, id string, value T) error {
-	_, err := performWith(w, wire.Signal, s.name, value, &options{members: object{"id": id}})
+	payload, err := s.encode(w, value)
+	if err == nil {
+		_, err = w.perform(wire.Frame{Kind: wire.Signal, Name: s.name, Payload: payload}, &options{members: object{"id": id}}, nil)
+	}
 	return err
+}
+
+// encode also refuses a value that does not decode, which the run would drop. w is nil in a client.
+func (s Signal[T]) encode(w *Context, value T) ([]byte, error) {
+	subject := "the value of signal '" + cut(s.name, 100) + "'"
+	data, d, err := encodeAndCompare(value, subject)
+	if d = requireDecodable[T](data, d); w == nil && d.severity == changed {
+		return nil, d.refusal(subject)
+	}
+	return refuseIn(w, data, d, err, subject)
+}
+
+func (s Signal[T]) checked(value T) json.Marshaler {
+	return converted(func() ([]byte, error) { return s.encode(nil, value) })
 }
 
 // With returns an option for Start that sends the signal with the start, also if the run exists.
 func (s Signal[T]) With(value T) Option {
-	return member("Signal.With", "signal", object{"name": s.name, "value": checked[T]{value, "the value of signal '" + s.name + "'"}})
+	return member("Signal.With", "signal", object{"name": s.name, "value": s.checked(value)})
 }
 
 // Update is a durable message to a run, with a reply.

@@ -109,3 +109,9 @@ func restoreFloats(v reflect.Value) {
 		}
 	}
 }
+
+// exceedsFloat reports whether a number has more significant digits than any float64 needs.
+func exceedsFloat(number string) bool {
+	digits, _, _ := strings.Cut(strings.ToLower(number), "e")
+	return len(strings.Trim(strings.Replace(digits, ".", "", 1), "-0")) > 17
+}

@@ -88,11 +88,26 @@ func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	var recorded json.Marshaler = checked[*S]{&state, "the object's state"}
-	if converterOf(typeOf[S]()) != nil {
-		recorded = checked[S]{state, "the object's state"}
+	recorded, err := encodeState(state)
+	if err != nil {
+		return nil, err
 	}
 	return encode(object{"state": recorded, "output": checked[O]{output, "the method's output"}}, "the method's result")
+}
+
+// encodeState refuses a state that the next call could not read exactly.
+func encodeState[S any](state S) (data json.RawMessage, err error) {
+	const subject = "the object's state"
+	var d difference
+	if converterOf(typeOf[S]()) != nil {
+		data, d, err = encodeAndCompare(state, subject)
+	} else {
+		data, d, err = encodeAndCompare(&state, subject)
+	}
+	if d = requireDecodable[S](data, d); d.severity >= unreadable {
+		return nil, d.refusal(subject)
+	}
+	return data, err
 }
 
 // Call calls the method from outside a workflow. Options: ID.

@@ -68,6 +68,10 @@ func inputOf[T any](name string, input T) json.Marshaler {
 // encodeIn is encodeValue for workflow code. A run that was recorded with such a value keeps replaying.
 func encodeIn[T any](w *Context, value T, subject string) ([]byte, error) {
 	data, d, err := encodeAndCompare(value, subject)
+	return refuseIn(w, data, d, err, subject)
+}
+
+func refuseIn(w *Context, data []byte, d difference, err error, subject string) ([]byte, error) {
 	if d.severity != changed {
 		return data, err
 	}
@@ -75,6 +79,20 @@ func encodeIn[T any](w *Context, value T, subject string) ([]byte, error) {
 		return data, err
 	}
 	return nil, d.refusal(subject)
+}
+
+// requireDecodable raises a difference to changed if T cannot decode the JSON.
+func requireDecodable[T any](data []byte, d difference) difference {
+	if data == nil || d.severity == changed || d.severity <= retyped && converterOf(typeOf[T]()) == nil {
+		return d
+	}
+	if _, err := decode[T](data); err != nil {
+		if d.text == "" {
+			d.text = "check its MarshalJSON and UnmarshalJSON methods, or its converter"
+		}
+		return difference{changed, d.path, "it cannot be decoded as " + typeName[T]() + ": " + d.text}
+	}
+	return d
 }
 
 // encodeResult is encodeValue for a step's result, which only T ever reads.
@@ -128,10 +146,10 @@ func (c comparison) roundTrip(value reflect.Value, data []byte) (d difference) {
 		}
 	}()
 	back := reflect.New(value.Type())
-	if err := unmarshal(data, back.Interface()); isOfInterface(err) {
+	if err := unmarshal(data, back.Interface()); err != nil && hasUncalledMethod(value) {
+		return difference{changed, "", "JSON cannot call the MarshalJSON of a value in a map or an any; use pointers as values"}
+	} else if isOfInterface(err) {
 		return difference{unreadable, "", err.Error() + "; use a concrete type, UnmarshalJSON or RegisterConverter"}
-	} else if err != nil && hasUncalledMethod(value.Type(), map[reflect.Type]bool{}) {
-		return difference{unreadable, "", "JSON cannot call the MarshalJSON of a map's values; use pointers as values"}
 	} else if err != nil {
 		return difference{severity: undecodable}
 	}
@@ -145,27 +163,38 @@ func isOfInterface(err error) bool {
 	return errors.As(err, &unfit) && unfit.Type.Kind() == reflect.Interface
 }
 
-// hasUncalledMethod reports whether a type has a map whose values encode only through a pointer, as big.Int does.
-func hasUncalledMethod(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] || implements(t, marshalers) {
+// hasUncalledMethod reports whether a value has a part without an address that encodes only through a pointer, as a
+// big.Int in a map does.
+func hasUncalledMethod(v reflect.Value) (found bool) {
+	if !v.IsValid() || encodesItself(v) {
 		return false
 	}
-	switch seen[t] = true; t.Kind() {
+	if implements(v.Type(), marshalers) {
+		return shapeOf(v.Type()).isCustom && v.CanInterface() && isWrittenEmpty(v.Interface())
+	}
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return hasUncalledMethod(v.Elem())
 	case reflect.Map:
-		if e := t.Elem(); implements(e, marshalers) && !e.Implements(marshalers[0]) && !e.Implements(marshalers[1]) {
-			return true
+		for entry := v.MapRange(); !found && entry.Next(); {
+			found = hasUncalledMethod(entry.Value())
 		}
-		fallthrough
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return hasUncalledMethod(t.Elem(), seen)
+	case reflect.Slice, reflect.Array:
+		for i := 0; !found && i < v.Len(); i++ {
+			found = hasUncalledMethod(v.Index(i))
+		}
 	case reflect.Struct:
-		for i := 0; i < t.NumField(); i++ {
-			if isEncoded(t.Field(i)) && hasUncalledMethod(t.Field(i).Type, seen) {
-				return true
-			}
+		for i := 0; !found && i < v.NumField(); i++ {
+			field := v.Type().Field(i)
+			found = isEncoded(field) && !isLeftOut(v.Type(), field) && hasUncalledMethod(v.Field(i))
 		}
 	}
-	return false
+	return found
+}
+
+func isWrittenEmpty(value any) bool {
+	data, err := encode(value, "it")
+	return err != nil || string(data) == "{}"
 }
 
 // comparison finds the most severe difference between a value and its decoded JSON.
@@ -321,6 +350,9 @@ func (c comparison) dynamic(a, b reflect.Value) difference {
 		if rounded, ok := b.Interface().(float64); ok && !hasDigits(rounded, fmt.Sprintf("%d", a.Interface())) {
 			return difference{unreadable, "", "a float64 cannot hold this integer; declare its type instead of any"}
 		}
+	}
+	if _, isFloat := b.Interface().(float64); isFloat && a.Type() == typeOf[json.Number]() && exceedsFloat(a.String()) {
+		return difference{unreadable, "", "a float64 cannot hold its digits; declare json.Number instead of any"}
 	}
 	if c.checksText || !shapeOf(a.Type()).isPlain {
 		data, _ := json.Marshal(a.Interface()) // It has been encoded before.

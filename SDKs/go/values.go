@@ -77,6 +77,9 @@ func decode[T any](data []byte) (value T, err error) {
 		value, _ = converted.(T)
 		return value, err
 	}
+	if converted, ok := decodeByInterface[T](data); ok {
+		return converted, nil
+	}
 	if isNull(data) {
 		data = []byte("null")
 		switch t.Kind() {

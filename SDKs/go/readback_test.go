@@ -1,0 +1,88 @@
+package flotilla_test
+
+import (
+	"context"
+	"encoding/json"
+	"math/big"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	. "flotilla.example/flotilla"
+)
+
+func TestAnObjectKeepsItsStateIfTheNewOneWouldNotComeBack(t *testing.T) {
+	type state struct {
+		Err error
+		ID  any
+	}
+	store, states := NewObject("store", 1, state{}), []state{{ID: 1}, {Err: Declined{}}, {ID: json.Number("0.12345678901234567891")}}
+	set := NewMethod(store, "set", func(s *state, i int) (None, error) { *s = states[i]; return none, nil })
+	ctx, node := limited(t), openNode(t, Config{}, store)
+	must(t, second(set.Call(ctx, node, "k", 0)))
+	fails(t, second(set.Call(ctx, node, "k", 1)), ErrRejected, "state")
+	fails(t, second(set.Call(ctx, node, "k", 2)), ErrRejected, "digits")
+	returns(t, state{ID: 1.0})(store.State(ctx, node, "k"))
+}
+
+func TestASignalThatItsTypeCannotDecodeIsRefusedAtTheSender(t *testing.T) {
+	signal := NewSignal[Lopsided]("odd")
+	node, run := start(t, Config{}, func(w *Context) (None, error) { return none, signal.SendFrom(w, "run", Lopsided{}) })
+	fails(t, signal.Send(limited(t), node, "run", Lopsided{}), ErrUnencodable, "decoded")
+	fails(t, second(simple(sleeper("s")).Start(limited(t), node, "b", none, signal.With(Lopsided{}))), ErrUnencodable, "decoded")
+	fails(t, second(run.Result(limited(t))), ErrFailed, "decoded")
+}
+
+func TestABigIntThatIsWrittenWithoutItsDigitsIsRefused(t *testing.T) {
+	n := *big.NewInt(7)
+	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
+		for _, value := range []any{n, map[string]big.Int{"a": n}, map[string]struct{ N big.Int }{"a": {n}}} {
+			fails(t, Checkpoint(w, "n", value), ErrUnencodable, "pointers")
+		}
+		fails(t, NewStream[map[string]big.Int]("n").Emit(w, map[string]big.Int{"a": n}), ErrUnencodable, "pointers")
+		return none, Checkpoint(w, "n", []any{&n, []big.Int{n}, map[string]big.Int{}})
+	})))
+}
+
+type (
+	tender interface{ isTender() }
+	coin   struct{ Cents int }
+)
+
+func (coin) isTender() {}
+
+func TestACheckpointUsesTheConverterOfAnInterface(t *testing.T) {
+	RegisterConverter(
+		func(value tender) ([]byte, error) { return json.Marshal(object{"coin": value}) },
+		func(data []byte) (tender, error) {
+			var tagged struct{ Coin coin }
+			err := json.Unmarshal(data, &tagged)
+			return tagged.Coin, err
+		})
+	returns(t, []coin{{3}, {3}, {4}})(runOnce(t, Config{ReplayAlways: true}, func(w *Context) ([]coin, error) {
+		_, _ = Checkpoint(w, "new", coin{3}), Checkpoint(w, "old", object{"Cents": 4})
+		general, _, _ := Latest[tender](w, "new")
+		concrete, _, _ := Latest[coin](w, "new")
+		old, _, err := Latest[coin](w, "old")
+		return []coin{general.(coin), concrete, old}, err
+	}))
+}
+
+func TestAMapComparesTheScalarsOfItemsWithOnlyPrivateFields(t *testing.T) {
+	type item struct {
+		id   int32
+		at   time.Time
+		next *int
+	}
+	for change, status := range []string{"completed", "paused"} {
+		var id atomic.Int32
+		change := int32(change)
+		node, _ := start(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
+			return none, second(Map(w, []*item{{id.Load(), time.Now(), new(int)}}, func(w *Context, _ *item) (None, error) {
+				_ = Do(w, "pay", func(context.Context) error { id.Store(change); return nil })
+				return none, Sleep(w, time.Millisecond)
+			}))
+		})
+		equal(t, settled(t, node).Status, status)
+	}
+}
