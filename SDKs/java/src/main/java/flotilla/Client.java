@@ -39,7 +39,7 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
     /** Sends a signal to the run with an ID, and first starts that run if there is none. */
     public <I, O, T> CompletableFuture<Run<O>> signalWithStart(
             Workflow<I, O> workflow, String id, I input, StartOptions options, Signal<T> signal, T value) {
-        Json sent = Json.object("name", signal.name, "value", host.values.input(value, signal.value, signal.name));
+        Json sent = Json.object("name", signal.name, "value", host.values.ofSignal(value, signal, null));
         return begin(workflow, id, input, options, sent);
     }
 
@@ -95,7 +95,7 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
 
     /** Completes an awakeable with a value. */
     public CompletableFuture<Void> resolve(String token, Object value) {
-        return awakeable(token, "").body(Json.object("value", host.values.input(value, Values.ANY, "resolve"))).done();
+        return awakeable(token, "").body(Json.object("value", host.values.undeclared(value, "resolve", null))).done();
     }
 
     /** Rejects an awakeable. Its wait fails with {@code REJECTED}. */

@@ -106,6 +106,6 @@ public final class DurableObject<S> implements Definition {
         if (method.isEmpty()) return values.json(values.result(call, type), type);
         var state = new State<>(values.result(call.get("state"), type));
         Json output = methods.get(method).run(state, call.get("input"), values);
-        return Json.object("state", values.checked(state.get(), type, "the object's state"), "output", output);
+        return Json.object("state", values.ofState(state.get(), type), "output", output);
     }
 }

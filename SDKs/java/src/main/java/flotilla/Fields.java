@@ -6,6 +6,8 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
+import java.util.UUID;
 
 /** Reads the fields of the user's objects. */
 final class Fields {
@@ -37,5 +39,25 @@ final class Fields {
             }
         }
         return Json.of(members);
+    }
+
+    /** Returns an object's scalar fields as text, also within records. Other fields may differ between replays. */
+    static Map<String, Object> scalars(Object object) {
+        Map<String, Object> found = new TreeMap<>();
+        if (object.getClass().isSynthetic()) return found;
+        for (Field field : of(object.getClass(), Object.class)) {
+            if (Modifier.isTransient(field.getModifiers()) || RoundTrip.isOfJdk(field.getDeclaringClass())) continue;
+            try {
+                Object value = field.trySetAccessible() ? field.get(object) : null;
+                if (value instanceof Record) {
+                    found.put(field.getName(), scalars(value));
+                } else if (RoundTrip.isScalar(value) || value instanceof UUID) {
+                    found.put(field.getName(), value instanceof Enum<?> constant ? constant.name() : value.toString());
+                }
+            } catch (IllegalAccessException e) {
+                // The field is not compared.
+            }
+        }
+        return found;
     }
 }

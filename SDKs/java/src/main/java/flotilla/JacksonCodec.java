@@ -1,5 +1,6 @@
 package flotilla;
 
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
@@ -30,6 +31,7 @@ import com.fasterxml.jackson.databind.ser.std.NullSerializer;
 import com.fasterxml.jackson.databind.ser.std.ToStringSerializer;
 import com.fasterxml.jackson.databind.type.LogicalType;
 import com.fasterxml.jackson.databind.type.TypeFactory;
+import com.fasterxml.jackson.databind.util.ClassUtil;
 import com.fasterxml.jackson.databind.util.LRUMap;
 import com.fasterxml.jackson.databind.util.LookupCache;
 import java.io.IOException;
@@ -52,8 +54,11 @@ import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.time.ZonedDateTime;
 import java.time.format.DateTimeFormatter;
+import java.util.Collection;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
@@ -92,7 +97,50 @@ public final class JacksonCodec implements JsonCodec {
                 return fromData.apply(context.readValue(in, data));
             }
         });
+        module.addKeySerializer(type, new Writer<>((value, out, provider) -> {
+            Json json = Json.parse(encode(toData.apply(value), data));
+            out.writeFieldName(json.bytes()[0] == '"' ? json.asText() : json.toString());
+        }));
+        module.addKeyDeserializer(type, new KeyDeserializer() {
+            @Override
+            public Object deserializeKey(String key, DeserializationContext context) throws IOException {
+                return fromData.apply(readKey(key, data));
+            }
+        });
         return new JacksonCodec(mapper.copy().registerModule(module));
+    }
+
+    /** A converted key is the content of a string, or the text of other JSON. */
+    @SuppressWarnings("unchecked")
+    private <D> D readKey(String key, Class<D> data) throws IOException {
+        try {
+            return (D) decode(encode(key), data);
+        } catch (MismatchedInputException e) {
+            return (D) decode(Json.parse(key).bytes(), data);
+        }
+    }
+
+    /** Returns a type for some values that keeps the type names of their elements, or null if they have none. */
+    JavaType namingType(Collection<?> values) {
+        List<?> all = values.stream().filter(Objects::nonNull).toList();
+        if (all.isEmpty()) return null;
+        TypeFactory types = mapper.getTypeFactory();
+        for (Class<?> container : List.of(Collection.class, Map.class, Optional.class)) {
+            if (!all.stream().allMatch(container::isInstance)) continue;
+            JavaType content = namingType(all.stream().<Object>flatMap(value -> value instanceof Map<?, ?> map
+                    ? map.values().stream() : value instanceof Optional<?> one ? one.stream()
+                    : ((Collection<?>) value).stream()).toList());
+            if (content == null) return null;
+            return container == Map.class ? types.constructMapType(Map.class, TypeFactory.unknownType(), content)
+                    : types.constructParametricType(container, content);
+        }
+        JavaType base = null;
+        for (Class<?> type : ClassUtil.findRawSuperTypes(all.get(0).getClass(), null, true)) {
+            if (RoundTrip.isOfJdk(type) || !all.stream().allMatch(type::isInstance)) continue;
+            if (mapper.getSerializationConfig().introspectClassAnnotations(type).getClassInfo()
+                    .hasAnnotation(JsonTypeInfo.class)) base = types.constructType(type);
+        }
+        return base;
     }
 
     /**

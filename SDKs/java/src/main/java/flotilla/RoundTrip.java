@@ -146,7 +146,7 @@ final class RoundTrip {
         return type.getClassLoader() == null || type.getClassLoader() == ClassLoader.getPlatformClassLoader();
     }
 
-    private static boolean isScalar(Object value) {
+    static boolean isScalar(Object value) {
         return value instanceof String || value instanceof Boolean || value instanceof Character || value instanceof Enum
                 || value instanceof Number && value instanceof Comparable && isOfJdk(value.getClass());
     }
@@ -310,18 +310,36 @@ final class RoundTrip {
         Map<Object, Object> others = new HashMap<>(b);
         Difference worst = Difference.NONE;
         int missing = 0;
+        List<Object> unmatched = new ArrayList<>();
         for (Map.Entry<?, ?> entry : a.entrySet()) {
             if (others.containsKey(entry.getKey())) {
                 // The path has no key, so that the message is the same in every replay.
                 worst = worst.orWorse(compare(entry.getValue(), others.get(entry.getKey()), seen), "[key]");
-            } else if (entry.getValue() != null && !isEmpty(entry.getValue())) {
-                missing++;
+            } else {
+                unmatched.add(entry.getKey());
+                if (entry.getValue() != null && !isEmpty(entry.getValue())) missing++;
             }
+        }
+        if (!unmatched.isEmpty() && a.size() == b.size() && hasChangedKey(unmatched, others.keySet())) {
+            return new Difference(Severity.CHANGED, "", "its keys change; give their class a converter or @JsonValue");
         }
         if (missing == 0) return worst;
         return worst.orWorse(b.size() < a.size()
                 ? new Difference(Severity.CHANGED, "", "its " + a.size() + " entries become " + b.size())
                 : new Difference(Severity.DECLARED, "", "its keys change; declare their class"), "");
+    }
+
+    /** Jackson writes a key with {@code toString}, and reads it with any constructor that takes a string. */
+    private boolean hasChangedKey(List<Object> keys, Set<Object> copies) {
+        boolean isUntyped = copies.stream().allMatch(String.class::isInstance);
+        Set<String> texts = new HashSet<>();
+        if (!isUntyped) copies.forEach(copy -> texts.add(text(copy)));
+        return keys.stream().filter(key -> key != null && !isOfJdk(key.getClass())).anyMatch(key -> {
+            if (!isUntyped) return !texts.contains(text(key));
+            var parts = key.getClass().getRecordComponents();
+            return parts != null && parts.length == 1 && parts[0].getType() == String.class
+                    && key.toString().startsWith(key.getClass().getSimpleName() + "[") && copies.contains(key.toString());
+        });
     }
 
     private Difference fields(Object a, Object b, Set<Pair> seen) {

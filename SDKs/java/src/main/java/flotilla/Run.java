@@ -63,7 +63,7 @@ public final class Run<O> {
 
     private <T> CompletableFuture<Void> signal(Signal<T> signal, T value, Json sender) {
         return to("POST", "/signals/" + Names.escape(signal.name))
-                .body(sender.with("value", host.values.input(value, signal.value, signal.name))).done();
+                .body(sender.with("value", host.values.ofSignal(value, signal, null))).done();
     }
 
     /** Sends an update, and waits for the reply. Fails with {@code REJECTED} if the workflow rejects it. */

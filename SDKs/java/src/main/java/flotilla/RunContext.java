@@ -35,7 +35,16 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
 
     /** Records a value under a key. Clients can read it and the key's earlier values. */
     public void checkpoint(String key, Object value) {
-        call(new Frame(Wire.CHECKPOINT, key).payload(encode(value, Values.ANY, key)));
+        call(new Frame(Wire.CHECKPOINT, key).payload(undeclared(value, key)));
+    }
+
+    /** Records a value of your own generic class, whose type arguments say which members need type names. */
+    public <T> void checkpoint(String key, TypeRef<T> type, T value) {
+        call(new Frame(Wire.CHECKPOINT, key).payload(encode(value, type, key)));
+    }
+
+    private byte[] undeclared(Object value, String name) {
+        return values.undeclared(value, name, this instanceof WorkflowContext ? execution.fiber() : null).bytes();
     }
 
     /** Returns the last value that was recorded under a key. */
@@ -59,7 +68,7 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
 
     /** Appends a value to a stream, which clients read with {@link Run#stream}. */
     public void emit(String stream, Object value) {
-        call(new Frame(Wire.EMIT, stream).payload(encode(value, Values.ANY, stream)));
+        call(new Frame(Wire.EMIT, stream).payload(undeclared(value, stream)));
     }
 
     /** Changes searchable attributes of the run. A null value removes its attribute. */

@@ -13,6 +13,9 @@ import java.util.concurrent.Callable;
 
 /** Runs the branches of maps. The library decides which of them start, and when the map ends. */
 final class Scopes {
+    /** Missing from histories that have only the number of items without JSON. */
+    private static final String ITEMS_PATCH = "flotilla.describe-items";
+
     private Scopes() {}
 
     static Callable<Void> callable(Action action) {
@@ -50,12 +53,29 @@ final class Scopes {
         return Objects.requireNonNullElse(options.json.get("name").asText(), usual);
     }
 
-    /** Items need not be encodable. A replay then compares only their number. */
+    /** Returns what a replay compares. An item without JSON is described by its scalar fields. */
     private static byte[] digestible(List<?> items, Fiber fiber) {
+        List<Object> described = new ArrayList<>(items);
+        boolean hasScalars = false;
+        for (int i = 0; i < items.size(); i++) {
+            if (hasJson(items.get(i), fiber.execution.host.values)) continue;
+            Map<String, Object> scalars = Fields.scalars(items.get(i));
+            described.set(i, scalars);
+            hasScalars |= !scalars.isEmpty();
+        }
+        if (hasScalars && fiber.patched(ITEMS_PATCH)) items = described;
         try {
             return fiber.execution.host.values.items(items, fiber).bytes();
         } catch (Values.Unencodable e) {
             return Frame.EMPTY;
+        }
+    }
+
+    private static boolean hasJson(Object item, Values values) {
+        try {
+            return !values.json(item).toString().equals("{}");
+        } catch (Values.Unencodable e) {
+            return false;
         }
     }
 

@@ -3,6 +3,7 @@ package flotilla;
 import flotilla.RoundTrip.Difference;
 import flotilla.RoundTrip.Severity;
 import java.lang.System.Logger.Level;
+import java.lang.reflect.Type;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Set;
@@ -26,6 +27,8 @@ final class Values {
     private static final String REFUSAL_PATCH = "flotilla.refuse-changed-values";
     /** Missing from histories whose maps have the items' sets in their own order. */
     private static final String SORTING_PATCH = "flotilla.sort-sets";
+    /** Missing from histories whose checkpoints and streams lack the type names of elements. */
+    private static final String NAMING_PATCH = "flotilla.name-elements";
     static final TypeRef<Object> ANY = TypeRef.of(Object.class);
 
     private final JsonCodec codec;
@@ -96,6 +99,45 @@ final class Values {
             warnOnce(difference, type, difference.describe(subject));
         }
         return sorted(value, type, json, new SortedSets.Pass(SortedSets.Kind.UNORDERED));
+    }
+
+    /** For a value whose type only its reader declares. Elements keep their type names. */
+    Json undeclared(Object value, String name, Fiber fiber) {
+        Json usual = checked(value, ANY, "the value for '" + name + "'", fiber);
+        if (jackson == null || value == null || !RoundTrip.isOfJdk(value.getClass())) return usual;
+        Type naming = jackson.namingType(List.of(value));
+        if (naming == null || fiber != null && !fiber.patched(NAMING_PATCH)) return usual;
+        TypeRef<?> type = TypeRef.ofType(naming);
+        return sorted(value, type, json(value, type), new SortedSets.Pass(SortedSets.Kind.UNORDERED));
+    }
+
+    /** Also refuses a value that does not decode, which the run would drop. */
+    Json ofSignal(Object value, Signal<?> signal, Fiber fiber) {
+        String subject = "the value for '" + signal.name + "'";
+        Json json = checked(value, signal.value, subject, fiber);
+        try {
+            if (jackson != null && !isSimple(value, signal.value)) readBack(json, signal.value, subject);
+        } catch (Unencodable e) {
+            if (fiber == null || fiber.patched(REFUSAL_PATCH)) throw e;
+        }
+        return json;
+    }
+
+    /** Refuses a state that the object's next call could not read exactly. */
+    Json ofState(Object value, TypeRef<?> type) {
+        String subject = "the object's state";
+        Json json = checked(value, type, subject);
+        Difference difference = compare(value, readBack(json, type, subject));
+        if (difference.severity() != Severity.UNREADABLE) return json;
+        throw new Unencodable(ErrorCode.UNENCODABLE, difference.describe(subject), null);
+    }
+
+    private Object readBack(Json json, TypeRef<?> type, String subject) {
+        try {
+            return result(json, type);
+        } catch (FlotillaException e) {
+            throw new Unencodable(ErrorCode.UNENCODABLE, subject + " could not be read back: " + e.getMessage(), e);
+        }
     }
 
     /** Only its declared type ever reads the result of a step. */

@@ -314,7 +314,7 @@ public final class WorkflowContext extends RunContext {
     /** Sends a signal to another run, exactly once. */
     public <T> void signal(String workflowId, Signal<T> signal, T value) {
         call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId)
-                .payload(encode(value, signal.value, signal.name)));
+                .payload(values.ofSignal(value, signal, execution.fiber()).bytes()));
     }
 
     /** Calls a method of a durable object, exactly once. If the method throws, the code is {@code REJECTED}. */

@@ -1,0 +1,110 @@
+package flotilla;
+
+import static flotilla.Fixtures.caught;
+import static flotilla.Fixtures.get;
+import static flotilla.Fixtures.node;
+import static flotilla.Fixtures.outputOf;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import java.math.BigDecimal;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+
+class ReadBackTest {
+    public record Sku(String id) {}
+
+    interface Unnamed {}
+
+    record Plain(int id) implements Unnamed {}
+
+    record Holder(Unnamed part, Object amount) {}
+
+    @JsonTypeInfo(use = JsonTypeInfo.Id.CLASS)
+    interface Named {}
+
+    record Coin(int cents) implements Named {}
+
+    record Note(int euros) implements Named {}
+
+    static final class Item {
+        private int id;
+        private final Instant at = Instant.now();
+    }
+
+    private static RunStatus statusOf(Part<WorkflowContext, ?> code) {
+        var workflow = Fixtures.workflow("test", code);
+        try (Node node = node(workflow).replayAlways(true).open()) {
+            return Fixtures.settled(Fixtures.start(node, workflow)).status();
+        }
+    }
+
+    @Test
+    void aKeyThatWouldChangeIsRefused() {
+        var values = new Values(new JacksonCodec());
+        for (TypeRef<?> type : List.of(TypeRef.mapOf(Sku.class, String.class), Values.ANY)) {
+            assertEquals("UNENCODABLE", caught(() -> values.input(Map.of(new Sku("a"), ""), type, "stock")));
+        }
+    }
+
+    @Test
+    void aConverterAppliesToKeys() {
+        var values = new Values(new JacksonCodec().withConverter(Sku.class, String.class, Sku::id, Sku::new)
+                .withConverter(Plain.class, Integer.class, Plain::id, Plain::new));
+        var type = new TypeRef<Map<Sku, Map<Plain, Integer>>>() {};
+        var stock = Map.of(new Sku("null"), Map.of(new Plain(1), 2));
+        assertEquals(stock, values.result(values.input(stock, type, "stock"), type));
+    }
+
+    @Test
+    void anObjectKeepsItsStateIfTheNewOneWouldNotComeBack() {
+        var states = List.of(new Holder(null, 1), new Holder(new Plain(1), 1),
+                new Holder(null, new BigDecimal("0.12345678901234567891")));
+        var set = ObjectMethod.of("set", Integer.class, Void.class);
+        var store = DurableObject.of("store", 1, Holder.class, new Holder(null, 0)).on(set, (state, index) -> {
+            state.set(states.get(index));
+            return null;
+        });
+        try (Node node = node(store).open()) {
+            get(node.call(store, "k", set, 0));
+            for (int i = 1; i < 3; i++) Fixtures.failure(ErrorCode.REJECTED, node.call(store, "k", set, i));
+            assertEquals(states.get(0), get(node.state(store, "k")));
+        }
+    }
+
+    @Test
+    void aSignalThatItsTypeCannotDecodeIsRefusedAtTheSender() {
+        var signal = Signal.of("odd", Unnamed.class);
+        assertEquals("UNENCODABLE", outputOf(w -> caught(Scopes.callable(() -> w.signal("test", signal, new Plain(1))))));
+        try (Node node = node().open()) {
+            assertEquals("UNENCODABLE", caught(() -> get(node.run("test").signal(signal, new Plain(1)))));
+        }
+    }
+
+    @Test
+    void aCheckpointKeepsTheTypeNamesOfElements() {
+        var value = Map.of("a", List.of(new Coin(1), new Note(2)), "b", List.of());
+        assertEquals(RunStatus.COMPLETED, statusOf(w -> {
+            w.checkpoint("paid", value);
+            assertEquals(value, w.latest("paid", new TypeRef<Map<String, List<Named>>>() {}).orElseThrow());
+            return null;
+        }));
+    }
+
+    @Test
+    void aMapComparesTheScalarsOfItemsWithOnlyPrivateFields() {
+        for (int change : List.of(0, 1)) {
+            var id = new AtomicInteger();
+            assertEquals(change == 0 ? RunStatus.COMPLETED : RunStatus.PAUSED, statusOf(w -> {
+                var item = new Item();
+                item.id = id.get();
+                w.map(List.of(item), each -> w.step("pay", Integer.class, step -> id.getAndSet(change)));
+                w.sleep(Fixtures.MOMENT);
+                return null;
+            }));
+        }
+    }
+}
