@@ -38,7 +38,7 @@ func (r MapResult[T]) Values() []T {
 
 // Map runs code for each item in concurrent branches, and waits for them. Each branch has its own names, so each can
 // have a step named "resize". A replay with other items pauses the run. Items without JSON are compared by their
-// strings, numbers and booleans.
+// strings, numbers and booleans. Pointers to such items are not compared, so sort them.
 //
 // If more branches fail than are tolerated, the others are cancelled. Map then returns the first error together with
 // the outcomes.
@@ -66,7 +66,7 @@ func describeItems[I any](w *Context, items []I) ([]byte, error) {
 	described, hasScalars := make([]any, len(items)), false
 	for i := range items {
 		if described[i] = &items[i]; isWrittenEmpty(&items[i]) {
-			scalars := appendScalars(nil, reflect.Indirect(reflect.ValueOf(items[i])))
+			scalars := appendScalars(nil, reflect.ValueOf(items[i]))
 			described[i], hasScalars = scalars, hasScalars || len(scalars) > 0
 		}
 	}

@@ -78,7 +78,7 @@ func TestAMapComparesTheScalarsOfItemsWithOnlyPrivateFields(t *testing.T) {
 		var id atomic.Int32
 		change := int32(change)
 		node, _ := start(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
-			return none, second(Map(w, []*item{{id.Load(), time.Now(), new(int)}}, func(w *Context, _ *item) (None, error) {
+			return none, second(Map(w, []item{{id.Load(), time.Now(), new(int)}}, func(w *Context, _ item) (None, error) {
 				_ = Do(w, "pay", func(context.Context) error { id.Store(change); return nil })
 				return none, Sleep(w, time.Millisecond)
 			}))

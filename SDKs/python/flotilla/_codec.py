@@ -120,7 +120,9 @@ class Codec:
                 yield _Change(path, "its converter does not restore it")
         elif members is not None and returned is not None and _generic(kind) is _generic(other):
             for name, item in members.items():
-                yield from self._changes(item, returned.get(name), f"{path}.{name}")
+                is_field = name in getattr(kind, "__dataclass_fields__", members)
+                for change in self._changes(item, returned.get(name), f"{path}.{name}"):
+                    yield change if is_field else _Change(f"{path}.{name}", "it is not a field", True)
         elif members is None and returned is None and isinstance(value, Mapping) and isinstance(back, Mapping):
             if len(value) != len(back):
                 yield _Change(path, "two of its keys become equal")

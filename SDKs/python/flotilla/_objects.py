@@ -47,12 +47,26 @@ class Object(Generic[S]):
         self.version = version
         self._initial = parse(encode(initial))
         self._has_type = type is not None or members_of(initial) is not None
-        self._set_type(type or (Any if initial is None else initial.__class__))
+        #: A method's type comes first. States that it does not fit, as those of version 0.2.0 may not, get the other.
+        self._codecs = [self._codec_of(type or (Any if initial is None else initial.__class__))]
         self._methods: dict[str, Method[Any, Any]] = {}
 
-    def _set_type(self, hint: object) -> None:
-        self._codec = Codec(hint, f"the state of object {self.name}", must_decode=True)
-        self._decode = self._codec.decode
+    def _codec_of(self, hint: object) -> Codec:
+        return Codec(hint, f"the state of object {self.name}", must_decode=True)
+
+    def _decode(self, state: Any) -> Any:
+        for codec in self._codecs[:-1]:
+            with contextlib.suppress(ValueError):
+                return convert(codec.decode, state)
+        return self._codecs[-1].decode(state)
+
+    def _check(self, state: object) -> tuple[bytes, bool]:
+        if len(self._codecs) > 1:
+            try:
+                convert(self._codecs[0].decode, parse(encode(state)))
+            except ValueError:
+                return self._codecs[-1].check(state)
+        return self._codecs[0].check(state)
 
     def _adopt_type(self, function: Callable[..., Any]) -> None:
         """Takes the type of a method's state, if the initial value fits it. `{}` says nothing about its keys."""
@@ -61,7 +75,7 @@ class Object(Generic[S]):
         if get_origin(hint) is State and (declared := get_args(hint)[0]) is not Any:
             with contextlib.suppress(ValueError, TypeError):
                 convert(decoder(declared), self._initial)
-                self._set_type(declared)
+                self._codecs.insert(0, self._codec_of(declared))
                 self._has_type = True
 
     @overload
@@ -84,7 +98,7 @@ class Object(Generic[S]):
         method, given = self._methods[name], parse(payload)
         state = State(convert(self._decode, given["state"]))
         output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))
-        payload, is_exact = self._codec.check(state.value)
+        payload, is_exact = self._check(state.value)
         if not is_exact:
             # Members that the type lacks would later look like a change of the code.
             payload = encode(convert(self._decode, parse(payload)))

@@ -494,10 +494,11 @@ class Basket:
         self.cents, self.items = self.cents * 100, []
 
 
-def test_a_change_that_equality_overlooks_is_refused():
+def test_a_change_that_equality_overlooks_is_refused_or_logged(caplog):
     filled, opening = Basket(), time(9, tzinfo=ZoneInfo("Europe/Berlin"))
     filled.items.append("tea")
-    for hint, value in (Basket, Basket(1)), (Basket, filled), (time, opening), (bytes, "abcd"):
+    for hint, value in (Basket, Basket(1)), (time, opening), (bytes, "abcd"):
         with pytest.raises(flotilla.Unencodable, match="would not come back equal"):
             Codec(hint).encode(value)
-    assert Codec(Basket).encode(Basket()) == b'{"cents":0}'
+    assert Codec(Basket, "a basket").encode(filled) == b'{"cents":0}'
+    assert caplog.messages == ["a basket comes back changed at items: it is not a field"]

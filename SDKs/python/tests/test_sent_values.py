@@ -85,3 +85,15 @@ async def test_an_object_without_a_type_takes_that_of_its_methods():
     async with node_with(cart) as node:
         assert [await node.call(add, "ann", 7) for _ in range(2)] == [1, 2]
         assert await node.state(cart, "ann") == {7: 2}
+
+
+async def test_a_state_that_does_not_fit_the_type_of_a_method_stays_plain_json():
+    prices = flotilla.Object("prices", {})
+
+    @prices.method
+    def add(state: flotilla.State[dict[str, int]]) -> float:
+        state.value["tea"] = state.value.get("tea", 0) + 1.25
+        return state.value["tea"]
+
+    async with node_with(prices) as node:
+        assert [await node.call(add, "shop") for _ in range(2)] == [1.25, 2.5]

@@ -41,12 +41,13 @@ final class Fields {
         return Json.of(members);
     }
 
-    /** Returns an object's scalar fields as text, also within records. Other fields may differ between replays. */
+    /** Returns an object's final scalar fields as text, also within records. Others may differ between replays. */
     static Map<String, Object> scalars(Object object) {
         Map<String, Object> found = new TreeMap<>();
         if (object.getClass().isSynthetic()) return found;
         for (Field field : of(object.getClass(), Object.class)) {
             if (Modifier.isTransient(field.getModifiers()) || RoundTrip.isOfJdk(field.getDeclaringClass())) continue;
+            if (!Modifier.isFinal(field.getModifiers())) continue;
             try {
                 Object value = field.trySetAccessible() ? field.get(object) : null;
                 if (value instanceof Record) {

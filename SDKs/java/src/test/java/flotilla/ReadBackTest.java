@@ -31,8 +31,13 @@ class ReadBackTest {
     record Note(int euros) implements Named {}
 
     static final class Item {
-        private int id;
+        private final int id;
+        private long used = System.nanoTime();
         private final Instant at = Instant.now();
+
+        Item(int id) {
+            this.id = id;
+        }
     }
 
     private static RunStatus statusOf(Part<WorkflowContext, ?> code) {
@@ -99,8 +104,7 @@ class ReadBackTest {
         for (int change : List.of(0, 1)) {
             var id = new AtomicInteger();
             assertEquals(change == 0 ? RunStatus.COMPLETED : RunStatus.PAUSED, statusOf(w -> {
-                var item = new Item();
-                item.id = id.get();
+                var item = new Item(id.get());
                 w.map(List.of(item), each -> w.step("pay", Integer.class, step -> id.getAndSet(change)));
                 w.sleep(Fixtures.MOMENT);
                 return null;
