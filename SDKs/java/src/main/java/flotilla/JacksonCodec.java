@@ -233,13 +233,18 @@ public final class JacksonCodec implements JsonCodec {
     @Override
     public Object decode(byte[] json, Type type) throws IOException {
         for (int round = 0; ; round++) {
-            try (JsonParser in = new LongParser(mapper.createParser(json))) {
+            try (JsonParser in = new LongParser(mapper.createParser(padded(json)))) {
                 return mapper.readValue(in, mapper.constructType(type));
             } catch (MismatchedInputException e) {
                 json = WholeNumbers.corrected(json, e, round >= CORRECTIONS_MAX);
                 if (json == null) throw e;
             }
         }
+    }
+
+    /** In a warm JVM 17, Jackson 2.14 can fail on a document of one byte, with an index past its end. */
+    private static byte[] padded(byte[] json) {
+        return json.length == 1 ? new byte[] {json[0], ' ', ' ', ' '} : json;
     }
 
     /** Describes the part of a type that cannot be decoded, or returns null. */
