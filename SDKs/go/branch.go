@@ -258,7 +258,7 @@ func (e *execution) exit(s *scope, output []byte, err error) {
 		err = checkFrame(&f, ErrResultTooLarge)
 	}
 	if err != nil {
-		r := report(err, true)
+		r := e.session.report(err, true)
 		if s.number == 0 && e.endsAsCancelled(err) {
 			r = errorReport{Code: ErrCancelled, Message: r.Message}
 		}

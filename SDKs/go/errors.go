@@ -174,11 +174,22 @@ type errorReport struct {
 	Value   json.RawMessage `json:"value,omitempty"`
 	Stack   string          `json:"stack,omitempty"`
 	IsBug   bool            `json:"isBug,omitempty"`
+
+	warnings []string
 }
 
 func (r errorReport) bytes() []byte {
 	data, _ := json.Marshal(r) // Value is valid JSON.
 	return data
+}
+
+// report describes an error, and logs once what recording changes in it.
+func (s *session) report(err error, mayBeCancelled bool) errorReport {
+	r := report(err, mayBeCancelled)
+	for _, warning := range r.warnings {
+		s.warnOnce(warning, warning)
+	}
+	return r
 }
 
 // report describes the outermost error in err's chain that has a name or a code. context.Canceled has one only if
@@ -190,8 +201,8 @@ func report(err error, mayBeCancelled bool) (r errorReport) {
 	whole := err
 	findError(err, func(err error) bool {
 		if isRegistered(err) {
-			recorded := recordChain(whole)
-			r.Type, r.Value = recorded.Type, recorded.Value
+			recorded, warnings := recordChain(whole)
+			r.Type, r.Value, r.warnings = recorded.Type, recorded.Value, warnings
 			return true
 		}
 		switch err := err.(type) {

@@ -2,6 +2,8 @@ package flotilla
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 // error has the code ErrInvalidConfiguration.
 var ErrUnsupportedSystem = bundle.ErrUnsupportedSystem
 
-// Config configures a node, a client or a worker.
+// Config configures a node, a client or a worker. Relative paths are resolved once, when it opens.
 type Config struct {
 	// Data is a node's data directory. A node needs either this or Memory, which loses all data when it stops.
 	Data   string
@@ -64,7 +66,27 @@ func (c Config) settings() object {
 	}) {
 		setNonzero(settings, name, value)
 	}
+	for name, value := range settings {
+		if path, ok := value.(string); ok && pathSettings[strings.ReplaceAll(name, "_", "-")] {
+			settings[name] = absolute(path)
+		}
+	}
 	return settings
+}
+
+// pathSettings may be read after the program has changed its working directory.
+var pathSettings = map[string]bool{
+	"data": true, "certs": true, "config": true, "payload-store": true, "payload-keys": true, "audit-log": true,
+	"jwks": true, "jobs-ca-file": true,
+}
+
+// absolute does not clean the path, which would change the meaning of ".." after a symbolic link.
+func absolute(path string) string {
+	directory, err := os.Getwd()
+	if err != nil || path == "" || filepath.IsAbs(path) {
+		return path
+	}
+	return strings.TrimSuffix(directory, "/") + "/" + path
 }
 
 // Node is a member of a fleet that runs inside this program. It is also a client of that fleet.

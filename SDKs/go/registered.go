@@ -114,8 +114,9 @@ func isRegistered(err error) bool {
 	return false
 }
 
-// recordChain describes the outermost registered error in err's chain, and puts the others into its annex.
-func recordChain(err error) recordedError {
+// recordChain describes the outermost registered error in err's chain, and puts the others into its annex. It also
+// returns a warning for each that would come back changed.
+func recordChain(err error) (outer recordedError, warnings []string) {
 	var links []error
 	var entries []registeredError
 	seen := map[string]bool{}
@@ -137,7 +138,57 @@ func recordChain(err error) recordedError {
 		value := entries[i].record(links[i], nil, wrappedSizeMax/(len(links)-1))
 		inner = append(inner, recordedError{entries[i].name, value})
 	}
-	return recordedError{entries[0].name, entries[0].record(links[0], inner, causeSizeMax)}
+	outer = recordedError{entries[0].name, entries[0].record(links[0], inner, causeSizeMax)}
+	for i, recorded := range append([]recordedError{outer}, inner...) {
+		if d := entries[i].compare(links[i], recorded.Value); d.severity != unchanged {
+			warnings = append(warnings, d.describe("the error '"+recorded.Type+"'"))
+		}
+	}
+	return outer, warnings
+}
+
+// compare finds the exported field that a record changes most. Fields without JSON and those of the annex do not count.
+func (r registeredError) compare(err error, value []byte) (worst difference) {
+	defer func() { _ = recover() }() // The user's methods may panic.
+	restored, _ := r.restore(value, nil)
+	if r.sentinel != nil || restored == nil {
+		return worst
+	}
+	check := func(path string, a, b reflect.Value) {
+		if _, err := encode(a.Interface(), "an error"); err != nil {
+			return
+		}
+		if d := (comparison{}).values(a, b); d.severity > worst.severity {
+			worst = difference{d.severity, path, d.text}
+		}
+	}
+	a, b := reflect.Indirect(reflect.ValueOf(err)), reflect.Indirect(reflect.ValueOf(restored))
+	if a.Kind() != reflect.Struct {
+		check("", a, b)
+	}
+	for _, field := range exportedFields(a) {
+		isFlattened := field.Anonymous && pointee(field.Type).Kind() == reflect.Struct
+		if isFlattened || field.Type == typeOf[error]() || field.isList() || isLeftOut(a.Type(), field.StructField) {
+			continue
+		}
+		if back, err := b.FieldByIndexErr(field.Index); err == nil {
+			check("."+field.Name, field.value, back)
+		}
+	}
+	return worst
+}
+
+// faithful returns a value to encode, or a pointer to it if only that comes back equal, as with a big.Int.
+func faithful(v reflect.Value) any {
+	v = addressable(v)
+	survives := func(form reflect.Value) bool {
+		data, err := encode(form.Interface(), "an error")
+		return err == nil && comparison{}.roundTrip(v, data).severity <= retyped
+	}
+	if !survives(v) && survives(v.Addr()) {
+		return v.Addr().Interface()
+	}
+	return v.Interface()
 }
 
 // record returns JSON that restore accepts, or nil.
@@ -151,7 +202,7 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		fields := exportedFields(reflect.ValueOf(err))
 		extra.Messages = messagesOf(fields, sizeMax/8)
 		extra.Lists = listsOf(fields, sizeMax/4)
-		if whole, _ := encode(err, "an error"); !fits(whole) && fits([]byte("[]")) {
+		if whole, _ := encode(faithful(reflect.ValueOf(err)), "an error"); !fits(whole) && fits([]byte("[]")) {
 			// The elements of a list of errors do not decode. The type still matches.
 			return []byte("[]")
 		} else if !fits(whole) {
@@ -214,7 +265,7 @@ func decodableMembers(fields []errorField, fits func([]byte) bool) map[string]js
 		if field.Tag.Get("json") == "-" || field.Anonymous && name == field.Name {
 			continue
 		}
-		if alone, err := encode(object{name: field.value.Interface()}, "an error"); err == nil && fits(alone) {
+		if alone, err := encode(object{name: faithful(field.value)}, "an error"); err == nil && fits(alone) {
 			_ = json.Unmarshal(alone, &members) // It is an object.
 		}
 	}

@@ -2,6 +2,7 @@ package flotilla
 
 import (
 	"bytes"
+	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ type severity int
 
 const (
 	unchanged severity = iota
-	// retyped is a value in an empty interface, which comes back as a float64, a map or a slice.
+	// retyped values are only logged: one in an any that becomes plain JSON, or a nil that becomes a default.
 	retyped
 	// undecodable JSON is left to its reader. A run then pauses, and continues once its type is fixed.
 	undecodable
@@ -222,6 +223,9 @@ func (c comparison) values(a, b reflect.Value) difference {
 	case kind == reflect.Interface:
 		return c.dynamic(a, b)
 	case kind == reflect.Pointer:
+		if a.IsNil() && !b.IsNil() {
+			return difference{retyped, "", "nil becomes a default; remove omitempty or the default"}
+		}
 		if a.IsNil() || b.IsNil() {
 			return lostUnless(a.IsNil() || a.Elem().IsZero())
 		}
@@ -254,6 +258,7 @@ func lostUnless(isEqual bool) difference {
 }
 
 func (c comparison) entries(a, b reflect.Value) (worst difference) {
+	var byText map[string]reflect.Value
 	for entry := a.MapRange(); entry.Next() && worst.severity < changed; {
 		other := b.MapIndex(entry.Key())
 		if !other.IsValid() {
@@ -261,7 +266,15 @@ func (c comparison) entries(a, b reflect.Value) (worst difference) {
 			if entry.Key().Kind() == reflect.String {
 				return difference{changed, "", "a key is not valid UTF-8, or its methods change it"}
 			}
-			continue
+			if byText == nil {
+				byText = map[string]reflect.Value{}
+				for copied := b.MapRange(); copied.Next(); {
+					byText[keyText(copied.Key())] = copied.Value()
+				}
+			}
+			if other = byText[keyText(entry.Key())]; !other.IsValid() {
+				continue
+			}
 		}
 		// The path has no key, so that the message is the same in every replay.
 		if d := c.values(entry.Value(), other); d.severity > worst.severity {
@@ -269,6 +282,14 @@ func (c comparison) entries(a, b reflect.Value) (worst difference) {
 		}
 	}
 	return worst
+}
+
+func keyText(key reflect.Value) string {
+	if marshaler, ok := key.Interface().(encoding.TextMarshaler); ok {
+		text, _ := marshaler.MarshalText() // The map has been encoded before.
+		return string(text)
+	}
+	return fmt.Sprintf("%d", key.Interface())
 }
 
 func (c comparison) fields(a, b reflect.Value, counts func(reflect.StructField) bool) (worst difference) {

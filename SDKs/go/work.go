@@ -60,7 +60,7 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 				}
 			}
 			return err
-		}, func(err error) { w.answer(answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
+		}, func(err error) { w.answer(w.session.answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
 	}()
 }
 
@@ -104,7 +104,7 @@ func (w *work) awaitStop() bool {
 // dropProfilerLabels keeps a new goroutine from inheriting the labels of whichever caller has exchanged frames.
 func dropProfilerLabels() { pprof.SetGoroutineLabels(context.Background()) }
 
-func answerFrame(call uint32, result []byte, err error, isPermanent, isAborted bool) wire.Frame {
+func (s *session) answerFrame(call uint32, result []byte, err error, isPermanent, isAborted bool) wire.Frame {
 	f := wire.Frame{Kind: wire.Done, Call: call, Payload: result}
 	if err == nil {
 		if err = checkFrame(&f, ErrResultTooLarge); err == nil {
@@ -112,7 +112,7 @@ func answerFrame(call uint32, result []byte, err error, isPermanent, isAborted b
 		}
 		isPermanent = true
 	}
-	f.Kind, f.Payload = wire.Failed, report(err, isAborted).bytes()
+	f.Kind, f.Payload = wire.Failed, s.report(err, isAborted).bytes()
 	if isPermanent {
 		f.Flags = wire.Permanent
 	}
@@ -172,7 +172,7 @@ func (s *session) abortWork(f wire.Frame) {
 			time.AfterFunc(abandonAfter, check)
 		default:
 			w.log(LevelWarning, "a step ignores its cancelled context, and is left running")
-			w.answer(answerFrame(f.Call, nil, context.Canceled, false, true))
+			w.answer(w.session.answerFrame(f.Call, nil, context.Canceled, false, true))
 		}
 	}
 	time.AfterFunc(abandonAfter, check)
