@@ -49,7 +49,7 @@ public final class ExceptionType<E extends RuntimeException> implements Definiti
     private static Json decodable(Object data, TypeRef<?> type, Values values) {
         try {
             Json json = values.json(data, type);
-            values.result(json, type);
+            values.warnIfChanged(data, values.result(json, type), "the exception data " + type);
             return json;
         } catch (FlotillaException e) {
             if (data == null) throw e;

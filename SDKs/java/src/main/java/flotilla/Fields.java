@@ -32,7 +32,8 @@ final class Fields {
                 if (Modifier.isTransient(field.getModifiers()) || !field.trySetAccessible()) continue;
                 TypeRef<?> type = TypeRef.ofType(field.getGenericType());
                 Json json = values.json(field.get(object), type);
-                values.result(json, type);
+                values.warnIfChanged(field.get(object), values.result(json, type),
+                        "the field " + field.getDeclaringClass().getName() + "." + field.getName());
                 members.put(field.getName(), json);
             } catch (IllegalAccessException | FlotillaException e) {
                 // The field is dropped.

@@ -23,6 +23,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Comparator;
+import java.util.Date;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
@@ -181,6 +182,11 @@ final class RoundTrip {
             if (a instanceof Map.Entry<?, ?> one && b instanceof Map.Entry<?, ?> other) {
                 return compare(one.getKey(), other.getKey(), seen)
                         .orWorse(compare(one.getValue(), other.getValue(), seen), "[key]");
+            }
+            // Other subclasses in the JDK are mostly hidden implementations.
+            if (type != b.getClass() && (a instanceof Throwable || a instanceof Date)) {
+                return new Difference(Severity.DECLARED, "",
+                        type.getName() + " becomes " + b.getClass().getName() + "; declare its own class");
             }
             return a.equals(b) || !definesEquals(type) ? Difference.NONE : JdkValues.ofUnequal(a);
         }

@@ -23,12 +23,12 @@ final class Subclasses {
         try {
             RuntimeException error = blank(type, message.isNull() ? storedMessage(base) : message.get("text").asText());
             for (Field field : Fields.of(type == base.getClass() ? type : registered, RuntimeException.class)) {
-                if (!field.trySetAccessible()) return base;
+                if (!field.trySetAccessible()) return inPlaceOf(type, base, values);
                 Json json = corrected.get(field.getName());
                 field.set(error, json == null ? field.get(base) : values.result(json, TypeRef.ofType(field.getGenericType())));
             }
             for (Field field : Fields.of(type, registered)) {
-                if (!field.trySetAccessible()) return base;
+                if (!field.trySetAccessible()) return inPlaceOf(type, base, values);
                 Json json = fields.get(field.getName());
                 if (!json.isNull()) field.set(error, values.result(json, TypeRef.ofType(field.getGenericType())));
             }
@@ -37,6 +37,12 @@ final class Subclasses {
         } catch (ReflectiveOperationException e) {
             return base;
         }
+    }
+
+    private static RuntimeException inPlaceOf(Class<?> type, RuntimeException base, Values values) {
+        values.warnOnce(type.getName() + " comes back as a plain " + base.getClass().getName()
+                + ", since its fields are not accessible; register it with a data class");
+        return base;
     }
 
     private static Class<?> named(String name, Class<?> registered, Class<?> fallback) {

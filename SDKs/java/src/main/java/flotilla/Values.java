@@ -170,6 +170,17 @@ final class Values {
         if (warnings.add(List.of(type.type(), difference.text()))) Log.LOGGER.log(Level.WARNING, text);
     }
 
+    void warnOnce(String text) {
+        if (warnings.add(text)) Log.LOGGER.log(Level.WARNING, text);
+    }
+
+    /** For a part of an exception, where a refusal would hide the failure itself. */
+    void warnIfChanged(Object value, Object back, String subject) {
+        Difference difference = compare(value, back);
+        if (difference.severity() == Severity.NONE || !warnings.add(subject)) return;
+        Log.LOGGER.log(Level.WARNING, difference.describe(subject));
+    }
+
     private static boolean isSimple(Object value, TypeRef<?> type) {
         return value == null || value instanceof Json || value.getClass() == type.type()
                 && (value instanceof String || value instanceof Integer || value instanceof Long
