@@ -293,6 +293,28 @@ async def test_a_client_a_workflow_worker_and_a_task_worker_serve_one_run() -> N
             await asyncio.to_thread(thread.join)
 
 
+async def test_a_closing_worker_finishes_its_step_and_does_not_keep_the_run() -> None:
+    started, finished = [], []
+
+    @flotilla.step
+    async def send() -> None:
+        started.append(None)
+        await asyncio.sleep(0.2)
+        finished.append(None)
+
+    @flotilla.workflow
+    async def endless() -> None:
+        while True:
+            await send()
+
+    # The node's time limit is shorter than the 30 seconds that a worker gives its tasks.
+    async with node_with(endless, http="127.0.0.1:0", workflows_on="code") as node:
+        async with flotilla.WorkflowWorker([endless], join=node.http_address, queue="code"):
+            await node.start(endless)
+            await until(lambda: asyncio.sleep(0, started))
+        assert started == finished
+
+
 async def test_opening_and_closing_report_their_errors(tmp_path: Path) -> None:
     settings: list[dict[str, Any]] = [{}, {"memory": True, "colour": "red"}]
     for each in settings:

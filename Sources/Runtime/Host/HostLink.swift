@@ -50,6 +50,11 @@ final class HostLink: Sendable {
 
     subscript(execution number: UInt64) -> HostedExecution? { state.withLock { $0.executions[number] } }
 
+    /// The host has sent `stop`. The failure of a step may be its next frame, before the node has begun to drain.
+    func noteShutdown() {
+        for hosted in state.withLock({ Array($0.executions.values) }) { hosted.execution.noteShutdown() }
+    }
+
     /// The host is gone. Its executions stop as if the node had crashed, and nothing waits for its answers once it is
     /// cancelled. Work does not fail before that, since the failure would be recorded.
     func close() {

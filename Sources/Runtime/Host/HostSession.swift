@@ -129,7 +129,9 @@ final class HostSession: Sendable {
     func handle(_ frame: Frame) throws(ProtocolError) {
         switch frame.kind {
         case .done, .failed: link.answer(frame)
-        case .stop: state.withLock { $0.task }?.cancel()
+        case .stop:
+            link.noteShutdown()
+            state.withLock { $0.task }?.cancel()
         case .request: if let role = state.withLock({ $0.role }) { try requests.serve(frame, by: role.target) }
         case .withdraw: requests.tasks.cancel(frame.call)
         case .hello: throw ProtocolError("hello came twice")

@@ -72,7 +72,8 @@ struct WorkerProgram: Sendable {
                     }
                 }
                 group.addTask {
-                    do { try await Task.sleep(for: patience) } catch { return }
+                    // A released workflow starts no step, and its running steps have a grace period of their own.
+                    do { try await Task.sleep(for: bodies == nil ? patience : .zero) } catch { return }
                     for task in work.withLock({ Array($0.running.values) }) { task.fulfill(()) }
                 }
             }
