@@ -21,6 +21,7 @@ from uuid import UUID
 from . import _converters, _pydantic
 from ._converters import decoders as _decoders
 from ._digits import Digits, with_floats
+from ._encoding import encode
 
 Decoder = Callable[[Any], Any]
 
@@ -180,7 +181,7 @@ def _class(kind: Any, hint: object) -> Decoder:
     if _pydantic.owns(kind) and not issubclass(kind, enum.Enum):
         return _pydantic.decoder(hint)
     if issubclass(kind, enum.Enum):
-        return typing.cast(Decoder, kind)
+        return lambda value: _member(kind, value)
     if issubclass(kind, date | time):
         return _from((str,), kind, kind.fromisoformat)
     if kind is timedelta:
@@ -204,6 +205,17 @@ def _class(kind: Any, hint: object) -> Decoder:
 def is_record(kind: object) -> bool:
     """Whether a class is a dataclass, a TypedDict or a NamedTuple."""
     return dataclasses.is_dataclass(kind) or hasattr(kind, "__required_keys__") or hasattr(kind, "_fields")
+
+
+def _member(kind: type[enum.Enum], value: Any) -> enum.Enum:
+    try:
+        return kind(value)
+    except ValueError:
+        # JSON has turned a value such as a Decimal or a tuple into another type.
+        for member in kind:
+            if parse(encode(member)) == value:
+                return member
+        raise
 
 
 def _duration(value: str | float) -> timedelta:

@@ -20,6 +20,7 @@ from .errors import InvalidInput, Unencodable
 #: Seconds, or a `timedelta`.
 Duration = float | timedelta
 
+_DATA = (list, dict, set, tuple, str, bytes, int, float, Decimal, date, timedelta, UUID, enum.Enum)
 _SECONDS_MAX = 36_500 * 86_400
 _MASK = b'"**********"'
 
@@ -109,12 +110,10 @@ def members_of(value: Any) -> dict[str, Any] | None:
     """Returns the fields of a dataclass, a NamedTuple or a pydantic model by name."""
     kind = type(value)
     if dataclasses.is_dataclass(kind):
-        # `__post_init__` may add collections. Other attributes are caches, locks and the like.
+        # `__post_init__` may add data. Other attributes are clients, locks and the like.
         added = getattr(value, "__dict__", {}).items() if hasattr(kind, "__post_init__") else ()
         return {
-            name: item
-            for name, item in added
-            if isinstance(item, list | dict | set) and name[0] != "_" and not hasattr(kind, name)
+            name: item for name, item in added if isinstance(item, _DATA) and name[0] != "_" and not hasattr(kind, name)
         } | {field.name: getattr(value, field.name) for field in dataclasses.fields(kind)}
     if hasattr(kind, "model_validate_json"):
         fields = {name: getattr(value, name, None) for name in kind.model_fields}

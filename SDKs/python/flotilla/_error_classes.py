@@ -85,10 +85,16 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
 
 
 def _is_constructible(problem: BaseException, value: dict[str, object]) -> bool:
-    """Whether a dataclass's constructor gives back its fields. `__post_init__` or a subclass may not."""
+    """Whether a dataclass's constructor gives back its attributes. `__post_init__` or a subclass may not."""
     try:
         Codec(type(problem)).encode(problem)
-        return encode(_attributes(decoder(type(problem))(parse(encode(value))))) == encode(value)
+        rebuilt = decoder(type(problem))(parse(encode(value)))
+        others = [
+            {name: item for name, item in _public(each).items() if name not in value} for each in (problem, rebuilt)
+        ]
+        return encode(_attributes(rebuilt)) == encode(value) and encode(_encodable(others[0])) == encode(
+            _encodable(others[1])
+        )
     except Exception:
         return False
 
@@ -99,7 +105,8 @@ def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
     for name, item in attributes.items():
         payload = encode(item)
         with contextlib.suppress(Exception):
-            if name == "args" or repr(parse(payload)) == repr(item):
+            # The arguments usually repeat the other attributes.
+            if (name == "args" and len(attributes) > 1) or repr(parse(payload)) == repr(item):
                 continue
             codec = Codec(hints[name], must_decode=True)
             if codec.encode(item) == payload and type(codec.decode(parse(payload))) is type(item):

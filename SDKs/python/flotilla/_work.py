@@ -95,7 +95,9 @@ class Work:
             else:
                 self._cancelled_by_others(problem)
         except BaseException as problem:
-            if isinstance(problem, GeneratorExit) or _failures.is_interrupt(problem):
+            # The collector closes the coroutine of a task whose loop has ended.
+            is_closed = isinstance(problem, GeneratorExit) and not self._is_current()
+            if is_closed or _failures.is_interrupt(problem):
                 self._is_interrupted = True
                 raise
             self.raised(problem)
@@ -103,6 +105,9 @@ class Work:
             self.succeed(result)
         finally:
             self._task = None
+
+    def _is_current(self) -> bool:
+        return asyncio._get_running_loop() is self.host.loop and asyncio.current_task() is self._task
 
     def _cancelled_by_others(self, problem: BaseException) -> None:
         failure = RuntimeError("something other than Flotilla cancelled the function, or a future that it awaited")

@@ -502,3 +502,23 @@ def test_a_change_that_equality_overlooks_is_refused_or_logged(caplog):
             Codec(hint).encode(value)
     assert Codec(Basket, "a basket").encode(filled) == b'{"cents":0}'
     assert caplog.messages == ["a basket comes back changed at items: it is not a field"]
+
+
+def test_a_scalar_that_a_dataclass_keeps_outside_its_fields_is_logged_if_it_is_lost(caplog):
+    @dataclass
+    class Report:
+        def __post_init__(self):
+            self.failed = 0
+
+    codec, report = Codec(Report, "a report"), Report()
+    codec.encode(report)
+    assert not caplog.messages
+    report.failed = 3
+    codec.encode(report)
+    assert caplog.messages == ["a report comes back changed at failed: it is not a field"]
+
+
+def test_an_enum_with_values_that_json_lacks_comes_back():
+    rate = enum.Enum("Rate", {"LOW": Decimal("0.07"), "RANGE": (1, 2)})
+    codec = Codec(list[rate])
+    assert codec.decode(parse(codec.encode(list(rate)))) == list(rate)

@@ -238,3 +238,22 @@ class Bounced(Exception):
 async def test_a_field_that_would_change_its_class_comes_back_as_json_with_a_warning(caplog):
     assert await caught(lambda: Bounced([Permanent(1)])) == [Bounced([{"code": 1}])] * 2
     assert "Bounced.reasons comes back as plain JSON" in caplog.text
+
+
+async def test_a_dataclass_keeps_an_attribute_that_is_not_a_field():
+    error = Refused(7)
+    error.may_retry = True
+    assert [(each.code, each.may_retry) for each in await caught(lambda: error)] == [(7, True)] * 2
+
+
+async def test_arguments_that_lose_their_types_are_logged(caplog):
+    @flotilla.error
+    class Unpaid(Exception):
+        pass
+
+    await caught(lambda: Unpaid(Decimal(5)))
+    assert "Unpaid.args comes back as plain JSON" in caplog.text
+
+
+async def test_a_generator_exit_that_leaks_from_a_step_is_its_failure():
+    assert [error.failure.type for error in await caught(GeneratorExit)] == ["GeneratorExit"] * 2
