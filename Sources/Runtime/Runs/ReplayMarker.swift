@@ -38,6 +38,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case idle
         /// A strict run has taken a message for this wait. The receipt itself has the time of the message.
         case received
+        /// An operator has retried the failure whose time is the occurrence. The records between may be its handler's.
+        case retried
+        /// The source of this fork has compensated for the steps from this one on.
+        case undone
     }
 
     package var kind: Kind

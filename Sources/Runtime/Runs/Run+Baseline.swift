@@ -14,6 +14,11 @@ extension Run {
     /// Whether an operator has accepted a difference in the code. A retry and a fork redo calls of unchanged code.
     package var isBaselineOfOperator: Bool { steps[Self.baselineKey]?.value == Array("true".utf8) }
 
+    /// The time before which records count despite the baseline, because only retries have set that.
+    package var checkedUntil: Int64 {
+        steps[Self.baselineKey].map { Int64(String(decoding: $0.value, as: UTF8.self)) ?? .min } ?? .max
+    }
+
     static let droppedRecordsName = ByteText(InnerKey.text("dropped records"))
 
     /// Lists the records that the code left unclaimed under the current baseline.
@@ -29,5 +34,13 @@ extension Run {
     mutating func acceptHistory(byOperator: Bool = false, _ context: ApplyContext) {
         guard context.featureLevel >= FeatureLevel.release4 else { return }
         record(Array("\(byOperator)".utf8), as: Self.baselineKey, context)
+    }
+
+    /// Exempts only the records after a retried failure. The deploy that fixes it may differ before it, too.
+    mutating func acceptHistory(afterFailureAt time: Int64?, _ context: ApplyContext) {
+        guard let time, context.featureLevel >= FeatureLevel.release4 else { return acceptHistory(context) }
+        let marker = ReplayMarker(.retried, RecordKey(.step, StepKey("failure", UInt64(clamping: time))))
+        record(Array("true".utf8), as: marker.key, context)
+        record(Array("\(min(time, checkedUntil))".utf8), as: Self.baselineKey, context)
     }
 }

@@ -52,7 +52,10 @@ extension ReplayMarker {
         case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
         case .ignoredMember:
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
-        case .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated, .idle, .received: nil
+        case .undone:
+            "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
+        case .retried, .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated, .idle, .received:
+            nil
         }
     }
 }

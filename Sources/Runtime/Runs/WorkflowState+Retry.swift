@@ -10,7 +10,9 @@ extension WorkflowState {
         if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
         transition(key) { run in
             if let plan {
-                if run.hasRecords(after: plan) { run.acceptHistory(context) }
+                if run.hasRecords(after: plan) {
+                    run.acceptHistory(afterFailureAt: run.firstFailure(of: plan), context)
+                }
                 run.forget(plan, context)
                 run.interruptedAt = 0
             } else if run.status == .failed {
@@ -52,6 +54,13 @@ extension Run {
         // A receipt has the time of its message, so it does not show when it was made.
         if messages != nil, !plan.steps.isEmpty { return true }
         return plan.steps.contains { (attempts[$0]?.failedAt ?? steps[$0]?.recordedAt ?? .max) < lastPlace }
+    }
+
+    /// The time of the first outcome that a retry forgets.
+    fileprivate func firstFailure(of plan: RetryPlan) -> Int64? {
+        let keys = plan.steps + plan.interruptedSteps + plan.children.map { ChildKey.end(of: $0.key) }
+        let times = keys.compactMap { attempts[$0]?.failedAt ?? steps[$0]?.recordedAt }
+        return (times + plan.timers.compactMap { timers[$0]?.firedAt }).min()
     }
 
     fileprivate mutating func forget(_ plan: RetryPlan, _ context: ApplyContext) {

@@ -11,7 +11,7 @@ from .moves import Run
 from .scenarios import Scenario
 
 #: Records whose values are random, or depend on timing.
-_VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "token")
+_VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "$inner/accepted", "token")
 #: Markers that depend on the loss of an owner, on the length of a wait, or on the language.
 _MARKERS = ("$inner/in-doubt ", "$inner/awaited ", "$inner/joining sagas", "$inner/inexact ", "$inner/idle ")
 

@@ -17,6 +17,9 @@ import Testing
             (#"{"cents":100}"#, #"{"dollars":1,"more":0}"#, ["cents"], nil),
             (#"{"x":[[{"a":0},{"a":1}]]}"#, #"{"x":[[{"b":0},{"b":0}]]}"#, ["x[][].a"], "x[][].b"),
             (#"{"a":"text"}"#, #"{"b":null}"#, ["a"], "b"),
+            (#"{"a":{"cents":1}}"#, #"{"b":{"cents":0}}"#, ["a"], "b"),
+            (#"{"a":"2030-01-02T00:00:00Z"}"#, #"{"b":"0001-01-01T00:00:00Z"}"#, ["a"], "b"),
+            (#"{"a":"text"}"#, #"{"b":"0001-01-01T00:00:00Z"}"#, ["a"], nil),
         ])
     func lost(recorded: String, decoded: String, paths: [String], renamed: String?) {
         let lost = LostMembers(recorded: Array(recorded.utf8), decoded: Array(decoded.utf8))

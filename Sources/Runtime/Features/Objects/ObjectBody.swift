@@ -62,7 +62,13 @@ struct ObjectBody<State: Codable & Sendable> {
             throw execution.mismatch("\(subject) does not decode: \(WorkflowFailure(error).message.cut(1_000))")
         }
         guard let lost = LostMembers(recorded: recorded.bytes, decoded: decoded.bytes) else { return nil }
-        guard let (from, to) = lost.renamed else { return KeptMembers(recorded: recorded, decoded: decoded) }
+        guard let (from, to) = lost.renamed else {
+            execution.environment.logger.log(
+                .warning,
+                "this code ignores the member '\(lost.paths[0].cut(200))' of \(subject); if it was renamed, methods do "
+                    + "not see its value", execution.metadata)
+            return KeptMembers(recorded: recorded, decoded: decoded)
+        }
         let run = execution.recorded
         guard run.replayBaseline < run.steps[.objectState]?.recordedAt ?? run.startedAt,
             execution.environment.context.featureLevel.agreed >= FeatureLevel.release4

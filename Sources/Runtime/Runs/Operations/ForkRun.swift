@@ -89,6 +89,9 @@ extension ForkRun: ReplicatedOperation {
         if context.featureLevel >= FeatureLevel.release4 {
             run.inheritReplayState(of: source, before: moment)
             run.inheritChildren(of: source, origin.source, before: moment, context)
+            if let undone = source.retryPlan?.forkStep, run.steps[undone] != nil {
+                run.record(Array("true".utf8), as: ReplayMarker(.undone, RecordKey(.step, undone)).key, context)
+            }
         }
         run.fork = origin
         // The fork redoes calls in the middle of what it inherits, such as checkpoints and a step before a receipt.

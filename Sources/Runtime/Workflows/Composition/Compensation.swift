@@ -10,6 +10,8 @@ public final class CompensationScope: Sendable {
         var key: Result<String, any Error>?
         var policy: RetryPolicy
         var arguments: [UInt8]?
+        /// The keyed step right before its registration.
+        var follows: ByteText?
         var body: @Sendable (StepContext) async throws -> Void
     }
 
@@ -23,6 +25,8 @@ public final class CompensationScope: Sendable {
     private let outer: CompensationScope?
     private let prefix: String
     fileprivate let firstStep = Lock<FirstStep?>(nil)
+    /// The latest step of the scope, if that has a key.
+    private let keyedStep = Lock<ByteText?>(nil)
 
     fileprivate init(in branch: BranchScope) { (outer, prefix) = (branch.compensation, branch.prefix) }
 
@@ -31,8 +35,15 @@ public final class CompensationScope: Sendable {
         branch.prefix == prefix ? nil : Array(branch.prefix.utf8)
     }
 
+    private func add(_ undo: Undo) {
+        var undo = undo
+        if undo.key == nil, undo.arguments == nil { undo.follows = keyedStep.withLock { $0 } }
+        undos.withLock { [undo] in $0.append(undo) }
+    }
+
     func note(_ step: FirstStep) {
         firstStep.withLock { $0 = $0 ?? step }
+        keyedStep.withLock { $0 = step.step.hasKey ? step.step.name : nil }
         outer?.note(step)
     }
 
@@ -47,8 +58,7 @@ public final class CompensationScope: Sendable {
         _ name: String, retry: RetryPolicy = RetryPolicy(attempts: nil),
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
-        let undo = Undo(name: name, policy: retry, arguments: arguments(ofUndoIn: .current), body: body)
-        undos.withLock { $0.append(undo) }
+        add(Undo(name: name, policy: retry, arguments: arguments(ofUndoIn: .current), body: body))
     }
 
     /// Registers a keyed undo step. Use it in a loop over a dictionary or a set, as with `WorkflowContext.step`.
@@ -57,7 +67,7 @@ public final class CompensationScope: Sendable {
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
         let key = Result { try BranchScope.text(ofKey: key) }
-        undos.withLock { $0.append(Undo(name: name, key: key, policy: retry, body: body)) }
+        add(Undo(name: name, key: key, policy: retry, body: body))
     }
 
     /// Registers an undo step of a function in another language.
@@ -68,7 +78,7 @@ public final class CompensationScope: Sendable {
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
         let arguments = arguments ?? branch.flatMap(self.arguments(ofUndoIn:))
-        undos.withLock { $0.append(Undo(name: name, key: key, policy: retry, arguments: arguments, body: body)) }
+        add(Undo(name: name, key: key, policy: retry, arguments: arguments, body: body))
     }
 
     /// Drops the undo steps of this scope and of those around it, because their work has succeeded.
@@ -79,10 +89,13 @@ public final class CompensationScope: Sendable {
 
     /// The last first; once.
     fileprivate func take() -> [Undo] {
-        undos.withLock { undos in
-            defer { undos = [] }
-            return undos.reversed()
+        var taken = undos.withLock { exchange(&$0, with: []) }
+        // A loop over a dictionary has another order in each replay, so its steps' keys tell its undo steps apart.
+        let counts = Dictionary(taken.map { ($0.name, 1) }, uniquingKeysWith: +)
+        for index in taken.indices where counts[taken[index].name] != 1 {
+            if let step = taken[index].follows { taken[index].arguments = Array(step.text.utf8) }
         }
+        return taken.reversed()
     }
 }
 

@@ -96,7 +96,7 @@ extension RunExecution {
         let observation = executor.observation
         let position = positionIfNew(record)
         let addedAt = positionIfAdded(record)
-        defer { addedAt.map(noteEnd) }
+        defer { if let addedAt { noteEnd(of: record, addedAt: addedAt) } }
         var traits = traits(of: call, step, scope)
         if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause ?? call.handledError) }
         let (reply, thrown) = try await watchingCancellation(of: record) { () -> (PendingCall.Reply, (any Error)?) in

@@ -73,7 +73,10 @@ extension CallMatcher {
             }
             let isStale = isStale(record, at: position)
             let hasLater = timer(fingerprint, after: key, since: position) != nil
-            guard has(.dropped, key) || isAccepted && record.time < position || isStale && hasLater else {
+            guard
+                has(.dropped, key) || isAccepted && record.time < position || isStale && hasLater
+                    || isOfFailedPath(record, at: position)
+            else {
                 if isStale { return .pause(key) }
                 if isGuarded(key, record), !hasLater { return .differs(key) }
                 break

@@ -65,6 +65,8 @@ struct CallMatcher {
     let baseline: Int64
     /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
     private var hasAcceptedPassing = false
+    /// The times of each retried failure and of its retry.
+    private var retries: [(failedAt: Int64, retriedAt: Int64)] = []
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
@@ -96,6 +98,9 @@ struct CallMatcher {
         Self.visitRecords(of: run) { key, record in if record.fingerprint != 0 { names.insert(key.key.name) } }
         guard !names.isEmpty else { return }
         hasRecords = true
+        retries = markers.filter { $0.key.kind == .retried }.map {
+            (Int64(clamping: $0.key.call.key.occurrence), $0.value)
+        }
         timers = Timers(run, reservedCount: markers.keys.count { $0.kind == .reserved && $0.call.kind == .sleep })
         Self.visitRecords(of: run) { key, record in
             let name = key.key.name
@@ -219,6 +224,11 @@ struct CallMatcher {
         baseline < record.time && record.time < position
     }
 
+    /// Whether a record followed a failure, and the call at `position` follows its retry.
+    func isOfFailedPath(_ record: Record, at position: Int64) -> Bool {
+        retries.contains { $0.failedAt < record.time && record.time < $0.retriedAt && $0.retriedAt < position }
+    }
+
     /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.
     func isGuarded(_ key: RecordKey, _ record: Record) -> Bool {
         isStrict && record.fingerprint != 0 && record.time > max(baseline, markers[ReplayMarker(.edited, key)] ?? .min)
@@ -283,7 +293,7 @@ extension CallMatcher {
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: position) { return .pause(key) }
+        if isStale(record, at: position) || isOfFailedPath(record, at: position) { return .pause(key) }
         return isGuarded(key, record) ? .differs(key) : .take(key.key)
     }
 
@@ -309,7 +319,9 @@ extension CallMatcher {
         var key = first
         key.key.occurrence = insertedCursors[first] ?? 0
         while takenInserted.contains(key)
-            || unclaimed[key].map({ !isOpen(key, $0, to: call) || isStale($0, at: position) }) == true
+            || unclaimed[key].map({
+                !isOpen(key, $0, to: call) || isStale($0, at: position) || isOfFailedPath($0, at: position)
+            }) == true
         {
             key.key.occurrence += 1
         }

@@ -15,7 +15,7 @@ struct HistoryPosition {
 
     init(_ run: Run) {
         run.steps.visit { key, _ in
-            if let marker = ReplayMarker(key), marker.kind == .added { added.insert(marker.call) }
+            if let marker = ReplayMarker(key), marker.kind == .added { _ = markAdded(marker.call, limit: .max) }
         }
     }
 
@@ -36,6 +36,9 @@ struct HistoryPosition {
 
     /// - Returns: false if the call is marked already, or if `limit` calls are.
     mutating func markAdded(_ call: RecordKey, limit: Int) -> Bool {
-        added.count < limit && added.insert(call).inserted
+        guard added.count < limit, added.insert(call).inserted else { return false }
+        // The end of an added child is as late as its start.
+        if ChildKey.isStart(call.key) { added.insert(RecordKey(.step, ChildKey.end(of: call.key))) }
+        return true
     }
 }

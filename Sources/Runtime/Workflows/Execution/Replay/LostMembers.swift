@@ -36,11 +36,11 @@ package struct LostMembers {
                 continue
             }
             // An alias has carried the value to its new name.
-            guard !value.isEmpty, !addedValues.contains(value) else { continue }
+            guard value != value.emptied, !addedValues.contains(value) else { continue }
             paths.append(prefix + name)
             // An added member that holds data shows that the decoder has migrated the value.
             guard renamed == nil, addedValues.allSatisfy(\.isEmpty),
-                let other = added.first(where: { $0.value == .null || $0.value == value.emptied })
+                let other = added.first(where: { $0.value.isDefault(for: value) })
             else { continue }
             renamed = (prefix + name, prefix + other.key)
         }
@@ -64,11 +64,27 @@ extension JSONValue {
         case .null: .null
         case .bool: .bool(false)
         case .integer, .unsigned, .number: .integer(0)
-        case .string: .string("")
+        case .string(let text): .string(Self.isTime(text) ? Self.zeroTime : "")
         case .array: .array([])
         case .object: .object([:])
         }
     }
 
-    fileprivate var isEmpty: Bool { self == emptied }
+    private static let zeroTime = "0001-01-01T00:00:00Z"
+
+    private static func isTime(_ text: String) -> Bool {
+        let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
+        return text.utf8.lazy.map { digits.contains($0) ? digits.lowerBound : $0 }.starts(with: "0000-00-00T".utf8)
+    }
+
+    /// Whether this empty value can be the default of a member that held another value.
+    fileprivate func isDefault(for value: JSONValue) -> Bool {
+        self == .null || emptied == value.emptied || self == .string("") && value.text != nil
+    }
+
+    /// Go's defaults include a struct of empty members, and the first moment of the year 1.
+    fileprivate var isEmpty: Bool {
+        if case .object(let members) = self { return members.values.allSatisfy(\.isEmpty) }
+        return self == emptied
+    }
 }

@@ -13,7 +13,7 @@ struct MovedBranches {
     }
 
     private struct Found {
-        /// A record of this map under a key that it no longer has.
+        /// A record of this map under a key that it no longer has, or of a keyed step in another branch.
         var orphan: RecordKey?
         /// The records of other maps of this name, by their keys.
         var elsewhere: [String: RecordKey] = [:]
@@ -56,7 +56,8 @@ struct MovedBranches {
             else { continue }
             if UInt64(name[..<open]) != occurrence {
                 found.elsewhere[label] = found.elsewhere[label] ?? record
-            } else if !labels.contains(label), !labels.contains(where: { $0.hasPrefix(label + "]/") }) {
+            } else if step.hasKey || !labels.contains(label) && !labels.contains(where: { $0.hasPrefix(label + "]/") })
+            {
                 return Found(orphan: record)
             }
         }

@@ -47,7 +47,7 @@ extension RunExecution {
         {
             throw pause(
                 "this code starts step \(call.key), which is recorded as \(moved.key): a map of that name was added or "
-                    + "removed, or its keys have changed", accepting: "runs the step again")
+                    + "removed, or its keys or its order have changed", accepting: "runs the step again")
         }
         guard !isStrict else {
             throw pause(
@@ -102,10 +102,21 @@ extension RunExecution {
 
     /// Call this when such a call has ended. If it was cancelled, the function does not reach the steps that are recorded
     /// after it, and so would not register their undo steps.
-    func noteEnd(ofCallAddedAt position: Int64) {
+    func noteEnd(of call: RecordKey, addedAt position: Int64) {
         guard Task.isCancelled || isCancelled else { return }
         let isAccepted = isAccepted || !recorded.isBaselineOfOperator
         state.withLock { $0.unclaimed.noteInterruption(at: position, isAccepted: isAccepted) }
+        guard !isCancelled, !isOver else { return }
+        // The timer of a timeout that the run had left in time fires as soon as an added call waits inside it.
+        let skipped = state.withLock { state -> RecordKey? in
+            guard state.scheduler.position.isAdded(call) else { return nil }
+            _ = state.unclaimed.first(after: state.scheduler.position.ofWaits)
+            return state.unclaimed.firstPassed(after: position)
+        }
+        guard let skipped else { return }
+        _ = pause(
+            "a timeout or another branch has cancelled \(call.kind) \(call.key), which this code has added before the "
+                + "recorded \(skipped.kind) \(skipped.key)", accepting: "lets the cancellation take effect")
     }
 
     /// The steps that an earlier owner has begun and this code has not called. After a rollback, they must finish before

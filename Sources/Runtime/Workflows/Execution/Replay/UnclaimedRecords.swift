@@ -56,12 +56,14 @@ struct UnclaimedRecords {
     init(_ run: Run, dropped: Set<String>?, isTaken: ([UInt8]) -> Bool) {
         let baseline = dropped == nil ? run.replayBaseline : .min
         isUnderBaseline = baseline > .min
+        let checkedUntil = run.checkedUntil
         /// - Returns: whether the record counts.
         @discardableResult
         func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64, _ fingerprint: UInt64 = 0) -> Bool {
             let record = RecordKey(kind, key)
             guard dropped?.contains(Self.text(record)) != true else { return false }
-            guard time > baseline else {
+            // A receipt has the time of its message, so it may follow the failure all the same.
+            guard time > baseline || time < checkedUntil && kind != .receipt else {
                 exempt[record] = time
                 return false
             }
@@ -149,7 +151,7 @@ struct UnclaimedRecords {
     func hasKeyedStep(before position: Int64) -> Bool {
         [times, passed].contains { records in
             records.contains {
-                $0.value < position && $0.key.isEffect && $0.key.key.name.text.utf8.last == UInt8(ascii: "]")
+                $0.value < position && $0.key.isEffect && $0.key.key.hasKey
             }
         }
     }
@@ -297,6 +299,8 @@ extension StepKey {
     package static let patchPrefix = "$patched/"
 
     fileprivate var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
+
+    var hasKey: Bool { name.text.utf8.last == UInt8(ascii: "]") }
 
     var isValue: Bool { ["$now", "$random", "$uuid"].contains { name.text.utf8.starts(with: $0.utf8) } }
 }

@@ -28,7 +28,7 @@ extension RunExecution {
             traits.listens = observation == nil || observation == .owed
         }
         let addedAt = kind == .wait ? positionIfAdded(record) : nil
-        defer { addedAt.map(noteEnd) }
+        defer { if let addedAt { noteEnd(of: record, addedAt: addedAt) } }
         do {
             let reply = try await enter(record, kind, watcher, traits, work)
             if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }

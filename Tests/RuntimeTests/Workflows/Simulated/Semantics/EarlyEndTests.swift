@@ -63,6 +63,35 @@ import Testing
         #expect(world.effects == ["charge", "refund"])
     }
 
+    @Test("an added call pauses the run before a failure undoes work", arguments: ["timeout", "child"])
+    func failureAtAddedCall(change: String) async throws {
+        let child = Semantics.workflow("child") { _ in }
+        @Sendable func code(_ change: String) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await world.book("card", context) {
+                    try await context.withTimeout(.seconds(1)) {
+                        try await world.step("pack", context)
+                        if change == "timeout" { try await world.step("log", context, seconds: 1) }
+                    }
+                    if change == "child" {
+                        _ = try await context.child(child).result()
+                        throw Semantics.Declined()
+                    }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            }
+            return [workflow, child]
+        }
+        try await play(code("")) { simulation in
+            try await deploy(code(change), simulation)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(""), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["charge card", "pack"])
+    }
+
     @Test("a smaller batch pauses before it drops a received signal", arguments: [false, true], [false, true])
     func smallerBatch(continues: Bool, isStrict: Bool) async throws {
         @Sendable func code(size: Int) -> [any RegisterableWorkflow] {
