@@ -137,9 +137,9 @@ class _Connection:
         if not head or b"\ntransfer-encoding:" in lines or not (length or head[1] == b"204"):
             # A proxy may answer in ways that nodes do not.
             source: Any = types.SimpleNamespace(makefile=lambda _: self._reader)
-            response = http.client.HTTPResponse(source)
-            response.begin()
-            return response.status, response.read(), False
+            with http.client.HTTPResponse(source) as response:
+                response.begin()
+                return response.status, response.read(), False
         count = head.end() + (int(length[1]) if length else 0)
         answer = self._reader.read(count)
         if len(answer) < count:
