@@ -164,7 +164,12 @@ private final class ProgramPlay: @unchecked Sendable {
             }
             // A fork can win a race that its source lost, and then needs a child that the source has left behind.
             if forks.contains(id), known.info.reason?.hasPrefix("the fork waits for the child") == true { return }
-            if known.info.status == .paused { try await cluster.control(id, .resume) }
+            // After a retry, a call can meet a record of the failed path. Only an operator knows that it is another call.
+            if ledger.retryCount(of: id) > 0, known.info.reason?.contains("had other arguments than") == true {
+                _ = try await cluster.ask { try await $0.resumeAccepting(id) }
+            } else if known.info.status == .paused {
+                try await cluster.control(id, .resume)
+            }
             try await run.world.sleep(for: .milliseconds(200))
         }
         let history = try await cluster.ask { try await $0.wholeHistory(of: id) }
