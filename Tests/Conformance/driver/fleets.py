@@ -12,7 +12,7 @@ from .api import Failure, contains, send, wait_for
 from .programs import ROOT, Ledger, Line, Process, Program, free_port
 
 STEPS = ["reserve", "charge", "pack", "ship", "notify"]
-EXTRA_WAVES_MAX = 4
+EXTRA_WAVES_MAX = 30
 
 
 class Fleet:
@@ -86,14 +86,14 @@ def _is_redundant(status: Any) -> bool:
     return not status["fleet"]["problems"] and all(len(group["voters"]) >= 3 for group in status["groups"])
 
 
-def _run_wave(fleet: Fleet, orders: list[Any], victim: int, at_once: int = 6) -> None:
+def _run_wave(fleet: Fleet, orders: list[Any], victim: int) -> None:
     """Kills a node while it is in the middle of several orders, and restarts it after the others have finished them."""
     pid = fleet.running[victim].pid
 
     def is_busy() -> bool:
         lines = fleet.ledger.lines()
         begun = {line.order for line in lines if line.process == pid}
-        return len(begun - {line.order for line in lines if line.step in ("ship", "notify")}) >= at_once
+        return len(begun - {line.order for line in lines if line.step in ("ship", "notify")}) >= 6
 
     with ThreadPoolExecutor(32) as pool:
         starts = pool.map(lambda order: fleet.run("order_processing", order["order"], order), orders)
@@ -163,12 +163,12 @@ def process_orders(fleet: Fleet, victims: list[int]) -> str:
         everyone = set(victims) if len(victims) == len(fleet.programs) else set()
         return everyone - {target for _, target in _moves(fleet)}
 
-    # The least loaded node takes a run over, so a few runs may all go to the same nodes. Larger waves reach the others.
+    # The least loaded node takes a run over. The waves stay small, because a large one leaves a backlog on a slow node.
     for wave in range(EXTRA_WAVES_MAX):
         if not (idle := without_takeover()):
             break
-        extra = [{**order, "order": f"{order['order']}-{wave}"} for order in samples]
-        _run_wave(fleet, extra, next((node for node in victims if node not in idle), victims[0]), at_once=16)
+        extra = [{**order, "order": f"{order['order']}-{wave}"} for order in samples[:: len(victims)]]
+        _run_wave(fleet, extra, next((node for node in victims if node not in idle), victims[0]))
         orders += extra
 
     by_order, moves = _by_order(fleet), _moves(fleet)
