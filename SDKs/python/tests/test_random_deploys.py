@@ -37,7 +37,7 @@ def deploy(seeds: range, directory: Path, version: int, kill_after: float | None
     task = "settle" if kill_after is None else "work"
     command = [sys.executable, "-m", "deploys.node", str(version), task, *map(str, seeds)]
     ledger, log = Ledger(directory).path, directory / "log"
-    start, deadline = ledger.stat().st_size, time.monotonic() + 120
+    start, deadline = ledger.stat().st_size, time.monotonic() + 240
     with log.open("w") as output, subprocess.Popen(command, cwd=directory, env=environment, stderr=output) as node:
         try:
             while node.poll() is None and (kill_after is None or ledger.stat().st_size < start + kill_after):

@@ -25,6 +25,8 @@ class Round:
         #: For each version and name, the longest sequence of calls that an execution has made.
         self.orders: dict[tuple[int, str], list[int]] = defaultdict(list)
         self.calls: dict[str, list[int]] = defaultdict(list)
+        #: The number of calls of each name before the latest execution's `patched` call.
+        self.before_patch: Counter[str] | None = None
         self.called_at: dict[int, float] = {}
         #: The latest idempotency key of each line that has had its effect, and the version that began it.
         self.keys: dict[int, str] = {}
@@ -89,13 +91,19 @@ class Round:
             self.versions.append(version)
         self.reached.clear()
         self.calls.clear()
+        self.before_patch = None
         self.open.clear()
 
     def on_call(self, line: int, time: float) -> None:
         self.called_at.setdefault(line, time)
         self.open.add(line)
         key = self.versions[-1], self.line(line).name
-        self.calls[key[1]].append(line)
+        calls = self.calls[key[1]]
+        if self.line(line).kind == "patch":
+            self.before_patch = Counter({name: len(each) for name, each in self.calls.items()})
+        # The engine gives the side of a patch the place of the `patched` call.
+        is_side = line in self.program.sides and self.before_patch is not None
+        calls.insert(self.before_patch[key[1]] if is_side else len(calls), line)
         self.orders[key] = max(self.calls[key[1]].copy(), self.orders[key], key=len)
 
     def on_result(self, line: int, value: object) -> None:

@@ -22,8 +22,8 @@ from .programs import Program
 from .workflows import ledger
 
 RUNS_AT_ONCE = 3
-# Only a run that hangs waits this long.
-PATIENCE = 30
+# Runs that were in a step at two kills in a row start in halves, 10 s apart. Only a run that hangs waits this long.
+PATIENCE = 120
 
 
 async def send_signals(run: flotilla.Run[Any], program: Program) -> None:
