@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _WAKE_SLEEPER = vars(asyncio.futures)["_set_result_unless_cancelled"]
 _IF_STRICT = options(ifStrict=True)
 _IN_BRANCH = options(inBranch=True)
+_EFFECTS = frozenset({frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL})
 _HANDLING = options(handling=True)
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
@@ -179,6 +180,8 @@ class Execution(WorkflowLoop):
         branch = self.branch()
         branch.raise_owed()
         number = self.last_number + 1
+        if self.is_replaying and kind in _EFFECTS:
+            self._note_handler(branch, number)
         self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
@@ -254,13 +257,11 @@ class Execution(WorkflowLoop):
                 return problem
         return None
 
-    def note_handler(self) -> None:
-        """Tells the engine if the next call, a step, is made because of an error in a replay."""
-        branch = self.branch()
-        if self.is_in_turn and not branch.owed and (problem := self.cause_of_calls(branch)) is not None:
+    def _note_handler(self, branch: Branch, number: int) -> None:
+        """Tells the engine if a call is made because of an error in a replay."""
+        if self.is_in_turn and (problem := self.cause_of_calls(branch)) is not None:
             # Not through `post`: the test kit must not compare a frame that only a replay sends.
             error = _failures.describe(problem, _failures.stack(problem))
-            number = self.last_number + 1
             self.host.output.append(frames.pack(frames.MISMATCH, number, 0, self.number, 0, "", _HANDLING, error))
 
     def pause_if_bug(self, problem: BaseException | None, is_thrown_next: bool = False) -> None:

@@ -199,8 +199,6 @@ class Step(Generic[P, R]):
             return await self._record_before_owed(execution, args, kwargs)
         codec = self._result.codec
         self._check_arguments(execution, args, kwargs)
-        if execution.is_replaying:
-            execution.note_handler()
         call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
         had_heard = branch.has_heard
         self._bind(execution, call.number, args, kwargs, codec)

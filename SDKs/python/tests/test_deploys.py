@@ -485,7 +485,7 @@ async def test_removing_a_patch_that_a_task_has_taken_does_not_give_it_the_value
     assert effects == [effects[0]] * 2
 
 
-@pytest.mark.parametrize("handler", ["finally", "except", "exit", "shield", "gather", "group", "leftover"])
+@pytest.mark.parametrize("handler", ["finally", "child", "except", "exit", "shield", "gather", "group", "leftover"])
 async def test_a_bug_in_a_replay_pauses_the_run_before_its_handlers_run_a_step(handler: str) -> None:
     (effects, effect), broken = recorder(), []
 
@@ -500,6 +500,10 @@ async def test_a_bug_in_a_replay_pauses_the_run_before_its_handlers_run_a_step(h
             await finish.receive()
         finally:
             await effect("unlock")
+
+    @flotilla.workflow
+    async def unlocking(name: str) -> None:
+        await effect(name)
 
     @flotilla.workflow
     async def ordering() -> None:
@@ -522,10 +526,12 @@ async def test_a_bug_in_a_replay_pauses_the_run_before_its_handlers_run_a_step(h
             finally:
                 if handler == "finally":
                     await effect("unlock")
+                elif handler == "child":
+                    await flotilla.child(unlocking, "unlock")
                 elif handler in ("shield", "gather"):
                     await (flotilla.shield if handler == "shield" else asyncio.gather)(effect("unlock"))
 
-    async with node_with(ordering) as node:
+    async with node_with(ordering, unlocking) as node:
         await redeploy(run := await node.start(ordering), lambda: broken.append(True))
         assert "ammount" in await until_paused(run)
         assert effects == ["lock"]

@@ -80,7 +80,6 @@ extension HostedExecution {
     private func step(_ call: Frame, _ reply: inout Frame) async throws {
         var step = StepCall(hosted: call.name, key: nil, policy: nil, runs: .atLeastOnce)
         if !call.payload.isEmpty { step.arguments = call.payload }
-        step.handledError = state.withLock { $0.handles.handled.removeValue(forKey: call.call) }
         if !call.options.isEmpty {
             let options = try call.options("key", "retry", "atMostOnce")
             (step.key, step.policy) = (try options["key"].map(Self.label), try options.retry())

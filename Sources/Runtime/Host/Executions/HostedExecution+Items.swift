@@ -109,9 +109,11 @@ extension HostedExecution {
             guard item.call != CallTree.root, state.tree.calls[item.call] == nil else {
                 throw ProtocolError("its number is in use")
             }
+            var scope = branch
+            scope.handledError = state.handles.handled.removeValue(forKey: item.call)
             // It cannot run before this method has returned, because both need the executor.
-            let task = Task(executorPreference: execution.executor) {
-                await BranchScope.$current.withValue(branch) { await self.call(item) }
+            let task = Task(executorPreference: execution.executor) { [scope] in
+                await BranchScope.$current.withValue(scope) { await self.call(item) }
             }
             state.tree.calls[item.call] = CallTree.Call(scope: item.scope, task: task)
             state.tree.scopes[item.scope]?.calls.insert(item.call)

@@ -15,6 +15,8 @@ package struct BranchScope: Sendable {
     var timeouts: [StepKey] = []
     /// Set inside a step's closure.
     var step: StepScope?
+    /// An error of the function's own that this call cleans up after. A replay checks the call like an undo step.
+    package var handledError: (any Error)?
 
     func name(_ name: String) -> String { prefix.isEmpty ? name : prefix + name }
 

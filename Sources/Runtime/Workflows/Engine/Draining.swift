@@ -9,6 +9,7 @@ import FlotillaValues
 extension RunListener {
     /// Starts the grace period. Idempotent; any thread.
     package func drain() {
+        execution.recordYoungWaits()
         let isFirst = execution.state.withLock { state in
             state.scheduler.isFrozen = true
             return state.lifecycle.beginDrain()
@@ -43,6 +44,17 @@ extension RunExecution {
         state.withLock { _ = $0.scheduler.remove(step) }
         await withUnsafeContinuation { waiter in _ = onStop { waiter.resume() } }
         return CancellationError()
+    }
+
+    /// Records the waits that are less than a second old, because the next execution may have other code.
+    fileprivate func recordYoungWaits() {
+        guard followsRelease4 else { return }
+        let (announcements, idleAt) = state.withLock { state in
+            let position = state.idlePosition
+            return (state.scheduler.takeAnnouncements(), state.idle.sweep(at: position, isLast: true))
+        }
+        for announce in announcements { announce() }
+        if let idleAt { record(IdlePositions.marker(idleAt)) }
     }
 
     /// The node or the worker is stopping.
@@ -104,6 +116,7 @@ extension WorkflowEngine {
         var busy: [any RunListener] = []
         for listener in listeners {
             listener.execution.noteShutdown()
+            listener.execution.recordYoungWaits()
             if listener.freeze() { busy.append(listener) } else { _ = listener.execution.halt(.drained) }
         }
         if hasPeers, !busy.isEmpty, let registration, environment.context.featureLevel.agreed >= FeatureLevel.release3 {

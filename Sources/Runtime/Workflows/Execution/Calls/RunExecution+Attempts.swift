@@ -36,6 +36,10 @@ extension RunExecution {
             if stop == nil, call.runs == .atMostOnce || isStartRecorded && begunAt == nil {
                 _ = try await proposeUncancellably(
                     .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))
+                if call.undoCause != nil {
+                    state.withLock { $0.scheduler.noteRecordedStart(ofUndo: RecordKey(.step, step)) }
+                    executor.wake()
+                }
                 begunAt = begunAt ?? environment.loop.wallNow.nanoseconds
                 stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
             }

@@ -29,8 +29,6 @@ package struct StepCall {
 
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
-    /// An error of the function's own that the step cleans up after. In a replay, it counts like `undoCause`.
-    package var handledError: (any Error)?
 
     var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
 }
@@ -98,8 +96,9 @@ extension RunExecution {
         let addedAt = positionIfAdded(record)
         defer { if let addedAt { noteEnd(of: record, addedAt: addedAt) } }
         var traits = traits(of: call, step, scope)
-        if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause ?? call.handledError) }
-        let (reply, thrown) = try await watchingCancellation(of: record) { () -> (PendingCall.Reply, (any Error)?) in
+        if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause ?? scope.handledError) }
+        let (reply, thrown) = try await watchingCancellation(of: record, addedAt: addedAt) {
+            () -> (PendingCall.Reply, (any Error)?) in
             let reply = try await schedule(record, .step, traits: traits)
             guard case .begin = reply else {
                 if Task.isCancelled { try checkWait(for: record, until: state.withLock { $0.scheduler.waitedUntil }) }
@@ -146,6 +145,9 @@ extension RunExecution {
         var traits = PendingCall.Traits()
         traits.listens = !scope.isShielded
         traits.hasGracePeriod = call.policy?.hasGracePeriod ?? true
+        traits.isNewUndo =
+            call.undoCause != nil && followsRelease4 && recorded.begunAt(of: step) == nil
+            && recorded.attempts[step] == nil
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil

@@ -247,8 +247,7 @@ struct CallMatcher {
 
 extension CallMatcher {
     /// Matches a step, a child's start or a signal to another run.
-    /// - Parameter position: the time of the latest delivered outcome.
-    mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: Int64) -> Decision {
+    mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: HistoryPosition) -> Decision {
         let ordinal = ordinals[call]?.next ?? 0
         let fingerprint = Fingerprint.mix(call, ordinal: ordinal)
         let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
@@ -266,13 +265,15 @@ extension CallMatcher {
         else { return decision }
         // A finished record keeps its fingerprint, so that the next replay makes the same decision.
         if record.isUnfinished { continued[key] = false } else { open[key] = (record.fingerprint, nil) }
-        takenByPosition[record.fingerprint] = (key, call, position, newCallCount)
+        takenByPosition[record.fingerprint] = (key, call, position.ofWaits, newCallCount)
         if !isStrict { marker = marker ?? mark(.edited, key) }
         return .take(step, marker: marker, match: .byPosition)
     }
 
-    private mutating func choose(_ call: UInt64, _ fingerprint: UInt64, cursor: StepKey, at position: Int64) -> Decision
+    private mutating func choose(_ call: UInt64, _ fingerprint: UInt64, cursor: StepKey, at replay: HistoryPosition)
+        -> Decision
     {
+        let position = replay.ofWaits
         var key = RecordKey(.step, cursor)
         if unclaimed[key]?.fingerprint == 0 || has(.positional, key) { return .take(cursor) }
         if let equal = first(fingerprint) {
@@ -289,11 +290,11 @@ extension CallMatcher {
             return isUsed ? .misused(taken.record) : .rematch(ReplayMarker(.reserved, taken.record))
         }
         if isAccepted(passing: key) {
-            while unclaimed[key]?.time ?? .max < position { key.key.occurrence += 1 }
+            while unclaimed[key]?.time ?? .max < replay.ofAllWaits { key.key.occurrence += 1 }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: position) || isOfFailedPath(record, at: position) { return .pause(key) }
+        if isStale(record, at: replay.ofAllWaits) || isOfFailedPath(record, at: position) { return .pause(key) }
         return isGuarded(key, record) ? .differs(key) : .take(key.key)
     }
 

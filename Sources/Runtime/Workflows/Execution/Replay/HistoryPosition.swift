@@ -10,6 +10,9 @@ struct HistoryPosition {
     private(set) var ofWaits = Int64.min
     /// Counts all records.
     private(set) var ofRecords = Int64.min
+    /// Also counts an added wait for a message or a condition, if that is the latest outcome. It may be an old wait that
+    /// was too young to be recorded.
+    private(set) var ofAllWaits = Int64.min
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
 
@@ -20,10 +23,17 @@ struct HistoryPosition {
     }
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
-        guard !isAdded(RecordKey(place.kind, place.key)) else { return }
+        guard !isAdded(RecordKey(place.kind, place.key)) else {
+            if place.kind == .receipt || ConditionKey(step: place.key) != nil {
+                ofAllWaits = max(ofAllWaits, place.time)
+            }
+            return
+        }
         guard ignored.isEmpty || ignored.remove(RecordKey(place.kind, place.key)) == nil else { return }
         ofRecords = max(ofRecords, place.time)
-        if kind != .record { ofWaits = max(ofWaits, place.time) }
+        guard kind != .record else { return }
+        ofWaits = max(ofWaits, place.time)
+        ofAllWaits = ofWaits
     }
 
     /// Leaves out a record that its call took ahead of others, which may still be claimed.

@@ -40,9 +40,10 @@ struct IdlePositions {
     }
 
     /// Returns a position once two sweeps in a row have found the function there.
-    mutating func sweep(at current: Int64?) -> Int64? {
+    /// - Parameter isLast: no other sweep follows.
+    mutating func sweep(at current: Int64?, isLast: Bool = false) -> Int64? {
         guard let (position, isOld) = waiting.take(), position == current else { return nil }
-        guard isOld else {
+        guard isOld || isLast else {
             waiting = (position, true)
             return nil
         }
@@ -63,10 +64,16 @@ extension RunExecution {
     }
 
     /// Runs a step's call, and notes where its branch is cancelled.
-    func watchingCancellation<Value>(of step: RecordKey, _ call: () async throws -> Value) async rethrows -> Value {
+    func watchingCancellation<Value>(of step: RecordKey, addedAt: Int64?, _ call: () async throws -> Value)
+        async rethrows -> Value
+    {
         defer { if Task.isCancelled { state.withLock { $0.idle.cancelledSteps[step] = nil } } }
         return try await withTaskCancellationHandler(operation: call) {
-            state.withLock { $0.idle.cancelledSteps[step] = $0.scheduler.waitedUntil }
+            state.withLock { state in
+                state.idle.cancelledSteps[step] = state.scheduler.waitedUntil
+                // An archived step looks added until its outcome is read.
+                if let addedAt, !recorded.isArchived(step.key) { state.noteLoser(step, isAdded: true, at: addedAt) }
+            }
         }
     }
 
@@ -87,6 +94,18 @@ extension RunExecution {
     var recordAfterError: RecordKey? {
         laterRecord
             ?? state.withLock { $0.positionOfLaterWait }.map { RecordKey(.step, IdlePositions.marker($0).key) }
+    }
+
+    /// The same for an undo step that other branches have overtaken in the replay.
+    func record(afterUndo step: RecordKey, madeAt position: Int64) -> RecordKey? {
+        state.withLock { state in
+            guard state.scheduler.calls[step]?.traits.isNewUndo == true else { return nil }
+            let idleAt = state.idle.checked.flatMap {
+                position <= $0 && state.scheduler.position.added.isEmpty ? $0 : nil
+            }
+            return state.scheduler.oldCall(afterUndo: step)
+                ?? idleAt.map { RecordKey(.step, IdlePositions.marker($0).key) }
+        }
     }
 }
 

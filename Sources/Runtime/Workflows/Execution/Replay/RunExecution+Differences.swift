@@ -26,7 +26,9 @@ extension RunExecution {
     func admit(_ call: RecordKey, madeAt position: Int64, undoing cause: (any Error)? = nil) throws {
         try checkMatches()
         let later = laterRecord ?? state.withLock { $0.unclaimed.firstPassed(after: position) }
-        if let cause, let later = later ?? recordAfterError, !mutated(.failsDuringReplay) {
+        if let cause, let later = later ?? recordAfterError ?? record(afterUndo: call, madeAt: position),
+            !mutated(.failsDuringReplay)
+        {
             let fingerprint = state.withLock { $0.matcher.fingerprint(of: call) }
             let role = fingerprint == 0 || Fingerprint.isUndo(fingerprint) ? "undo" : "cleanup"
             throw pause(afterError: WorkflowFailure(cause), before: later, "would start the \(role) step \(call.key)")
@@ -37,6 +39,7 @@ extension RunExecution {
         if cause == nil { try checkCompensation("starts \(call.kind) \(call.key)") }
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
+        try checkRace("starts \(call.kind) \(call.key)")
         guard let later else { return markIfAccepted(call, madeAt: position) }
         // The call may be the old side of a patch whose new side is that later record.
         if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
@@ -176,6 +179,7 @@ extension RunExecution {
     /// Decides whether the function may return.
     func checkReturn() throws {
         try checkCompensation("returns")
+        try checkRace("returns")
         try checkOutlastedWait()
         try checkDroppedSignals("returns")
         guard let later = laterRecord else { return }
@@ -289,7 +293,7 @@ extension RunExecution {
         // Only the first answer counts, and that one claims the record.
         guard let known = recorded.messages?.messages[message], let reply = known.reply,
             (reply.content.value == nil) != (content.value == nil),
-            state.withLock({ $0.unclaimed.contains(RecordKey(.reply, message)) })
+            state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.reply, message)) })
         else { return }
         let (was, now) = content.value == nil ? ("accepted", "rejects") : ("rejected", "accepts")
         throw pause(

@@ -84,7 +84,7 @@ extension RunExecution {
             let key = RecordKey(.sleep, state.names.cursor(name, .timers))
             return state.hasPassedInOrder(state.matcher.unclaimed[key]?.time ?? .max)
         }
-        return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2, isInOrder: isInOrder) }
+        return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2.ofWaits, isInOrder: isInOrder) }
     }
 
     func close(_ call: RecordKey, hasOutcome: Bool = true) {
@@ -105,12 +105,12 @@ extension RunExecution {
 
     private func match(
         _ name: String, _ kind: EventPosition.Kind,
-        _ body: (inout CallMatcher, inout StepKey, Int64) -> CallMatcher.Decision
+        _ body: (inout CallMatcher, inout StepKey, HistoryPosition) -> CallMatcher.Decision
     ) throws -> StepKey {
         let counter: CallNames.Counter = kind == .sleep ? .timers : .steps
         let decision = state.withLock { state in
             var cursor = state.names.cursor(name, counter)
-            let decision = body(&state.matcher, &cursor, state.scheduler.position.ofWaits)
+            let decision = body(&state.matcher, &cursor, state.scheduler.position)
             state.names.move(to: cursor, counter)
             if case .take(let key, _, .ahead) = decision { state.scheduler.position.ignore(RecordKey(kind, key)) }
             return decision

@@ -16,7 +16,7 @@ extension RunExecution {
     /// Decides whether a call of `now`, `random` or `uuid` may take its record.
     func checkRecord(ofValue value: StepKey) throws {
         let record = RecordKey(.step, value)
-        if isStale(record), state.withLock({ $0.unclaimed.has(record) }) { try noteShift(of: value) }
+        if isStale(record), state.withLock({ $0.unclaimed.noteDifference(at: record) }) { try noteShift(of: value) }
     }
 
     /// Decides whether such a value may be drawn. Before the end of the history, it may replace one that steps have used.
@@ -122,18 +122,19 @@ extension RunExecution {
     /// A receipt has the time of its message, so only the replay's progress shows that. The next replay has a longer history,
     /// and finds this position in a record.
     func checkReceipt(of ask: StepKey) throws {
-        let (isUnclaimed, isPastHistory, position) = state.withLock { state in
+        guard recorded.messages?.receipt(of: ask) != nil, recorded.steps[Self.earlyReceipt.key] == nil else { return }
+        let (isPastHistory, position) = state.withLock { state in
             let position = state.scheduler.position.ofWaits
             // Code that was rolled back meanwhile may have received the message beyond the end of this code's history.
             let isInOrder = !state.matcher.hasJumps && state.scheduler.position.added.isEmpty
             let isPast = state.hasEndedLastWait || position > recorded.lastPlace
-            return (state.unclaimed.has(RecordKey(.receipt, ask)), isPast && isInOrder, position)
+            return (isPast && isInOrder, position)
         }
-        guard isUnclaimed, recorded.messages?.receipt(of: ask) != nil, recorded.steps[Self.earlyReceipt.key] == nil
-        else { return }
         let key = ReplayMarker(.stale, RecordKey(.step, ask)).key
         let known: Int64? = try recorded.steps[key].map { try decode($0.value, "a position") }
-        guard isPastHistory || known.map({ $0 <= position }) == true else { return }
+        guard isPastHistory || known.map({ $0 <= position }) == true,
+            state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.receipt, ask)) })
+        else { return }
         if known == nil, !isDryRun {
             forward(.recordStep(address, key, value: try encode(position, "a position"))) { _ in }
         }

@@ -25,6 +25,8 @@ struct UnclaimedRecords {
     private var values: [RecordKey: Int64] = [:]
     /// The records before the baseline, while it is not known which of them the code has dropped.
     private var exempt: [RecordKey: Int64] = [:]
+    /// The exempt records that calls have claimed despite a difference.
+    private var accepted: Set<RecordKey> = []
     private(set) var isUnderBaseline = false
 
     /// The position of an added call that was cancelled. The code has then skipped the steps after it, and not dropped them.
@@ -38,8 +40,8 @@ struct UnclaimedRecords {
     /// The steps and children, latest first, once a timer has needed them.
     private var effects: [(key: RecordKey, value: Int64)]?
 
-    /// The records in order, once a saga has needed them. Claimed ones are removed lazily.
-    private var ordered: [RecordKey]?
+    /// The records in order, once a saga or a race has needed them. Claimed ones are removed lazily.
+    private var ordered: ArraySlice<RecordKey>?
 
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
@@ -127,6 +129,11 @@ struct UnclaimedRecords {
 
     func contains(_ record: RecordKey) -> Bool { times[record] != nil }
 
+    /// Whether a record proves that the undo steps before its call had started. A retry forgets such starts.
+    func rulesOutEarlierUndo(_ record: RecordKey) -> Bool {
+        contains(record) && undos[record] == nil && !isUnderBaseline
+    }
+
     mutating func claim(_ record: RecordKey) {
         guard !isEmpty || !passed.isEmpty else { return }
         (times[record], patches[record], passed[record]) = (nil, nil, nil)
@@ -135,6 +142,13 @@ struct UnclaimedRecords {
 
     /// Whether a record is unclaimed, even if the position has passed it.
     func has(_ record: RecordKey) -> Bool { times[record] != nil || passed[record] != nil }
+
+    /// Call this before a call claims a record that it differs from. An accepted difference stays exempt in later replays.
+    /// - Returns: whether the difference counts.
+    mutating func noteDifference(at record: RecordKey) -> Bool {
+        if exempt[record] != nil { accepted.insert(record) }
+        return has(record)
+    }
 
     func steps(startingWith prefix: String) -> [RecordKey] {
         [times, passed].flatMap { $0.keys.filter { $0.kind == .step && $0.key.name.text.hasPrefix(prefix) } }.sorted()
@@ -160,19 +174,27 @@ struct UnclaimedRecords {
 
     mutating func takeExempt() -> [RecordKey] {
         isUnderBaseline = false
-        return Array(exchange(&exempt, with: [:]).keys)
+        return Array(accepted.union(exchange(&exempt, with: [:]).keys))
     }
 
     static func text(_ record: RecordKey) -> String { "\(record.kind) \(record.key)" }
 
     /// Whether a record is later than a position. Unlike `first(after:)`, it is cheap enough for unchanged code.
     mutating func hasRecord(after position: Int64) -> Bool {
-        if ordered == nil { ordered = times.sorted { $0.value < $1.value }.map(\.key) }
-        while let record = ordered?.last {
-            if let time = times[record] { return time > position }
-            ordered?.removeLast()
-        }
-        return false
+        trimOrdered()
+        return ordered?.last.flatMap { times[$0] } ?? .min > position
+    }
+
+    /// Returns the earliest record after a time, even if the position has passed it. It is as cheap.
+    mutating func next(after time: Int64) -> RecordKey? {
+        trimOrdered()
+        return firstPassed(after: time) ?? ordered?.first { times[$0] ?? .min > time }
+    }
+
+    private mutating func trimOrdered() {
+        if ordered == nil { ordered = times.sorted { ($0.value, $0.key) < ($1.value, $1.key) }.map(\.key)[...] }
+        while let record = ordered?.first, times[record] == nil { ordered?.removeFirst() }
+        while let record = ordered?.last, times[record] == nil { ordered?.removeLast() }
     }
 
     /// Returns the earliest record after `position`, which never decreases.

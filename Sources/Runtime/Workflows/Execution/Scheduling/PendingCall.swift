@@ -51,8 +51,10 @@ struct PendingCall {
         var wasInDoubt = false
         /// The replay's position at a call that is not in the history, if it has to be admitted.
         var madeAt: Int64?
-        /// For such an undo step, the error that it compensates for.
+        /// For such a call, the error that it compensates for or cleans up after.
         var undoCause: (any Error)?
+        /// The call is an undo step, and the history lacks its start.
+        var isNewUndo = false
     }
 
     /// Counts the calls in the order of their making.

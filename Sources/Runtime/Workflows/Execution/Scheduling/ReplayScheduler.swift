@@ -23,6 +23,7 @@ struct ReplayScheduler {
     /// The calls that have no outcome and have not started.
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
+    private var undoStarts = UndoStarts()
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
     /// Outcomes that were recorded during this execution, before the function made their calls.
@@ -86,7 +87,7 @@ extension ReplayScheduler {
             }
             // An earlier call that may pause the run is admitted first.
             if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing,
-                traits.madeAt == nil || new.first == nil
+                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty
             {
                 insert(key, kind, traits, nil, nil, nil, .started)
                 return .begin
@@ -101,7 +102,7 @@ extension ReplayScheduler {
 
     /// The position, if the function only waits for calls that it made before it.
     var positionWithoutCalls: Int64? {
-        hasCallInTurn || isFrozen || calls.count == 0 || new.first != nil ? nil : waitedUntil
+        hasCallInTurn || isFrozen || calls.count == 0 || new.first != nil || !undoStarts.isEmpty ? nil : waitedUntil
     }
 
     /// The function has continued past a new record, whose position is not known yet.
@@ -131,6 +132,7 @@ extension ReplayScheduler {
         let call = PendingCall(
             number: lastNumber, kind: kind, traits: traits, phase: phase, outcome: known, work: work, watcher: watcher)
         calls.insert(call, for: key)
+        if traits.isNewUndo, known == nil { undoStarts.insert(key, number: lastNumber) }
         if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
     }
 
@@ -166,6 +168,7 @@ extension ReplayScheduler {
         guard let call = calls.remove(key) else { return nil }
         if let outcome = call.outcome { ready.remove(outcome.place) }
         new.remove(call.number)
+        if call.traits.isNewUndo { undoStarts.remove(call.number) }
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
         if key.kind == .receipt { leaveMailbox(key.key) }
         if case .waiting(let time?) = call.phase { deadlines.remove(Deadline(time: time, number: call.number)) }
@@ -178,6 +181,18 @@ extension ReplayScheduler {
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
         watchers = CallWatchers()
         return waiters
+    }
+
+    mutating func noteRecordedStart(ofUndo step: RecordKey) {
+        if let number = calls[step]?.number { undoStarts.remove(number) }
+    }
+
+    /// The function is about to make a call that an earlier execution has started.
+    mutating func noteOldCall(_ call: RecordKey) { undoStarts.noteOldCall(call, after: lastNumber) }
+
+    /// Returns such a call if the function has made it after a new undo step.
+    func oldCall(afterUndo step: RecordKey) -> RecordKey? {
+        calls[step].flatMap { undoStarts.oldCall(after: $0.number) }
     }
 
     mutating func beginRead() { openReads += 1 }
@@ -233,6 +248,13 @@ extension ReplayScheduler {
             }
         }
         return due
+    }
+
+    /// Returns the work that records the young waits, ahead of their deadlines.
+    mutating func takeAnnouncements() -> [@Sendable () -> Void] {
+        deadlines.elements.compactMap { _, key in
+            calls.update(key) { $0.isToBeAnnounced && $0.outcome == nil ? $0.due.take() : nil } ?? nil
+        }
     }
 
     /// Queues the next attempt of a step whose backoff is over.
@@ -349,9 +371,9 @@ extension ReplayScheduler {
         if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
         guard !isReplay else { return .settled }
         if cancellation.isRequested, let action = recordCancellation() { return action }
-        guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : new.first else {
-            return .none
-        }
+        guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : new.first,
+            !undoStarts.delays(number)
+        else { return .none }
         return begin(key, number)
     }
 

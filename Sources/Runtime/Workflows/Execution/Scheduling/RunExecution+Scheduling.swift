@@ -47,9 +47,10 @@ extension RunExecution {
         var traits = traits
         if let start = work, let position = positionIfNew(record) {
             if kind == .wait, !ChildKey.isEnd(record.key), !record.key.isContinuing { traits.madeAt = position }
-            work = { [self, isChecked = traits.madeAt != nil] in
+            traits.undoCause = BranchScope.current.handledError
+            work = { [self, isChecked = traits.madeAt != nil, cause = traits.undoCause] in
                 let isAdmitted = mayStart {
-                    try isChecked ? admit(record, madeAt: position) : checkMatches()
+                    try isChecked ? admit(record, madeAt: position, undoing: cause) : checkMatches()
                     if record.key.isValue { try admit(value: record.key) }
                 }
                 if isAdmitted { start() }
@@ -60,7 +61,7 @@ extension RunExecution {
                 if mayStart({ try checkTimeouts(of: record, since: position, hasEnded: false) }) { start() }
             }
         }
-        let known = try await claimOutcome(of: record)
+        let known = try await claimOutcome(of: record, kind)
         let isLast = executor.isLastJob
         let now = environment.loop.now
         let (reply, isToBeWatched) = state.withLock { state -> (PendingCall.Reply?, Bool) in
@@ -102,7 +103,17 @@ extension RunExecution {
     }
 
     private func cancel(_ record: RecordKey, waiter id: UInt64) {
-        state.withLock { $0.scheduler.cancel(record, waiter: id) }?.resume(throwing: CancellationError())
+        let waiter = state.withLock { state in
+            // A message that is only waiting in the mailbox has ended no wait.
+            if !state.unclaimed.isEmpty, let call = state.scheduler.calls[record], call.waiters.count == 1,
+                let time = call.outcome?.place.time, time > .min,
+                record.kind != .receipt || recorded.messages?.receipt(of: record.key) != nil
+            {
+                state.noteLoser(record, isAdded: false, at: time)
+            }
+            return state.scheduler.cancel(record, waiter: id)
+        }
+        waiter?.resume(throwing: CancellationError())
     }
 
     /// Waits for something outside the scheduler. Meanwhile nothing is delivered, and a dry run does not end.
@@ -142,9 +153,14 @@ extension RunExecution {
     }
 
     /// Returns the outcome of a call if the history has it, and marks the record as claimed.
-    private func claimOutcome(of record: RecordKey) async throws -> RecordedOutcome? {
+    private func claimOutcome(of record: RecordKey, _ kind: PendingCall.Kind) async throws -> RecordedOutcome? {
         let childEnd = state.withLock { state in
-            if state.claims.reach(record) { state.scheduler.hasOldCallInTurn = true }
+            let isOpen = state.claims.reach(record)
+            if isOpen { state.scheduler.hasOldCallInTurn = true }
+            // Values and receipts are recorded without a start.
+            if kind != .record, isOpen || record.kind != .receipt, state.unclaimed.rulesOutEarlierUndo(record) {
+                state.scheduler.noteOldCall(record)
+            }
             state.unclaimed.claim(record)
             return record.kind == .step ? state.childEnds[record.key] : nil
         }

@@ -36,6 +36,7 @@ struct ExecutionState {
     var outlastedWait: (wait: RecordKey, next: RecordKey)?
     /// By name, the conditions that a record has ended although their predicates were false.
     var unmetConditions: [ByteText: StepKey] = [:]
+    var lostRace: LostRace?
     var idle = IdlePositions()
     var movedBranches = MovedBranches()
     var tokens = TokenMask()

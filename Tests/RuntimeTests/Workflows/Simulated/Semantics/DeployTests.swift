@@ -245,7 +245,7 @@ import Testing
             #expect(try await simulation.status() == .running)
             try await deploy(account(limit: after), simulation)
             #expect(try await pauseReason(simulation).contains("update 'deposit' with the ID 'u'"))
-            _ = try await simulation.ask { try await $0.resumeAccepting("run") }
+            try await accept(simulation)
             try await deploy(account(limit: after), simulation)
             #expect(try await simulation.status() == .running)
         }

@@ -208,6 +208,25 @@ import Testing
         #expect(world.effects == ["reserve"])
     }
 
+    @Test("a value or a message whose move was accepted does not pause later replays", arguments: [false, true])
+    func acceptedMove(isMessage: Bool) async throws {
+        let approval = WorkflowSignal<Int>("approval")
+        let call: @Sendable (WorkflowContext, Bool) async throws -> Void = { context, _ in
+            if isMessage { _ = try await context.receive(approval) } else { _ = try await context.uuid() }
+        }
+        let new = twice(isOld: false, isStrict: true, call)
+        try await play(twice(isOld: true, isStrict: true, call)) { simulation in
+            try await simulation.signal("run", approval, 1)
+            await simulation.advance(by: .seconds(3))
+            try await deploy(new, simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try #require(try await simulation.status() == .paused)
+            try await accept(simulation)
+            try await deploy(new, simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+    }
+
     @Test("a map does not tolerate the failure of a branch that had succeeded")
     func toleratedBug() async throws {
         @Sendable func shipping(hasBug: Bool) -> [any RegisterableWorkflow] {
