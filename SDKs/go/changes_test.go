@@ -118,3 +118,39 @@ func TestRelativePathsSurviveAChangeOfTheWorkingDirectory(t *testing.T) {
 	must(t, second(workflow.Run(limited(t), node, "run", none)))
 	returns(t, []os.DirEntry{})(os.ReadDir(elsewhere))
 }
+
+// logOfResult returns what two steps with the same result log.
+func logOfResult[T any](t *testing.T, value T) string {
+	log := new(journal)
+	must(t, second(runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) {
+		must(t, second(Step(w, "first", constant(value))))
+		return none, second(Step(w, "second", constant(value)))
+	})))
+	return log.String()
+}
+
+func TestANilRawMessageOrAnEmptyNumberIsLoggedOnce(t *testing.T) {
+	type row struct {
+		Raw     json.RawMessage
+		Count   json.Number
+		Omitted json.Number `json:",omitempty"`
+		Absent  *json.RawMessage
+	}
+	null := json.RawMessage("null")
+	equal(t, strings.Count(logOfResult(t, json.RawMessage(nil)), "a nil json.RawMessage becomes null"), 1)
+	equal(t, strings.Count(logOfResult(t, []*row{{Count: "1"}}), "at [0].Raw: a nil json.RawMessage"), 1)
+	equal(t, strings.Count(logOfResult(t, map[int]row{1: {Raw: null}}), "at [key].Count: an empty json.Number"), 1)
+	equal(t, strings.Contains(logOfResult(t, row{Raw: null, Count: "0"}), "would not come back"), false)
+}
+
+func TestAMapOverPointersWithOnlyPrivateFieldsIsLoggedOnceAndDoesNotPause(t *testing.T) {
+	type service struct{ calls int }
+	log, services := new(journal), []*service{{}, nil}
+	must(t, second(runOnce(t, Config{Log: log.log, ReplayAlways: true}, func(w *Context) (None, error) {
+		services[0].calls++
+		return none, second(Map(w, services, func(w *Context, _ *service) (None, error) {
+			return none, Sleep(w, time.Millisecond)
+		}))
+	})))
+	equal(t, strings.Count(log.String(), "cannot compare items of type *flotilla_test.service"), 1)
+}

@@ -38,7 +38,7 @@ func (r MapResult[T]) Values() []T {
 
 // Map runs code for each item in concurrent branches, and waits for them. Each branch has its own names, so each can
 // have a step named "resize". A replay with other items pauses the run. Items without JSON are compared by their
-// strings, numbers and booleans. Pointers to such items are not compared, so sort them.
+// strings, numbers and booleans. Pointers to such items are not compared, which is logged once, so sort them.
 //
 // If more branches fail than are tolerated, the others are cancelled. Map then returns the first error together with
 // the outcomes.
@@ -68,6 +68,7 @@ func describeItems[I any](w *Context, items []I) ([]byte, error) {
 		if described[i] = &items[i]; isWrittenEmpty(&items[i]) {
 			scalars := appendScalars(nil, reflect.ValueOf(items[i]))
 			described[i], hasScalars = scalars, hasScalars || len(scalars) > 0
+			w.warnOfPointerItem(reflect.TypeOf(items[i]))
 		}
 	}
 	if !hasScalars {
@@ -77,6 +78,16 @@ func describeItems[I any](w *Context, items []I) ([]byte, error) {
 		return payload, err
 	}
 	return encode(described, "the items")
+}
+
+// warnOfPointerItem only logs. The item may be a shared service, whose fields differ between replays and cannot be
+// read without its lock.
+func (w *Context) warnOfPointerItem(t reflect.Type) {
+	type key struct{ reflect.Type }
+	if t != nil && t.Kind() == reflect.Pointer && t.Elem().Size() > 0 && w != nil && w.execution != nil {
+		w.execution.session.warnOnce(key{t}, "a replay of Map cannot compare items of type "+t.String()+
+			", which have no JSON; keep their order fixed, pass them by value, or use MapEntries")
+	}
 }
 
 // appendScalars leaves out what may differ between replays, such as pointers, times and locks.

@@ -69,6 +69,9 @@ func inputOf[T any](name string, input T) json.Marshaler {
 // encodeIn is encodeValue for workflow code. A run that was recorded with such a value keeps replaying.
 func encodeIn[T any](w *Context, value T, subject string) ([]byte, error) {
 	data, d, err := encodeAndCompare(value, subject)
+	if err == nil && w != nil && w.execution != nil {
+		warnOfEmptyLiteral(w.execution.session, value, func() string { return subject })
+	}
 	return refuseIn(w, data, d, err, subject)
 }
 
@@ -99,14 +102,17 @@ func requireDecodable[T any](data []byte, d difference) difference {
 // encodeResult is encodeValue for a step's result, which only T ever reads.
 func encodeResult[T any](s *session, name string, value T) ([]byte, error) {
 	data, d, err := encodeAndCompare(value, "the step's result")
+	subject := func() string { return "the result of step '" + name + "'" }
+	if err == nil {
+		warnOfEmptyLiteral(s, value, subject)
+	}
 	if d.severity == unchanged || d.severity == undecodable {
 		return data, err
 	}
-	subject := "the result of step '" + name + "'"
 	if d.severity > retyped {
-		return nil, d.refusal(subject)
+		return nil, d.refusal(subject())
 	}
-	s.warnOnce(typeOf[*T](), d.describe(subject))
+	s.warnOnce(typeOf[*T](), d.describe(subject()))
 	return data, nil
 }
 
@@ -218,7 +224,7 @@ func (c comparison) values(a, b reflect.Value) difference {
 		if !utf8.ValidString(a.String()) {
 			return difference{changed, "", "the string is not valid UTF-8; use []byte, or strings.ToValidUTF8"}
 		}
-		// An empty json.Number is written as 0.
+		// An empty json.Number is written as 0, which warnOfEmptyLiteral reports.
 		return lostUnless(a.String() == b.String() || a.Type() == typeOf[json.Number]() && a.Len() == 0)
 	case kind == reflect.Interface:
 		return c.dynamic(a, b)

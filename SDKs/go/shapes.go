@@ -16,6 +16,8 @@ type shape struct {
 	// isCustom says that the type has methods to encode and to decode itself.
 	isCustom bool
 	hasAny   bool
+	// hasLiteral says that the type has a json.RawMessage or a json.Number.
+	hasLiteral bool
 	// hazard names a part of the type that is refused when it has a value.
 	hazard string
 }
@@ -48,6 +50,7 @@ func shapeOf(t reflect.Type) *shape {
 }
 
 func (s *shape) inspect(t reflect.Type, seen map[reflect.Type]bool) {
+	s.hasLiteral = s.hasLiteral || literals[t] != ""
 	if seen[t] || exactTypes[t] {
 		return
 	}

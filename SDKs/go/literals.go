@@ -1,0 +1,75 @@
+package flotilla
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+)
+
+// literals are the types that hold JSON text. Their zero values are no JSON, so encoding/json fills them in.
+var literals = map[reflect.Type]string{
+	typeOf[json.RawMessage](): "a nil json.RawMessage becomes null",
+	typeOf[json.Number]():     "an empty json.Number becomes 0",
+}
+
+// literalWarning keeps other warnings about a type from hiding this one.
+type literalWarning struct{ reflect.Type }
+
+// warnOfEmptyLiteral only logs, since most programs mean the same by the filled value.
+func warnOfEmptyLiteral[T any](s *session, value T, subject func() string) {
+	if t := typeOf[T](); shapeOf(t).hasLiteral && converterOf(t) == nil {
+		if d := findEmptyLiteral(reflect.ValueOf(value), map[visit]bool{}); d.severity != unchanged {
+			s.warnOnce(literalWarning{t}, d.describe(subject()))
+		}
+	}
+}
+
+// visit identifies a pointer. A field that another one hides from JSON may form a cycle.
+type visit struct {
+	reflect.Type
+	address uintptr
+}
+
+// findEmptyLiteral needs no decoded copy, which keeps large raw messages cheap.
+func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
+	if !v.IsValid() || !shapeOf(v.Type()).hasLiteral {
+		return d
+	}
+	if text, ok := literals[v.Type()]; ok && v.Len() == 0 {
+		return difference{retyped, "", text + "; use omitempty or a nil pointer"}
+	} else if ok || implements(v.Type(), marshalers) {
+		return d
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		if at := (visit{v.Type(), v.Pointer()}); !seen[at] {
+			seen[at] = true
+			return findEmptyLiteral(v.Elem(), seen)
+		}
+	case reflect.Map:
+		for entry := v.MapRange(); entry.Next(); {
+			if d = findEmptyLiteral(entry.Value(), seen); d.severity != unchanged {
+				return difference{d.severity, "[key]" + d.path, d.text}
+			}
+		}
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len(); i++ {
+			if d = findEmptyLiteral(v.Index(i), seen); d.severity != unchanged {
+				return difference{d.severity, fmt.Sprintf("[%d]%s", i, d.path), d.text}
+			}
+		}
+	case reflect.Struct:
+		for i := 0; i < v.NumField(); i++ {
+			field := v.Type().Field(i)
+			isOmitted := strings.Contains(field.Tag.Get("json"), ",omit") && v.Field(i).Kind() != reflect.Struct && isEmpty(v.Field(i))
+			if isOmitted || !isEncoded(field) || isLeftOut(v.Type(), field) {
+				continue
+			}
+			if d = findEmptyLiteral(v.Field(i), seen); d.severity != unchanged {
+				return difference{d.severity, "." + field.Name + d.path, d.text}
+			}
+		}
+	}
+	return d
+}
