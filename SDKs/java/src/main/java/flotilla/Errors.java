@@ -63,7 +63,7 @@ final class Errors {
                 Json value = value(type, link, link != error);
                 // A value that its own type cannot decode would pause the run.
                 cause(Json.object("type", name, "value", value));
-                return description.with("value", value);
+                return description.with("value", withCauses(value, type, link));
             } catch (Throwable e) {
                 Log.failure("cannot encode and decode a " + type.name() + ", so only its message is recorded", e);
             }
@@ -94,6 +94,50 @@ final class Errors {
         if (!type.hasData) value = withBaseFields(value, type, error);
         if (!type.hasData || error.getClass() != type.type) value = withMessage(value, type, error);
         return value;
+    }
+
+    /** Adds the registered causes that the type's function does not restore. Others cannot be built, and are logged. */
+    private Json withCauses(Json value, ExceptionType<?> type, Throwable error) {
+        List<Throwable> links = chain(error).stream().distinct().skip(1).toList();
+        if (links.isEmpty() || copy(value, type).getCause() != null) return value;
+        List<Json> causes = new ArrayList<>();
+        for (Throwable link : links) {
+            ExceptionType<?> inner = typeOf(link);
+            try {
+                if (inner != null) {
+                    causes.add(Json.object("type", inner.name(), "value", value(inner, link, false)));
+                    Json object = value.bytes()[0] == '{' ? value : Json.object("$value", value);
+                    Json larger = annexed(object, type, "$causes", Json.of(causes));
+                    if (larger != object && chain(copy(larger, type)).size() > causes.size()) {
+                        value = larger;
+                        continue;
+                    }
+                }
+            } catch (RuntimeException e) {
+                // The outer exception must still keep its class.
+            }
+            values.warnOnce(type.name() + " comes back without its cause, a " + link.getClass().getName() + "; "
+                    + (inner == null ? "register that class, or " : "") + "keep what you need of it in a field");
+            if (inner != null) break;
+        }
+        return value;
+    }
+
+    /** Links the recorded causes that this process has registered. */
+    private RuntimeException caused(RuntimeException error, Json causes) {
+        Throwable last = error;
+        try {
+            for (Json recorded : causes.elements()) {
+                RuntimeException next = cause(recorded);
+                if (next == null || last.getCause() != null) continue;
+                last.initCause(next);
+                last = next;
+            }
+        } catch (RuntimeException e) {
+            values.warnOnce("cannot restore the cause of a " + last.getClass().getName()
+                    + "; check that the cause decodes, and that no constructor sets it to null");
+        }
+        return error;
     }
 
     /** Adds the fields of the registered class that its function does not restore from the message. */
@@ -213,7 +257,7 @@ final class Errors {
             Json data = value;
             for (String name : value.members().keySet()) data = isMarked && name.startsWith("$") ? data.with(name, null) : data;
             RuntimeException base = type.decode(isMarked ? value.members().getOrDefault("$value", data) : data, values);
-            return isMarked ? Subclasses.extend(base, type.type, value, values) : base;
+            return isMarked ? caused(Subclasses.extend(base, type.type, value, values), value.get("$causes")) : base;
         } catch (Throwable e) {
             // Only its message was recorded.
             if (cause.get("value").isNull()) return null;

@@ -4,6 +4,7 @@ import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
+import com.fasterxml.jackson.core.json.JsonReadFeature;
 import com.fasterxml.jackson.core.json.JsonWriteFeature;
 import com.fasterxml.jackson.core.util.JsonParserDelegate;
 import com.fasterxml.jackson.databind.BeanDescription;
@@ -175,6 +176,7 @@ public final class JacksonCodec implements JsonCodec {
                 (time, out, provider) -> out.writeString(DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time))));
         module.addDeserializer(Json.class, new JsonReader());
         module.addDeserializer(Optional.class, new OptionalReader(null));
+        OptionalNumbers.addTo(module);
         // The order of a HashSet of enums differs between processes, and so between replays.
         module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
         // Jackson's global caches of types and annotations would keep the application's class loader alive.
@@ -245,6 +247,24 @@ public final class JacksonCodec implements JsonCodec {
     /** In a warm JVM 17, Jackson 2.14 can fail on a document of one byte, with an index past its end. */
     private static byte[] padded(byte[] json) {
         return json.length == 1 ? new byte[] {json[0], ' ', ' ', ' '} : json;
+    }
+
+    /** Describes the first NaN or infinity in what the mapper has written, or returns null. */
+    String nonFinite(byte[] json) {
+        try (JsonParser in = mapper.createParser(padded(json))) {
+            in.enable(JsonReadFeature.ALLOW_NON_NUMERIC_NUMBERS.mappedFeature());
+            while (in.nextToken() != null) {
+                if (!in.isNaN()) continue;
+                var path = new StringBuilder();
+                for (var part = in.getParsingContext(); !part.inRoot(); part = part.getParent()) {
+                    path.insert(0, part.inArray() ? "[" + part.getCurrentIndex() + "]" : "." + part.getCurrentName());
+                }
+                return in.getText() + (path.isEmpty() ? "" : " at " + path) + " is not a JSON number; use null or a String";
+            }
+        } catch (IOException e) {
+            // The caller reports other faults.
+        }
+        return null;
     }
 
     /** Describes the part of a type that cannot be decoded, or returns null. */

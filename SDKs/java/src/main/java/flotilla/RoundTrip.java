@@ -41,6 +41,8 @@ import java.util.stream.IntStream;
 final class RoundTrip {
     enum Severity {
         NONE,
+        /** Neither the JSON nor {@code equals} has a field. It may be a cache, or the data of an entity. */
+        IGNORED,
         /** The declaration asks for it, as {@code Object} does for a record that becomes a map. */
         DECLARED,
         /** The JSON is complete, but only a reader with another type can use it. */
@@ -55,6 +57,10 @@ final class RoundTrip {
         Difference orWorse(Difference other, String place) {
             return other.severity.compareTo(severity) > 0
                     ? new Difference(other.severity, place + other.path, other.text) : this;
+        }
+
+        boolean exceeds(Severity limit) {
+            return severity.compareTo(limit) > 0;
         }
 
         String describe(String subject) {
@@ -352,6 +358,7 @@ final class RoundTrip {
         Difference worst = Difference.NONE;
         Bean bean = beans.computeIfAbsent(b.getClass(), this::beanOf);
         boolean hasLostNull = false;
+        String ignored = null;
         for (Member member : bean.members) {
             Object one;
             Object other;
@@ -363,12 +370,25 @@ final class RoundTrip {
             }
             hasLostNull |= one == null && other != null;
             Difference found = compare(one, other, seen);
-            // A field that neither the JSON nor `equals` has is a cache.
-            if (found == Difference.NONE || !member.isWritten && a.equals(b)) continue;
+            if (found == Difference.NONE) continue;
+            if (found.severity == Severity.IGNORED) {
+                worst = worst.orWorse(found, "." + member.field.getName());
+                continue;
+            }
+            if (!member.isWritten && a.equals(b)) {
+                // All are named, so that a cache does not hide a field that matters.
+                String name = b.getClass().getSimpleName() + "." + member.field.getName();
+                ignored = ignored == null ? name : ignored + ", " + name;
+                continue;
+            }
             // A getter of another name, or a serializer, may have written it.
             boolean isExplained = member.isWritten || found.severity == Severity.CHANGED || text(one).equals(text(other))
                     || bean.getters.stream().anyMatch(getter -> getter.isRestored && one.equals(getter.member.getValue(a)));
             worst = worst.orWorse(isExplained ? found : LOST, "." + member.field.getName());
+        }
+        if (ignored != null) {
+            worst = worst.orWorse(new Difference(Severity.IGNORED, "",
+                    "JSON lacks " + ignored + "; add a getter, or mark a cache as transient"), "");
         }
         // Getters decide these cases, since they may compute a value or supply a default.
         for (Getter getter : bean.getters) {
@@ -377,7 +397,7 @@ final class RoundTrip {
             Object other = getter.member.getValue(b);
             if (one == null && other != null && !isEmpty(other) && !text(other).equals("null")) {
                 worst = worst.orWorse(DEFAULTED, "." + getter.name);
-            } else if (getter.isReadOnlyField && compare(one, other, seen) != Difference.NONE) {
+            } else if (getter.isReadOnlyField && compare(one, other, seen).exceeds(Severity.IGNORED)) {
                 worst = worst.orWorse(READ_ONLY, "." + getter.name);
             }
         }

@@ -68,8 +68,15 @@ final class Values {
         try {
             return Json.parse(json);
         } catch (FlotillaException e) {
+            requireFinite(value, json);
             throw unencodable(value, e);
         }
+    }
+
+    /** Runs only after a failure, so that valid JSON is not parsed again. */
+    private void requireFinite(Object value, byte[] json) {
+        String problem = jackson == null ? null : jackson.nonFinite(json);
+        if (problem != null) throw unencodable(value, new IllegalArgumentException(problem));
     }
 
     private static Unencodable unencodable(Object value, Throwable cause) {
@@ -95,7 +102,8 @@ final class Values {
         if (difference.severity() == Severity.CHANGED && (fiber == null || fiber.patched(REFUSAL_PATCH))) {
             throw new Unencodable(ErrorCode.UNENCODABLE, difference.describe(subject), null);
         }
-        if (difference.severity() == Severity.UNREADABLE && type.type() != Object.class) {
+        if (difference.severity() == Severity.IGNORED
+                || difference.severity() == Severity.UNREADABLE && type.type() != Object.class) {
             warnOnce(difference, type, difference.describe(subject));
         }
         return sorted(value, type, json, new SortedSets.Pass(SortedSets.Kind.UNORDERED));
@@ -148,6 +156,7 @@ final class Values {
         try {
             back = decode(json, type, ErrorCode.UNDECODABLE_RESULT);
         } catch (FlotillaException e) {
+            requireFinite(value, json);
             if (jackson != null) report(RoundTrip.ofFailure(e.getCause()), type, name);
             return new Result(json, false);
         }
@@ -162,7 +171,7 @@ final class Values {
     private void report(Difference difference, TypeRef<?> type, String step) {
         if (difference.severity() == Severity.NONE) return;
         String text = difference.describe("the result of step '" + step + "'");
-        if (difference.severity() != Severity.DECLARED) throw new Unencodable(ErrorCode.UNENCODABLE, text, null);
+        if (difference.exceeds(Severity.DECLARED)) throw new Unencodable(ErrorCode.UNENCODABLE, text, null);
         warnOnce(difference, type, text);
     }
 
@@ -257,8 +266,8 @@ final class Values {
         sorted(value, type, json(value, type), pass);
         try {
             Object other = result(json, type);
-            return pass.hasMetSet && jackson.roundTrip.between(value, other).severity() == Severity.NONE
-                    && jackson.roundTrip.between(other, value).severity() == Severity.NONE;
+            return pass.hasMetSet && !jackson.roundTrip.between(value, other).exceeds(Severity.IGNORED)
+                    && !jackson.roundTrip.between(other, value).exceeds(Severity.IGNORED);
         } catch (RuntimeException e) {
             return false;
         }

@@ -2,13 +2,16 @@ package flotilla;
 
 import static flotilla.Fixtures.assertContains;
 import static flotilla.Fixtures.outputOf;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.math.BigDecimal;
 import java.time.DateTimeException;
 import java.time.format.DateTimeParseException;
 import java.util.Date;
+import java.util.Set;
 import org.junit.jupiter.api.Test;
 
 @SuppressWarnings("serial")
@@ -19,6 +22,22 @@ class LoggedChangeTest {
 
     private static final class Overdrawn extends RuntimeException {
         Object amount = new BigDecimal("0.12345678901234567890123");
+    }
+
+    private static final class Account {
+        public Set<String> owners = Set.of("Ann", "Bob");
+        private int hash;
+        private int balance;
+
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Account account && owners.equals(account.owners);
+        }
+
+        @Override
+        public int hashCode() {
+            return hash = owners.hashCode();
+        }
     }
 
     private static String logOf(RuntimeException error, ExceptionType<?> type) {
@@ -58,5 +77,39 @@ class LoggedChangeTest {
             assertContains("java.io.IOException becomes java.lang.Exception", lines.all.toString());
             assertContains("java.sql.Date becomes java.util.Date", lines.all.toString());
         }
+    }
+
+    @Test
+    void fieldsThatJsonAndEqualsIgnoreAreLoggedOnceAndNotRefused() {
+        var account = new Account();
+        account.hash = account.balance = 5;
+        var type = TypeRef.of(Account.class);
+        try (var lines = new Fixtures.Lines()) {
+            var values = new Values(new JacksonCodec());
+            values.ofStep(account, type, "read");
+            values.ofStep(account, type, "again");
+            assertEquals(1, lines.all.stream().filter(line -> line.contains("Account.balance")).count());
+            assertTrue(values.holds(new Values(new JacksonCodec()).input(account, type, "open"), account, type));
+            assertContains("the value for 'open' would not come back equal", lines.all.toString());
+        }
+    }
+
+    @Test
+    void anUnregisteredCauseOfARegisteredExceptionIsLogged() {
+        assertContains("without its cause, a java.io.IOException", logOf(new DateTimeException("bad", new IOException()),
+                ExceptionType.of(DateTimeException.class, DateTimeException::new)));
+    }
+
+    @Test
+    void registeredCausesComeBackEvenFromACycle() {
+        var inner = new DateTimeException("inner");
+        var outer = new DateTimeException("outer", new IOException(inner));
+        inner.initCause(outer);
+        StepAction action = step -> {
+            throw outer;
+        };
+        assertEquals(inner.toString(), outputOf(
+                w -> String.valueOf(assertThrows(DateTimeException.class, () -> w.step("fail", action)).getCause()),
+                ExceptionType.of(DateTimeException.class, DateTimeException::new)));
     }
 }
