@@ -25,10 +25,12 @@ struct FanOut {
         (self.concurrency, self.failures, self.successes) = (concurrency, failures, successes)
     }
 
+    private var itemsKey: StepKey { StepKey(Self.itemsPrefix + key.name.text, key.occurrence) }
+
     /// Pauses the run if a replay passes other items, because their indexes would get the wrong records.
     func check(_ items: any Encodable) async throws {
         guard execution.semantics == .v2, !isInStep, let bytes = try? JSONCoding.encodeOrdered(items) else { return }
-        let (step, digest) = (StepKey(Self.itemsPrefix + key.name.text, key.occurrence), BranchScope.digest(bytes))
+        let (step, digest) = (itemsKey, BranchScope.digest(bytes))
         guard try await execution.value(at: step, { _ in digest }) != digest else { return }
         let difference = "map \(key) got other items, or another order, than it recorded"
         let remedy = "pass a set or a dictionary as it is, not as an array"
@@ -59,7 +61,9 @@ struct FanOut {
         var results = [Result<Value, any Error>?](repeating: nil, count: items.count)
         if !isInStep {
             execution.state.withLock {
-                if !$0.unclaimed.isEmpty { $0.movedBranches.add(key, labels: items.map(\.label)) }
+                guard !$0.unclaimed.isEmpty else { return }
+                $0.movedBranches.add(
+                    key, labels: items.map(\.label), hasItems: execution.recorded.steps[itemsKey] != nil)
             }
         }
         let observation = execution.executor.observation

@@ -289,12 +289,14 @@ extension CallMatcher {
             let isUsed = newCallCount > taken.newCalls || position > max(taken.position, markedAt, baseline)
             return isUsed ? .misused(taken.record) : .rematch(ReplayMarker(.reserved, taken.record))
         }
+        // Only the last record of a name can precede a wait that was too young to be recorded.
+        let passedUntil = unclaimed[key]?.time == latest[cursor.name] ? replay.ofAllWaits : position
         if isAccepted(passing: key) {
-            while unclaimed[key]?.time ?? .max < replay.ofAllWaits { key.key.occurrence += 1 }
+            while unclaimed[key]?.time ?? .max < passedUntil { key.key.occurrence += 1 }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: replay.ofAllWaits) || isOfFailedPath(record, at: position) { return .pause(key) }
+        if isStale(record, at: passedUntil) || isOfFailedPath(record, at: position) { return .pause(key) }
         return isGuarded(key, record) ? .differs(key) : .take(key.key)
     }
 

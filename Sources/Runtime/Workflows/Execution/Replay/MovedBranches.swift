@@ -19,11 +19,21 @@ struct MovedBranches {
         var elsewhere: [String: RecordKey] = [:]
     }
 
+    private struct Map {
+        var key: StepKey
+        var labels: Set<String>
+        /// Nothing but their order tells the branches apart, so they may have been reordered.
+        var isAnonymous: Bool
+    }
+
     /// The maps that this replay has started, by the start of their branches' names.
-    private var maps: [String: (key: StepKey, labels: Set<String>)] = [:]
+    private var maps: [String: Map] = [:]
     private var searches: [Search: Found] = [:]
 
-    mutating func add(_ map: StepKey, labels: [String]) { maps["\(map)["] = (map, Set(labels)) }
+    mutating func add(_ key: StepKey, labels: [String], hasItems: Bool) {
+        let isAnonymous = !hasItems && labels.enumerated().allSatisfy { Int($1) == $0 }
+        maps["\(key)["] = Map(key: key, labels: Set(labels), isAnonymous: isAnonymous)
+    }
 
     /// Returns the unclaimed record that a new step would repeat.
     mutating func record(repeatedBy step: StepKey, among unclaimed: UnclaimedRecords) -> RecordKey? {
@@ -32,13 +42,13 @@ struct MovedBranches {
         let kind = ChildKey.isStart(step) ? ChildKey.start("") : ""
         let name = step.name.text.dropFirst(kind.count)
         for open in name.indices where name[open] == "[" {
-            guard let (map, labels) = maps[String(name[...open])],
+            guard let map = maps[String(name[...open])],
                 let (label, rest) = Self.split(name[name.index(after: open)...])
             else { continue }
-            let search = Search(map: map, step: StepKey(kind + rest, step.occurrence))
+            let search = Search(map: map.key, step: StepKey(kind + rest, step.occurrence))
             let found =
                 searches[search]
-                ?? Self.find("\(kind)\(map.name)#", map.occurrence, labels, StepKey(rest, step.occurrence), unclaimed)
+                ?? Self.find("\(kind)\(map.key.name)#", map, StepKey(rest, step.occurrence), unclaimed)
             searches[search] = found
             if let record = found.orphan ?? found.elsewhere[label], unclaimed.has(record) { return record }
         }
@@ -46,7 +56,7 @@ struct MovedBranches {
     }
 
     private static func find(
-        _ prefix: String, _ occurrence: UInt64, _ labels: Set<String>, _ step: StepKey, _ unclaimed: UnclaimedRecords
+        _ prefix: String, _ map: Map, _ step: StepKey, _ unclaimed: UnclaimedRecords
     ) -> Found {
         var found = Found()
         for record in unclaimed.steps(startingWith: prefix) where record.key.occurrence == step.occurrence {
@@ -54,9 +64,10 @@ struct MovedBranches {
             guard let open = name.firstIndex(of: "["), let (label, rest) = split(name[name.index(after: open)...]),
                 rest == step.name.text
             else { continue }
-            if UInt64(name[..<open]) != occurrence {
+            if UInt64(name[..<open]) != map.key.occurrence {
                 found.elsewhere[label] = found.elsewhere[label] ?? record
-            } else if step.hasKey || !labels.contains(label) && !labels.contains(where: { $0.hasPrefix(label + "]/") })
+            } else if step.hasKey && map.isAnonymous
+                || !map.labels.contains(label) && !map.labels.contains(where: { $0.hasPrefix(label + "]/") })
             {
                 return Found(orphan: record)
             }

@@ -104,9 +104,9 @@ extension RunExecution {
 
     private func cancel(_ record: RecordKey, waiter id: UInt64) {
         let waiter = state.withLock { state in
-            // A message that is only waiting in the mailbox has ended no wait.
-            if !state.unclaimed.isEmpty, let call = state.scheduler.calls[record], call.waiters.count == 1,
-                let time = call.outcome?.place.time, time > .min,
+            // A message that is only waiting in the mailbox has ended no wait. A child's end may be that of a later wait.
+            if !state.unclaimed.isEmpty, !ChildKey.isEnd(record.key),
+                let time = state.scheduler.calls[record]?.outcome?.place.time,
                 record.kind != .receipt || recorded.messages?.receipt(of: record.key) != nil
             {
                 state.noteLoser(record, isAdded: false, at: time)
@@ -157,8 +157,10 @@ extension RunExecution {
         let childEnd = state.withLock { state in
             let isOpen = state.claims.reach(record)
             if isOpen { state.scheduler.hasOldCallInTurn = true }
-            // Values and receipts are recorded without a start.
-            if kind != .record, isOpen || record.kind != .receipt, state.unclaimed.rulesOutEarlierUndo(record) {
+            // Values, receipts and the ends of children are recorded without a start.
+            if kind != .record, state.unclaimed.rulesOutEarlierUndo(record),
+                isOpen || record.kind != .receipt && !ChildKey.isEnd(record.key)
+            {
                 state.scheduler.noteOldCall(record)
             }
             state.unclaimed.claim(record)

@@ -78,6 +78,26 @@ import Testing
         #expect(world.effects == ["mail", "refund", "refund"])
     }
 
+    @Test("a wait for a child that has timed out and was repeated is no changed race")
+    func repeatedWait() async throws {
+        let slow = Semantics.workflow("slow") { try await $0.sleep(for: .seconds(1)) }
+        @Sendable func code(logs: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let child = try await context.child(slow, input: NoInput())
+                _ = try? await context.withTimeout(.milliseconds(200)) { try await child.result() }
+                _ = try await child.result()
+                if logs { try await world.step("log", context) }
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow, slow]
+        }
+        try await play(code(logs: true)) { simulation in
+            try await deploy(code(logs: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
     /// Acts on the winner without waiting for the loser, as Go's `First` does.
     private func race(
         _ quote: @escaping @Sendable (WorkflowContext) async throws -> Void

@@ -35,6 +35,28 @@ import Testing
         #expect(world.effects.sorted() == ["a", "b", "c", "ship failed"])
     }
 
+    @Test("the items of a map may loop over the same keys in any order")
+    func sharedKeys() async throws {
+        @Sendable func code(_ regions: [String: [String]]) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                _ = try await context.map(["ann", "bob"]) { tenant in
+                    for region in regions[tenant] ?? [] {
+                        try await context.step("deploy", key: region) { step in
+                            if region == "ap" { try await step.clock.sleep(for: .seconds(30)) }
+                            world.add("\(tenant) \(region)")
+                        }
+                    }
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(["ann": ["us", "ap"], "bob": ["ap", "us"]])) { simulation in
+            try await simulation.redeploy(code(["ann": ["ap", "us"], "bob": ["us", "ap"]]))
+            #expect(try await simulation.status(after: 35) == .completed)
+        }
+        #expect(world.effects.sorted() == ["ann ap", "ann us", "bob ap", "bob us"])
+    }
+
     @Test("a keyed step that has moved to another branch pauses the run instead of running again")
     func branches() async throws {
         @Sendable func code(_ first: String, _ second: String) -> [any RegisterableWorkflow] {
