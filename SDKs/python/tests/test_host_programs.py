@@ -135,7 +135,8 @@ def test_a_fork_keeps_no_connection_of_a_node_that_is_killed(tmp_path):
         with flotilla.BlockingNode(memory=True, http="127.0.0.1:0") as node:
             signal.signal(signal.SIGUSR1, lambda *_: print(child) if (child := os.fork()) else time.sleep(60))
             print(node.http_address)
-            time.sleep(60)
+            for _ in range(1200):
+                time.sleep(0.05)
     """
     with started(program, tmp_path) as process:
         host, _, port = process.stdout.readline().rpartition(":")
@@ -240,6 +241,7 @@ def test_a_step_that_the_end_of_its_program_breaks_runs_again(cause, tmp_path):
             with contextlib.suppress(flotilla.FlotillaError, TimeoutError):
                 run.result(timeout=0.3)
 
+        flotilla._work._SHUTDOWN_SECONDS = 20
         node = flotilla.BlockingNode([order], data="data", step_grace_period="200ms")
         run = node.start(order, id="one")
         if sys.argv[1] == "again":

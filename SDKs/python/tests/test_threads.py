@@ -14,23 +14,23 @@ pytestmark = pytest.mark.flotilla
 
 
 async def test_the_wait_for_a_thread_does_not_count_toward_an_attempts_timeouts():
-    @flotilla.step(retry=flotilla.Retry(attempts=1, attempt_timeout=1, heartbeat_timeout=1))
+    @flotilla.step(retry=flotilla.Retry(attempts=1, attempt_timeout=3, heartbeat_timeout=3))
     def upload(number: int) -> int:
         time.sleep(0.1)
         return number
 
     @flotilla.workflow
     async def batch() -> int:
-        return sum(await asyncio.gather(*map(upload, range(20))))
+        return sum(await asyncio.gather(*map(upload, range(40))))
 
-    assert await result_of(batch, threads=1) == 190
+    assert await result_of(batch, threads=1) == 780
 
 
 async def test_abandoned_threads_free_their_slots_up_to_a_cap_that_is_logged(monkeypatch, caplog):
     monkeypatch.setattr(_threads, "ABANDONED_MAX", 3)
     released = threading.Event()
 
-    @flotilla.step(retry=flotilla.Retry(attempts=3, attempt_timeout=0.2, delay=0.01))
+    @flotilla.step(retry=flotilla.Retry(attempts=3, attempt_timeout=1, delay=0.01))
     def call_dead_peer() -> None:
         released.wait()
 

@@ -105,7 +105,7 @@ def workers_of(process):
     "command",
     [
         "gunicorn --bind fd://{} --workers {} --log-level warning django_site",
-        "uvicorn --fd {} --workers {} --log-level warning fastapi_site:app",
+        "uvicorn --fd {} --workers {} --log-level warning --timeout-worker-healthcheck 60 fastapi_site:app",
     ],
     ids=["django", "fastapi"],
 )

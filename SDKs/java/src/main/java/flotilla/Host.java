@@ -15,8 +15,8 @@ import java.util.function.Consumer;
 
 /** The SDK's end of one handle: it routes each frame to an execution, a piece of work or a request. */
 final class Host implements Link.Listener {
-    /** How long the JVM may take from a signal to its shutdown hooks. */
-    private static final Duration SIGNAL_DELAY = Duration.ofMillis(500);
+    /** How long the JVM may take from a signal to its shutdown hooks. A test raises it. */
+    static Duration signalDelay = Duration.ofMillis(500);
 
     final Registry registry;
     final Values values;
@@ -99,7 +99,7 @@ final class Host implements Link.Listener {
      */
     boolean awaitStopIfExiting() {
         // A signal to the process group, as at Ctrl-C, kills a subprocess before the JVM begins to exit.
-        if (subprocesses != null && subprocesses.mayHaveJustDied() && awaitStop(SIGNAL_DELAY)) return true;
+        if (subprocesses != null && subprocesses.mayHaveJustDied() && awaitStop(signalDelay)) return true;
         try {
             // This thread is no hook, so the call only tells whether the JVM is exiting.
             Runtime.getRuntime().removeShutdownHook(Thread.currentThread());

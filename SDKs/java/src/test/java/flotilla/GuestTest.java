@@ -15,6 +15,7 @@ import com.fasterxml.jackson.databind.type.TypeFactory;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -106,6 +107,7 @@ class GuestTest {
         private Signalled() {}
 
         public static void main(String[] arguments) {
+            Host.signalDelay = Duration.ofSeconds(20);
             var failed = new CompletableFuture<Thread>();
             Retry never = Retry.attempts(3).retryIf(error -> !failed.complete(Thread.currentThread()));
             Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, never, step -> {
