@@ -119,10 +119,12 @@ class Codec:
             if encode(value) != encode(back):
                 yield _Change(path, "its converter does not restore it")
         elif members is not None and returned is not None and _generic(kind) is _generic(other):
+            fields, private = getattr(kind, "__dataclass_fields__", members), _pydantic.private_data(value)
             for name, item in members.items():
-                is_field = name in getattr(kind, "__dataclass_fields__", members)
-                for change in self._changes(item, returned.get(name), f"{path}.{name}"):
-                    yield change if is_field else _Change(f"{path}.{name}", "it is not a field", True)
+                if name in fields and name not in private:
+                    yield from self._changes(item, returned.get(name), f"{path}.{name}")
+                elif not has_same_json(item, returned.get(name)):
+                    yield _Change(f"{path}.{name}", "it is not a field", True)
         elif members is None and returned is None and isinstance(value, Mapping) and isinstance(back, Mapping):
             if len(value) != len(back):
                 yield _Change(path, "two of its keys become equal")
@@ -158,6 +160,17 @@ class Codec:
         if kind in _PLAIN and other not in _PLAIN and (other is not bytes or path):
             return _Change(path, "", True)
         return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN)
+
+
+def has_same_json(one: object, other: object) -> bool:
+    """Compares attributes that are not fields, and so may link back to their owner. Two without JSON count as equal."""
+
+    def written(value: object) -> bytes | None:
+        with contextlib.suppress(Exception):
+            return encode(value)
+        return None
+
+    return written(one) == written(other)
 
 
 def _is_equal(value: Any, back: Any) -> bool:

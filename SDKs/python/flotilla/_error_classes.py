@@ -8,7 +8,7 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
 
-from ._codec import Codec, warn
+from ._codec import Codec, has_same_json, warn
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode
 from .errors import TaskFailure, Unencodable
@@ -19,7 +19,7 @@ E = TypeVar("E", bound=type[Exception])
 _VALUE_BYTES_MAX = 60_000
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
-_BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED = "$base", "$place", "$wrapped", "$dropped", "$typed"
+_BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
 
 _by_name: dict[str, type[Exception]] = {}
 _names: dict[type[BaseException], str] = {}
@@ -69,12 +69,7 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
         if link is None:
             break
         if (base := _base(link)) is not None:
-            value = _encodable(_attributes(link))
-            if dataclasses.is_dataclass(link) and not _is_constructible(link, value):
-                value = _encodable(_attributes(link) | _public(link))
-                value.setdefault(_DROPPED, [])
-            if (_DROPPED in value or not dataclasses.is_dataclass(link)) and (typed := list(_typed(type(link), value))):
-                value[_TYPED] = typed
+            value = _members(link)
             if base is not type(link) or link is not problem:
                 value[_BASE], value[_PLACE] = _names[base], [type(link).__module__, type(link).__qualname__]
             if link is not problem:
@@ -84,19 +79,43 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
     return None
 
 
-def _is_constructible(problem: BaseException, value: dict[str, object]) -> bool:
-    """Whether a dataclass's constructor gives back its attributes. `__post_init__` or a subclass may not."""
-    try:
+def _members(problem: BaseException) -> dict[str, object]:
+    value = _encodable(_attributes(problem))
+    if dataclasses.is_dataclass(problem):
+        if (rebuilt := _rebuilt(problem, value)) is not None:
+            added = dict(_added(problem, vars(rebuilt), value))
+            value = _encodable(value | {_ADDED: _with_types(type(problem), _encodable(added))}) if added else value
+            if _DROPPED not in value:
+                return value
+        value = _encodable(_attributes(problem) | _public(problem))
+        value.setdefault(_DROPPED, [])
+    return _with_types(type(problem), value)
+
+
+def _rebuilt(problem: BaseException, fields: dict[str, object]) -> BaseException | None:
+    """Copies a dataclass, if its constructor gives back its fields. `__post_init__` or a subclass may not."""
+    with contextlib.suppress(Exception):
         Codec(type(problem)).encode(problem)
-        rebuilt = decoder(type(problem))(parse(encode(value)))
-        others = [
-            {name: item for name, item in _public(each).items() if name not in value} for each in (problem, rebuilt)
-        ]
-        return encode(_attributes(rebuilt)) == encode(value) and encode(_encodable(others[0])) == encode(
-            _encodable(others[1])
-        )
-    except Exception:
-        return False
+        rebuilt: BaseException = decoder(type(problem))(parse(encode(fields)))
+        if encode(_attributes(rebuilt)) == encode(fields):
+            return rebuilt
+    return None
+
+
+def _added(problem: BaseException, built: dict[str, object], fields: dict[str, object]) -> Iterator[tuple[str, object]]:
+    """Yields the other attributes that a dataclass's constructor does not give back."""
+    for name, item in _public(problem).items():
+        if name in fields or (name in built and has_same_json(item, built[name])):
+            continue
+        if built.get(name) is None or isinstance(item, str | int | float | list | dict | None):
+            yield name, item
+        else:
+            warn(f"{type(problem).__qualname__}.{name} comes back as the constructor sets it; make it a field")
+
+
+def _with_types(kind: type, attributes: dict[str, object]) -> dict[str, object]:
+    typed = list(_typed(kind, attributes))
+    return attributes | {_TYPED: typed} if typed else attributes
 
 
 def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
@@ -194,21 +213,24 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
 
 def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
     # The constructor is bypassed if the value has this member, even an empty one.
-    kind, dropped, is_whole = type(blank), members.get(_DROPPED, []), _DROPPED not in members
-    typed = members.get(_TYPED, [])
-    members = {name: item for name, item in members.items() if name[0] != "$"}
-    if dataclasses.is_dataclass(kind) and is_whole:
-        blank = decoder(kind)(members)
+    if dataclasses.is_dataclass(blank) and _DROPPED not in members:
+        blank = decoder(type(blank))({name: item for name, item in members.items() if name[0] != "$"})
+        _set_attributes(blank, members.get(_ADDED, {}))
     else:
         blank.args = tuple(members.pop("args", ()))
-        hints, slots = _hints(kind), set(_slots(kind))
-        for name, item in (members | dict.fromkeys(dropped)).items():
-            item = convert(decoder(hints.get(name, Any) if name in typed else Any), item)
-            with contextlib.suppress(AttributeError, TypeError):
-                object.__setattr__(blank, name, item) if name in slots else vars(blank).update({name: item})
+        _set_attributes(blank, members)
     if dataclasses.is_dataclass(blank) and not blank.args:
         object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))
     return blank
+
+
+def _set_attributes(problem: BaseException, members: dict[str, Any]) -> None:
+    hints, slots, typed = _hints(type(problem)), set(_slots(type(problem))), members.get(_TYPED, [])
+    for name, item in (members | dict.fromkeys(members.get(_DROPPED, []))).items():
+        if name[0] != "$":
+            item = convert(decoder(hints.get(name, Any) if name in typed else Any), item)
+            with contextlib.suppress(AttributeError, TypeError):
+                object.__setattr__(problem, name, item) if name in slots else vars(problem).update({name: item})
 
 
 def _hints(kind: type) -> dict[str, Any]:

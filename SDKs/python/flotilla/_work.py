@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from . import _failures
 from . import _frames as frames
 from ._encoding import encode
-from .errors import ContextEnded, FlotillaError
+from .errors import ContextEnded
 
 if TYPE_CHECKING:
     from ._host import Host
@@ -182,7 +182,7 @@ class Work:
         try:
             payload, flags = self.encode(result)
             frame = frames.pack(frames.DONE, self.number, flags=flags, payload=payload)
-        except FlotillaError as problem:
+        except Exception as problem:
             self.fail(problem, is_permanent=True)
         else:
             self.answer(frame)

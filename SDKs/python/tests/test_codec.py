@@ -1,5 +1,6 @@
 """A value comes back equal, or there is an error."""
 
+import asyncio
 import collections
 import dataclasses
 import enum
@@ -412,14 +413,14 @@ def test_a_union_does_not_ask_an_enum_for_values_that_it_lacks():
     assert [decoder(Tier | str)(each) for each in ("free", "other")] == [Tier.FREE, "other"]
 
 
-def test_a_private_attribute_that_json_lacks_is_refused():
+def test_a_private_attribute_that_json_lacks_is_logged_because_it_may_be_a_cache(caplog):
     class Cart(pydantic.BaseModel):
         _coupon: str = ""
 
     cart = Cart()
     cart._coupon = "half"
-    with pytest.raises(flotilla.Unencodable, match="_coupon"):
-        Codec(Cart).encode(cart)
+    assert Codec(Cart, "a cart").encode(cart) == b"{}"
+    assert caplog.messages == ["a cart comes back changed at _coupon: it is not a field"]
 
 
 class Timed(pydantic.BaseModel):
@@ -522,3 +523,23 @@ def test_an_enum_with_values_that_json_lacks_comes_back():
     rate = enum.Enum("Rate", {"LOW": Decimal("0.07"), "RANGE": (1, 2)})
     codec = Codec(list[rate])
     assert codec.decode(parse(codec.encode(list(rate)))) == list(rate)
+
+
+@dataclass
+class Tree:
+    children: list["Tree"]
+
+    def __post_init__(self):
+        for child in self.children:
+            child.siblings = self.children
+
+
+def test_links_that_a_dataclass_keeps_outside_its_fields_may_form_a_cycle(caplog):
+    assert Codec(Tree, "a tree").encode(Tree([Tree([])])) == b'{"children":[{"children":[]}]}'
+    assert not caplog.messages
+
+
+async def test_a_result_whose_check_raises_fails_its_step(monkeypatch):
+    monkeypatch.setattr(Codec, "_change", lambda *_: 1 / 0)
+    with pytest.raises(flotilla.RunFailed, match="division by zero"):
+        await asyncio.wait_for(result_of(returning(Approved, Approved("ann"), [])), 30)

@@ -257,3 +257,20 @@ async def test_arguments_that_lose_their_types_are_logged(caplog):
 
 async def test_a_generator_exit_that_leaks_from_a_step_is_its_failure():
     assert [error.failure.type for error in await caught(GeneratorExit)] == ["GeneratorExit"] * 2
+
+
+async def test_a_dataclass_with_an_added_attribute_keeps_what_its_constructor_builds(caplog):
+    @flotilla.error
+    @dataclass
+    class Deferred(Exception):
+        seconds: int
+
+        def __post_init__(self):
+            self.wait, self._code, self.serial = Decimal(self.seconds), 429, Decimal(next(serials))
+
+    serials = iter(range(1000))
+    error = Deferred(3)
+    error.request = "r"
+    restored = [(each.wait, each._code, type(each.serial), each.request) for each in await caught(lambda: error)]
+    assert restored == [(Decimal(3), 429, Decimal, "r")] * 2
+    assert "Deferred.serial" in caplog.text
