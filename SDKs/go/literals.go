@@ -13,6 +13,18 @@ var literals = map[reflect.Type]string{
 	typeOf[json.Number]():     "an empty json.Number becomes 0",
 }
 
+// mayPointToNull reports whether a pointer that is not nil may be written as null, which decodes to nil.
+func mayPointToNull(t reflect.Type) bool {
+	if t.Kind() != reflect.Pointer {
+		return false
+	}
+	switch t.Elem().Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Interface:
+		return true
+	}
+	return !exactTypes[t.Elem()] && t.Implements(typeOf[json.Marshaler]())
+}
+
 // literalWarning keeps other warnings about a type from hiding this one.
 type literalWarning struct{ reflect.Type }
 
@@ -43,6 +55,11 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 	}
 	switch v.Kind() {
 	case reflect.Pointer:
+		if !v.IsNil() && v.Elem().IsZero() && v.CanInterface() && mayPointToNull(v.Type()) {
+			if data, _ := encode(v.Interface(), "it"); string(data) == "null" {
+				return difference{retyped, "", "a pointer to a null value becomes nil; point to an empty value, or add a bool field"}
+			}
+		}
 		if at := (visit{v.Type(), v.Pointer()}); !seen[at] {
 			seen[at] = true
 			return findEmptyLiteral(v.Elem(), seen)

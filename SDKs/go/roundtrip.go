@@ -233,6 +233,7 @@ func (c comparison) values(a, b reflect.Value) difference {
 			return difference{retyped, "", "nil becomes a default; remove omitempty or the default"}
 		}
 		if a.IsNil() || b.IsNil() {
+			// warnOfEmptyLiteral reports a pointer to nil.
 			return lostUnless(a.IsNil() || a.Elem().IsZero())
 		}
 		return c.values(a.Elem(), b.Elem())

@@ -115,6 +115,23 @@ func TestClientsRefuseChangedValuesAndDeclarationsWarn(t *testing.T) {
 	equal(t, strings.Count(log.String(), "int becomes float64"), 1)
 }
 
+func TestAPointerToNilIsLoggedOnceAndNotRefused(t *testing.T) {
+	var log journal
+	must(t, second(runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) {
+		for i := 0; i < 2; i++ {
+			must(t, second(Step(w, "slice", constant(struct{ Tags *[]string }{new([]string)}))))
+			must(t, second(Step(w, "map", constant([]*map[string]int{nil, new(map[string]int)}))))
+			must(t, second(Step(w, "pointer", constant(struct{ Limit **int }{new(*int)}))))
+		}
+		must(t, second(Step(w, "text", constant(new(netip.Addr)))))
+		return none, second(Step(w, "empty", constant(&[]string{})))
+	})))
+	for _, place := range []string{".Tags", "[1]", ".Limit"} {
+		equal(t, strings.Count(log.String(), "at "+place+": a pointer to"), 1)
+	}
+	equal(t, strings.Count(log.String(), "a pointer to"), 3)
+}
+
 func TestARunThatRecordedAChangedValueKeepsReplaying(t *testing.T) {
 	data := t.TempDir()
 	version := func(value account) *Workflow[None, string] {

@@ -16,7 +16,7 @@ type shape struct {
 	// isCustom says that the type has methods to encode and to decode itself.
 	isCustom bool
 	hasAny   bool
-	// hasLiteral says that the type has a json.RawMessage or a json.Number.
+	// hasLiteral says that the type has a json.RawMessage, a json.Number or a pointer to what may be null.
 	hasLiteral bool
 	// hazard names a part of the type that is refused when it has a value.
 	hazard string
@@ -50,7 +50,7 @@ func shapeOf(t reflect.Type) *shape {
 }
 
 func (s *shape) inspect(t reflect.Type, seen map[reflect.Type]bool) {
-	s.hasLiteral = s.hasLiteral || literals[t] != ""
+	s.hasLiteral = s.hasLiteral || literals[t] != "" || mayPointToNull(t)
 	if seen[t] || exactTypes[t] {
 		return
 	}
