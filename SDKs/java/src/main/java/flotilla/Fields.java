@@ -28,15 +28,16 @@ final class Fields {
     static Json encodable(Object object, List<Field> fields, Values values) {
         Map<String, Json> members = new LinkedHashMap<>();
         for (Field field : fields) {
+            String subject = "the field " + field.getDeclaringClass().getName() + "." + field.getName();
             try {
                 if (Modifier.isTransient(field.getModifiers()) || !field.trySetAccessible()) continue;
                 TypeRef<?> type = TypeRef.ofType(field.getGenericType());
                 Json json = values.json(field.get(object), type);
-                values.warnIfChanged(field.get(object), values.result(json, type),
-                        "the field " + field.getDeclaringClass().getName() + "." + field.getName());
+                values.warnIfChanged(field.get(object), values.result(json, type), subject);
                 members.put(field.getName(), json);
             } catch (IllegalAccessException | FlotillaException e) {
-                // The field is dropped.
+                values.warnOnce(subject + " is not recorded, because its type cannot encode or decode it;"
+                        + " add a converter, or mark it as transient");
             }
         }
         return Json.of(members);

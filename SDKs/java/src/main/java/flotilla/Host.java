@@ -240,6 +240,7 @@ final class Host implements Link.Listener {
         }
         link.end(null);
         ended.join();
+        log.close(200);
         if (wasInterrupted) Thread.currentThread().interrupt();
     }
 }

@@ -9,6 +9,7 @@ import java.util.Arrays;
 import java.util.Calendar;
 import java.util.Comparator;
 import java.util.Date;
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.PriorityQueue;
@@ -53,6 +54,9 @@ final class JdkValues {
         if ((comparatorOf(a) != null || !RoundTrip.isOfJdk(a.getClass())) && losesSpellings(keysOf(a), keysOf(b))) {
             return new Difference(Severity.UNREADABLE, "",
                     "it ignores case and its copy does not; use a plain Map or Set with lowercase keys");
+        }
+        if (a instanceof Set && b instanceof List) {
+            return new Difference(Severity.REGROUPED, "", "a set becomes a list; declare it as a Set");
         }
         return Difference.NONE;
     }

@@ -6,6 +6,7 @@ import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.util.List;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
@@ -14,8 +15,10 @@ final class Log {
     static final Logger LOGGER = System.getLogger("flotilla");
     static final Logger WORKFLOWS = System.getLogger("flotilla.workflow");
 
+    private final ThreadFactory threads = Threads.platform("flotilla-log");
+    private volatile Thread thread;
     private final ThreadPoolExecutor writer = new ThreadPoolExecutor(
-            0, 1, 1, TimeUnit.SECONDS, new LinkedBlockingQueue<>(10_000), Threads.platform("flotilla-log"),
+            0, 1, 1, TimeUnit.SECONDS, new LinkedBlockingQueue<>(10_000), task -> thread = threads.newThread(task),
             new ThreadPoolExecutor.DiscardPolicy());
 
     /** Returns the library's name for the lowest level that is logged. */
@@ -32,6 +35,16 @@ final class Log {
             LOGGER.log(Level.WARNING, message, error);
         } catch (Throwable e) {
             LOGGER.log(Level.WARNING, message + ": " + error.getClass().getName());
+        }
+    }
+
+    /** Waits for the thread to end, since servlet containers report it as a leak. Later lines are still written. */
+    void close(long millisMax) {
+        writer.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
+        try {
+            if (thread != null) thread.join(millisMax);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
         }
     }
 

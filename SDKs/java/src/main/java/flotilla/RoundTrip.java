@@ -41,7 +41,9 @@ import java.util.stream.IntStream;
 final class RoundTrip {
     enum Severity {
         NONE,
-        /** Neither the JSON nor {@code equals} has a field. It may be a cache, or the data of an entity. */
+        /** The elements are all there, in another kind of collection. */
+        REGROUPED,
+        /** The JSON lacks a field. It may be a cache, or the data of an entity. */
         IGNORED,
         /** The declaration asks for it, as {@code Object} does for a record that becomes a map. */
         DECLARED,
@@ -73,7 +75,7 @@ final class RoundTrip {
     /** A method or a field from which Jackson writes JSON. */
     private record Getter(String name, AnnotatedMember member, boolean isRestored, boolean isReadOnlyField) {}
 
-    private record Bean(List<Member> members, List<Getter> getters) {}
+    private record Bean(List<Member> members, List<Getter> getters, boolean needsEquals) {}
 
     /** An object and one of its copies, by identity. */
     private record Pair(Object value, Object back) {
@@ -358,6 +360,7 @@ final class RoundTrip {
         Difference worst = Difference.NONE;
         Bean bean = beans.computeIfAbsent(b.getClass(), this::beanOf);
         boolean hasLostNull = false;
+        boolean asksEquals = bean.needsEquals;
         String ignored = null;
         for (Member member : bean.members) {
             Object one;
@@ -369,9 +372,11 @@ final class RoundTrip {
                 continue;
             }
             hasLostNull |= one == null && other != null;
+            // An unequal member, such as any array, already explains an unequal copy.
+            asksEquals = asksEquals && !isUnequal(one, other);
             Difference found = compare(one, other, seen);
             if (found == Difference.NONE) continue;
-            if (found.severity == Severity.IGNORED) {
+            if (!found.exceeds(Severity.IGNORED)) {
                 worst = worst.orWorse(found, "." + member.field.getName());
                 continue;
             }
@@ -401,7 +406,29 @@ final class RoundTrip {
                 worst = worst.orWorse(READ_ONLY, "." + getter.name);
             }
         }
-        return worst;
+        return asksEquals && isUnequal(a, b) ? worst.orWorse(unexplained(a, b, bean), "") : worst;
+    }
+
+    private static boolean isUnequal(Object a, Object b) {
+        try {
+            return !Objects.equals(a, b);
+        } catch (RuntimeException | StackOverflowError e) {
+            // A failing `equals` must not hide the differences of other fields.
+            return false;
+        }
+    }
+
+    /** Judges a difference that only {@code equals} sees, as in the transient fields of Guava's multimaps. */
+    private Difference unexplained(Object a, Object b, Bean bean) {
+        String name = b.getClass().getSimpleName();
+        // If the copy writes the same contents, a converter may have restored elements that merely lack `equals`.
+        if (bean.members.isEmpty() && (text(a).equals(text(Map.of()))
+                || !Arrays.equals(text(a).chars().sorted().toArray(), text(b).chars().sorted().toArray()))) {
+            return new Difference(Severity.CHANGED, "",
+                    "JSON lacks the contents of " + name + "; add a converter, or use a plain Map or List");
+        }
+        return new Difference(Severity.IGNORED, "",
+                name + " does not equal its copy; add a converter, or leave transient and ignored fields out of equals");
     }
 
     private Bean beanOf(Class<?> type) {
@@ -427,8 +454,9 @@ final class RoundTrip {
         }
         getters.removeIf(getter -> getter.member == null
                 || !(getter.member.getMember() instanceof AccessibleObject member && member.trySetAccessible()));
-        return new Bean(fields.stream().filter(field -> !ignored.contains(field.getName()))
-                .map(field -> new Member(field, written.contains(field.getName()))).toList(), getters);
+        List<Member> members = fields.stream().filter(field -> !ignored.contains(field.getName()))
+                .map(field -> new Member(field, written.contains(field.getName()))).toList();
+        return new Bean(members, getters, definesEquals(type) && members.size() < Fields.of(type, Object.class).size());
     }
 
     private static boolean definesEquals(Class<?> type) {

@@ -10,7 +10,9 @@ import java.io.IOException;
 import java.math.BigDecimal;
 import java.time.DateTimeException;
 import java.time.format.DateTimeParseException;
+import java.util.Collection;
 import java.util.Date;
+import java.util.List;
 import java.util.Set;
 import org.junit.jupiter.api.Test;
 
@@ -40,6 +42,47 @@ class LoggedChangeTest {
         }
     }
 
+    /** Like Guava's multimaps. */
+    private static class Bag {
+        transient List<?> items = List.of();
+
+        Bag with(Object item) {
+            items = List.of(item);
+            return this;
+        }
+
+        public boolean isEmpty() {
+            return items.isEmpty();
+        }
+
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Bag bag && items.equals(bag.items);
+        }
+
+        @Override
+        public int hashCode() {
+            return items.hashCode();
+        }
+    }
+
+    private static final class NamedBag extends Bag {
+        public String name = "gifts";
+    }
+
+    private record Order(Bag bag, Collection<String> tags, byte[] scan) {}
+
+    private static final class Rejected extends RuntimeException {
+        Comparable<String> rank = "first";
+    }
+
+    private static String logOfResult(Object value, JacksonCodec codec) {
+        try (var lines = new Fixtures.Lines()) {
+            new Values(codec).ofStep(value, TypeRef.of(value.getClass()), "read");
+            return String.join("\n", lines.all.stream().filter(line -> line.contains("step 'read'")).toList());
+        }
+    }
+
     private static String logOf(RuntimeException error, ExceptionType<?> type) {
         StepAction action = step -> {
             throw error;
@@ -48,6 +91,41 @@ class LoggedChangeTest {
             outputOf(w -> assertThrows(type.type, () -> w.step("fail", action)), type);
             return lines.all.toString();
         }
+    }
+
+    @Test
+    void aClassThatLosesAllItsContentsIsRefused() {
+        var order = new Order(new Bag().with("kettle"), null, null);
+        assertContains("at .bag: JSON lacks the contents of Bag; add a converter",
+                assertThrows(FlotillaException.class, () -> logOfResult(order, new JacksonCodec())).getMessage());
+        assertEquals("", logOfResult(new Order(new Bag(), List.of("a"), new byte[1]), new JacksonCodec()));
+    }
+
+    @Test
+    void aDifferenceThatOnlyEqualsSeesIsLogged() {
+        assertContains("NamedBag does not equal its copy", logOfResult(new NamedBag().with("kettle"), new JacksonCodec()));
+    }
+
+    @Test
+    void convertedContentsWithoutEqualsAreNotRefused() {
+        var codec = new JacksonCodec()
+                .withConverter(Bag.class, byte[].class, bag -> (byte[]) bag.items.get(0), item -> new Bag().with(item));
+        assertContains("Bag does not equal its copy", logOfResult(new Bag().with(new byte[1]), codec));
+    }
+
+    @Test
+    void aSetThatBecomesAListIsLoggedAndStillMatchesARepeatedStart() {
+        var order = new Order(null, Set.of("a", "b"), null);
+        assertContains("at .tags: a set becomes a list", logOfResult(order, new JacksonCodec()));
+        var values = new Values(new JacksonCodec());
+        var type = TypeRef.of(Order.class);
+        assertTrue(values.holds(values.input(order, type, "ship"), order, type));
+    }
+
+    @Test
+    void aFieldOfAnExceptionThatDoesNotDecodeIsLogged() {
+        assertContains("Rejected.rank is not recorded",
+                logOf(new Rejected(), ExceptionType.of(Rejected.class, message -> new Rejected())));
     }
 
     @Test
