@@ -315,6 +315,28 @@ async def test_a_closing_worker_finishes_its_step_and_does_not_keep_the_run() ->
         assert started == finished
 
 
+async def test_a_closing_node_records_the_step_that_a_worker_is_running(tmp_path: Path) -> None:
+    started = []
+
+    @flotilla.step
+    async def charge() -> None:
+        started.append(None)
+        await asyncio.sleep(1)
+
+    @flotilla.workflow
+    async def paying() -> None:
+        await charge()
+
+    async with flotilla.Node([paying], data=tmp_path, http="127.0.0.1:0", workflows_on="code") as node:
+        await node.start(paying, id="one")
+        async with flotilla.WorkflowWorker([paying], join=node.http_address, queue="code"):
+            await until(lambda: asyncio.sleep(0, started))
+            await node.close()
+    async with flotilla.Node([paying], data=tmp_path) as node:
+        await node.get_run("one").result()
+    assert len(started) == 1
+
+
 async def test_opening_and_closing_report_their_errors(tmp_path: Path) -> None:
     settings: list[dict[str, Any]] = [{}, {"memory": True, "colour": "red"}]
     for each in settings:

@@ -114,14 +114,17 @@ package final class HTTPFront: Sendable {
     /// The node can be asked.
     package func open() { state.withLock { if case .starting = $0.phase { $0.phase = .serving } } }
 
-    /// Says that the node is about to stop, then takes no more connections, and returns when what was asked is answered, or
-    /// there is no more time for it.
-    package func leave() async {
+    /// Fails the readiness probe, and gives a load balancer time to notice.
+    package func announceStop() async {
         let isWatched = state.withLock { state in
             state.phase = .leaving
             return state.lastProbe.map { loop.now < $0.advanced(by: .seconds(60)) } ?? false
         }
         if isWatched { try? await loop.sleep(for: Self.noticeTime) }
+    }
+
+    /// Takes no more connections, and returns when the open requests are answered or their time is up.
+    package func leave() async {
         // Whoever waits here can as well wait at another node.
         for poll in state.withLock({ $0.polls.values }) { poll.cancel() }
         await server.drain(within: Self.answerTimeLimit)

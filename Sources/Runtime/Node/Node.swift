@@ -166,9 +166,11 @@ public final class Node: Sendable {
         } onCancel: {
             if services.environment.isKilled() { work.cancel() }
             Task {
-                async let drained: Void = services.drain()
+                async let announced: Void? = http?.announceStop()
+                // Workers report their running steps over HTTP.
+                await services.drain()
+                await announced
                 await http?.leave()
-                await drained
                 work.cancel()
             }
         }

@@ -61,6 +61,8 @@ public final class WorkflowEngine: Sendable {
                 if Task.isCancelled { end() }
                 if hasEnded { group.cancelAll() }
             }
+        } catch is CancellationError {
+            end()
         } catch {
             environment.logger.log(
                 .error, "the workflow engine of \(node) does not start: \(error)")
