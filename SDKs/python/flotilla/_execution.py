@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 _WAKE_SLEEPER = vars(asyncio.futures)["_set_result_unless_cancelled"]
 _IF_STRICT = options(ifStrict=True)
 _IN_BRANCH = options(inBranch=True)
-_EFFECTS = frozenset({frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL})
+_EFFECTS = frozenset(
+    {frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL, frames.SLEEP}
+)
 _HANDLING = options(handling=True)
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
@@ -203,6 +205,8 @@ class Execution(WorkflowLoop):
         timer.number = self.last_number = self.last_number + 1
         scope, flags = (branch.scope.nearest().number, branch.has_heard) if branch else (0, False)
         kind, name = (frames.SLEEP, "sleep") if is_sleep else (frames.TIMER, self.timer_name)
+        if self.is_replaying and branch is not None:
+            self._note_handler(branch, timer.number)
         self.post(kind, timer.number, scope, flags, name, length)
         self.calls[timer.number] = timer
         return timer

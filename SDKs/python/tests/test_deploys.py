@@ -5,6 +5,7 @@ import contextlib
 import functools
 import itertools
 from collections.abc import Callable
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ import pytest
 
 import flotilla
 from flotilla.testing import UnsafeDeploy, check_deploy, simulation
-from support import echo, node_with, redeploy, result_of, until_paused, until_waiting
+from support import echo, node_with, redeploy, result_of, until, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -561,3 +562,55 @@ async def test_a_step_that_is_added_to_the_handler_of_an_expected_error_runs() -
         await run.signal(proceed, None)
         await run.result()
     assert effects == ["added"]
+
+
+@pytest.mark.parametrize("handler", ["timeout", "results"])
+async def test_a_bug_in_a_replay_leaves_no_timer_or_refund_behind(handler: str) -> None:
+    (effects, effect), broken = recorder(), []
+
+    async def ship() -> None:
+        await effect("charge")
+        if broken:
+            raise AttributeError("adress")
+        await echo(1)
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        if handler == "results" and any(await asyncio.gather(ship(), return_exceptions=True)):
+            await effect("refund")
+        try:
+            if handler == "timeout":
+                await ship()
+            await proceed.receive()
+        finally:
+            async with asyncio.timeout(60):
+                await effect("release")
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), lambda: broken.append(True))
+        assert "adress" in await until_paused(run)
+        assert (effects, (await run.describe())["timers"]) == (["charge"], [])
+
+
+async def test_timers_that_became_due_during_a_pause_fire_in_the_order_of_their_deadlines() -> None:
+    @flotilla.workflow
+    async def waiting() -> int:
+        start = await flotilla.now()
+        # The timers in between delay the start of the last one in a replay.
+        deadlines = [start + timedelta(seconds=each) for each in (6, *[3600] * 998, 5)]
+        sleeps = [asyncio.create_task(flotilla.sleep(each)) for each in deadlines]
+        done, _ = await asyncio.wait(sleeps, return_when=asyncio.FIRST_COMPLETED)
+        return sleeps.index(done.pop())
+
+    async def has_timers() -> bool:
+        return len((await run.describe())["timers"]) == 1000
+
+    async with node_with(waiting) as node:
+        run = await node.start(waiting)
+        await until(has_timers)
+        # On a slow machine, the run may have ended already.
+        with contextlib.suppress(flotilla.WrongState, flotilla.AlreadyCompleted):
+            await run.pause()
+            await asyncio.sleep(6)
+            await run.resume()
+        assert await run.result() == 999

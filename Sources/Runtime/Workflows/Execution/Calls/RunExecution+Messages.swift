@@ -45,9 +45,10 @@ extension RunExecution {
             if let known = recorded.messages?.asks[ask], known.outcome == nil {
                 state.withLock { if !$0.scheduler.position.isAdded(record) { $0.hasEndedLastWait = true } }
             }
-            madeAt.map(noteNewReceipt)
+            // The time of an early wait would look like progress to the code that has made the later records.
+            let isEarly = madeAt.map(noteNewReceipt) ?? false
             let verdict = try await verdict(on: receipt)
-            let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict)
+            let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict, isEarly: isEarly)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }
             return received
         case .cancelled: throw Self.cancelled
@@ -56,10 +57,10 @@ extension RunExecution {
     }
 
     private func accept<Value: Decodable>(
-        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox, _ verdict: WrongType?
+        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox, _ verdict: WrongType?, isEarly: Bool
     ) throws -> Received<Value> {
         // After a rejection, so that a receipt without one proves that the code accepted the message.
-        defer { recordReceipt(receipt, for: ask) }
+        defer { recordReceipt(receipt, for: ask, isEarly: isEarly) }
         switch try readable(receipt) {
         case .timedOut: return .timedOut
         case .message(_, .failure(let failure), _): return .failure(failure)
@@ -111,12 +112,14 @@ extension RunExecution {
     }
 
     /// Nobody waits for it, but for the next execution of the run.
-    private func recordReceipt(_ receipt: MessageReceipt, for ask: StepKey) {
+    private func recordReceipt(_ receipt: MessageReceipt, for ask: StepKey, isEarly: Bool) {
         guard case .message(let number, _, _) = receipt, !isDryRun, recorded.messages?.receipt(of: ask) == nil
         else {
             return
         }
-        if isStrict, recorded.messages?.asks[ask] == nil { record(ReplayMarker(.received, RecordKey(.step, ask))) }
+        if isStrict, !isEarly, recorded.messages?.asks[ask] == nil {
+            record(ReplayMarker(.received, RecordKey(.step, ask)))
+        }
         state.withLock { $0.receipts.open() }
         let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.release2
         submit(

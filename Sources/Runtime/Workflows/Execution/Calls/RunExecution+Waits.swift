@@ -14,11 +14,23 @@ extension RunExecution {
         _ record: RecordKey, until deadline: Int64?, isToBeAnnounced: Bool = false,
         _ due: (@Sendable () -> Void)? = nil
     ) {
+        let isOverdue = deadline.map { $0 <= environment.loop.wallNow.nanoseconds } ?? false
         let isFirst = state.withLock {
+            if isOverdue, $0.scheduler.hasCallsToStart { $0.alarm.isHeld = true }
             $0.alarm.wasSet = $0.alarm.wasSet || deadline != nil
             return $0.scheduler.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due)
         }
         if isFirst { environment.loop.execute { [weak self] in self?.setAlarm() } }
+    }
+
+    /// Call this when the function is idle. Overdue waits then end in the order of their deadlines.
+    func releaseAlarm() {
+        guard
+            state.withLock({
+                $0.alarm.isHeld && !$0.scheduler.hasCallsToStart && exchange(&$0.alarm.isHeld, with: false)
+            })
+        else { return }
+        environment.loop.execute { [weak self] in self?.setAlarm() }
     }
 
     /// On the loop.
@@ -26,7 +38,7 @@ extension RunExecution {
         let loop = environment.loop
         let (now, wallNow) = (loop.now, loop.wallNow.nanoseconds)
         let (old, first) = state.withLock { state in
-            (state.alarm.token.take(), state.scheduler.firstDeadline)
+            (state.alarm.token.take(), state.alarm.isHeld ? nil : state.scheduler.firstDeadline)
         }
         if let old { loop.cancel(old) }
         guard let first else { return }
@@ -43,7 +55,7 @@ extension RunExecution {
         let wallNow = environment.loop.wallNow.nanoseconds
         let due = state.withLock { state in
             state.alarm.token = nil
-            return state.scheduler.takeDue(at: wallNow)
+            return state.alarm.isHeld ? [] : state.scheduler.takeDue(at: wallNow)
         }
         for work in due { work() }
         setAlarm()

@@ -8,6 +8,8 @@ extension CallMatcher {
     struct Timers {
         /// Timers that a sleep took by position, by the later timer that has the sleep's fingerprint.
         fileprivate var doubtful: [RecordKey: RecordKey] = [:]
+        /// The latest timer that a call has taken, and when it fired.
+        fileprivate var previous: (key: RecordKey, firedAt: Int64)?
         /// The timers that may have gone to another call than their own, by fingerprint, and where that shift began.
         fileprivate var shifted: [UInt64: (record: Record, start: RecordKey)] = [:]
         /// The fingerprints of added calls, with the time of the proof. The code of a loop is added to all iterations.
@@ -47,8 +49,12 @@ extension CallMatcher {
 
     mutating func noteReordering(at position: Int64) { timers.reorderedUntil = position }
 
-    /// - Parameter isInOrder: the function takes its steps' records in their order, so even an equal timer can be too early.
-    mutating func matchTimer(_ fingerprint: UInt64, cursor: inout StepKey, at position: Int64, isInOrder: Bool)
+    /// - Parameters:
+    ///   - isInOrder: the function takes its steps' records in their order, so even an equal timer can be too early.
+    ///   - isLast: no record follows the timer at the call's position.
+    mutating func matchTimer(
+        _ fingerprint: UInt64, cursor: inout StepKey, at position: Int64, isInOrder: Bool, isLast: Bool
+    )
         -> Decision
     {
         // The step before a skipped timer has turned out to be moved, and not removed.
@@ -71,10 +77,11 @@ extension CallMatcher {
                 (open[other], unclaimed[other]) = ((fingerprint, nil), nil)
                 return .take(other.key)
             }
-            let isStale = isStale(record, at: position)
+            let isRolledBack = record.fingerprint != fingerprint && isRolledBack(key)
+            let isStale = isStale(record, at: position) || isRolledBack
             let hasLater = timer(fingerprint, after: key, since: position) != nil
             guard
-                has(.dropped, key) || isAccepted && record.time < position || isStale && hasLater
+                has(.dropped, key) || isAccepted && (record.time < position || isRolledBack) || isStale && hasLater
                     || isOfFailedPath(record, at: position)
             else {
                 if isStale { return .pause(key) }
@@ -88,10 +95,17 @@ extension CallMatcher {
             if timers.reservedCount < Self.reservedTimersMax { return .rematch(ReplayMarker(.reserved, start)) }
             if timers.shifted[fingerprint]?.record.time ?? .min > baseline { return .differs(start) }
         }
+        // The sleep right before this one has this timer's duration, so this one would end too soon.
+        if isLast, let (previous, firedAt) = timers.previous, timers.doubtful[key] == previous, firedAt == position,
+            unclaimed[key]?.fingerprint != fingerprint, mayDropTimer
+        {
+            return .rematch(ReplayMarker(.dropped, previous))
+        }
         cursor.occurrence = key.key.occurrence + 1
         open[key] = (fingerprint, nil)
         guard hasRecords else { return .take(key.key) }
         timers.doubtful[key] = nil
+        timers.previous = unclaimed[key].map { (key, $0.firedAt) }
         let recorded = unclaimed.removeValue(forKey: key)?.fingerprint ?? 0
         guard recorded != 0, recorded != fingerprint else { return .take(key.key) }
         if let equal = timer(fingerprint, after: key, since: position), timers.doubtful[equal] == nil {
@@ -168,9 +182,9 @@ extension CallMatcher {
 
     /// Call this when the function does something new. A timer that is unclaimed then belongs to an earlier sleep.
     func droppedTimer() -> ReplayMarker? {
-        guard let timer = timers.doubtful.values.min(),
-            markers.keys.count(where: { $0.kind == .dropped }) < Self.droppedTimersMax
-        else { return nil }
+        guard let timer = timers.doubtful.values.min(), mayDropTimer else { return nil }
         return ReplayMarker(.dropped, timer)
     }
+
+    private var mayDropTimer: Bool { markers.keys.count { $0.kind == .dropped } < Self.droppedTimersMax }
 }

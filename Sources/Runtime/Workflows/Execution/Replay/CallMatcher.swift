@@ -87,6 +87,8 @@ struct CallMatcher {
     var salt: [UInt8]?
     /// Whether differences that cannot be proven pause the run too.
     var isStrict = false
+    /// Only the records of added calls are left after the replay's position.
+    var isPastHistory = false
 
     init(_ run: Run) {
         baseline = run.replayBaseline
@@ -224,6 +226,17 @@ struct CallMatcher {
         baseline < record.time && record.time < position
     }
 
+    /// Whether a record is that of an added call which the code has dropped again. Its time is too late to show that.
+    func isRolledBack(_ key: RecordKey) -> Bool {
+        has(.added, key) && unclaimed[key] != nil && (isPastHistory || has(.passed, key) || isAfterRolledBack(key))
+    }
+
+    /// Bad code may have added several calls in a row, and the run pauses only at the first.
+    private func isAfterRolledBack(_ key: RecordKey) -> Bool {
+        guard key.key.occurrence > 0 else { return false }
+        return isRolledBack(RecordKey(key.kind, StepKey(key.key.name.text, key.key.occurrence - 1)))
+    }
+
     /// Whether a record followed a failure, and the call at `position` follows its retry.
     func isOfFailedPath(_ record: Record, at position: Int64) -> Bool {
         retries.contains { $0.failedAt < record.time && record.time < $0.retriedAt && $0.retriedAt < position }
@@ -292,11 +305,13 @@ extension CallMatcher {
         // Only the last record of a name can precede a wait that was too young to be recorded.
         let passedUntil = unclaimed[key]?.time == latest[cursor.name] ? replay.ofAllWaits : position
         if isAccepted(passing: key) {
-            while unclaimed[key]?.time ?? .max < passedUntil { key.key.occurrence += 1 }
+            while unclaimed[key]?.time ?? .max < passedUntil || isRolledBack(key) { key.key.occurrence += 1 }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: passedUntil) || isOfFailedPath(record, at: position) { return .pause(key) }
+        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position) {
+            return .pause(key)
+        }
         return isGuarded(key, record) ? .differs(key) : .take(key.key)
     }
 

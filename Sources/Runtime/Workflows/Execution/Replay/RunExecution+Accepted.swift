@@ -13,7 +13,7 @@ extension RunExecution {
     static func recordsToCheck(of run: Run, _ key: RunKey, in environment: EngineEnvironment) -> UnclaimedRecords {
         // Below that level, a pause could not be accepted.
         guard run.lastPlace != 0, followsRelease4(run, key, in: environment) else { return UnclaimedRecords() }
-        let dropped = run.steps[run.droppedRecordsKey].flatMap {
+        let dropped = (run.steps[run.droppedRecordsKey] ?? run.steps[run.droppedSoFarKey]).flatMap {
             try? JSONCoding.decode(Set<String>.self, from: environment.codec.decode($0.value))
         }
         return UnclaimedRecords(run, dropped: dropped) { value in
@@ -38,7 +38,24 @@ extension RunExecution {
             else { return nil }
             return state.unclaimed.takeExempt()
         }
-        guard let dropped, dropped.count <= Self.droppedRecordsMax, !isDryRun else { return }
-        submit(dropped.map(UnclaimedRecords.text).sorted(), as: recorded.droppedRecordsKey)
+        record(dropped: dropped, as: recorded.droppedRecordsKey)
+        // An added call may stay open for days, and the execution that gets past it may have other code.
+        let droppedSoFar = state.withLock { state -> [RecordKey]? in
+            guard state.unclaimed.isUnderBaseline, state.scheduler.hasAddedCall, !state.scheduler.hasAddedUndo,
+                recorded.isBaselineOfOperator
+            else { return nil }
+            return state.unclaimed.listExempt(until: state.scheduler.position.ofWaits)
+        }
+        record(dropped: droppedSoFar, as: recorded.droppedSoFarKey)
     }
+
+    private func record(dropped: [RecordKey]?, as key: StepKey) {
+        guard let dropped, dropped.count <= Self.droppedRecordsMax, !isDryRun else { return }
+        submit(dropped.map(UnclaimedRecords.text).sorted(), as: key)
+    }
+}
+
+extension Run {
+    /// Stands in for `droppedRecordsKey` if the execution has stopped at an added call.
+    fileprivate var droppedSoFarKey: StepKey { StepKey(droppedRecordsKey.name.text, droppedRecordsKey.occurrence + 1) }
 }

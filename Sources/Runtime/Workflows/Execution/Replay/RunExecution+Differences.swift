@@ -30,8 +30,9 @@ extension RunExecution {
             !mutated(.failsDuringReplay)
         {
             let fingerprint = state.withLock { $0.matcher.fingerprint(of: call) }
-            let role = fingerprint == 0 || Fingerprint.isUndo(fingerprint) ? "undo" : "cleanup"
-            throw pause(afterError: WorkflowFailure(cause), before: later, "would start the \(role) step \(call.key)")
+            let role = call.kind == .step && (fingerprint == 0 || Fingerprint.isUndo(fingerprint)) ? "undo" : "cleanup"
+            throw pause(
+                afterError: WorkflowFailure(cause), before: later, "would start the \(role) \(call.kind) \(call.key)")
         }
         if let patch = state.withLock({ $0.unclaimed.passedPatch(at: position) ?? $0.unclaimed.skippedPatch }) {
             try pause(passing: patch, at: call)
@@ -41,6 +42,9 @@ extension RunExecution {
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         try checkRace("starts \(call.kind) \(call.key)")
         guard let later else { return markIfAccepted(call, madeAt: position) }
+        if let error = state.withLock({ $0.unclaimed.latestBranchError }) {
+            throw pause(afterBranchError: error, before: later)
+        }
         // The call may be the old side of a patch whose new side is that later record.
         if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
             try pause(passing: patch, at: call)
@@ -143,7 +147,10 @@ extension RunExecution {
     /// Pauses the run if a saga that began at `start` would compensate without a step that it may have to undo.
     func checkUndoSteps(since start: Int64, after error: any Error) throws {
         guard !isContinuing, !state.withLock({ $0.unclaimed.hasRecord(after: $0.scheduler.position.ofWaits) }),
-            let step = state.withLock({ $0.unclaimed.firstEffect(after: start) }), laterRecord == nil
+            let step = state.withLock({
+                $0.unclaimed.firstEffect(after: start)
+                    ?? $0.unclaimed.firstAddedEffect(after: start, until: $0.scheduler.waitedUntil)
+            }), laterRecord == nil
         else { return }
         try checkFailedBranch()
         throw pause(
@@ -162,7 +169,7 @@ extension RunExecution {
 
     /// Call this when a branch has thrown an error of its own. Nothing may wait for it until after the end of the history.
     package func noteFailedBranch(_ error: @autoclosure () -> String) {
-        guard state.withLock({ !$0.unclaimed.isEmpty && !$0.unclaimed.hasFailedBranch }) else { return }
+        guard state.withLock({ !$0.unclaimed.isEmpty }) else { return }
         let text = error().cut(600)
         state.withLock { $0.unclaimed.noteFailedBranch(text, at: $0.scheduler.position.ofWaits) }
     }
@@ -171,8 +178,12 @@ extension RunExecution {
     func checkFailedBranch() throws {
         let found = state.withLock { $0.unclaimed.stepAfterFailedBranch(until: $0.scheduler.position.ofWaits) }
         guard let (step, error) = found else { return }
-        throw pause(
-            "a branch has failed during replay, before the recorded step \(step.key): \(error)",
+        throw pause(afterBranchError: error, before: step)
+    }
+
+    private func pause(afterBranchError error: String, before later: RecordKey) -> CancellationError {
+        pause(
+            "a branch has failed during replay, before the recorded \(later.kind) \(later.key): \(error)",
             accepting: "lets the error take effect")
     }
 

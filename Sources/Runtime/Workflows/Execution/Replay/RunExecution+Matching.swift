@@ -80,11 +80,16 @@ extension RunExecution {
             return state.matcher.reserve(key)
         }
         if let marker { record(marker) }
-        let isInOrder = state.withLock { state in
+        let (isInOrder, isLast) = state.withLock { state in
             let key = RecordKey(.sleep, state.names.cursor(name, .timers))
-            return state.hasPassedInOrder(state.matcher.unclaimed[key]?.time ?? .max)
+            let time = state.matcher.unclaimed[key]?.time ?? .max
+            return (
+                state.hasPassedInOrder(time), state.matcher.hasDoubtfulTimers && !state.unclaimed.hasRecord(after: time)
+            )
         }
-        return try match(name, .sleep) { $0.matchTimer(fingerprint, cursor: &$1, at: $2.ofWaits, isInOrder: isInOrder) }
+        return try match(name, .sleep) {
+            $0.matchTimer(fingerprint, cursor: &$1, at: $2.ofWaits, isInOrder: isInOrder, isLast: isLast)
+        }
     }
 
     func close(_ call: RecordKey, hasOutcome: Bool = true) {
@@ -110,6 +115,10 @@ extension RunExecution {
         let counter: CallNames.Counter = kind == .sleep ? .timers : .steps
         let decision = state.withLock { state in
             var cursor = state.names.cursor(name, counter)
+            if case let position = state.scheduler.position, !position.added.isEmpty {
+                state.matcher.isPastHistory =
+                    !state.unclaimed.isUnderBaseline && !state.unclaimed.hasRecord(after: position.ofWaits)
+            }
             let decision = body(&state.matcher, &cursor, state.scheduler.position)
             state.names.move(to: cursor, counter)
             if case .take(let key, _, .ahead) = decision { state.scheduler.position.ignore(RecordKey(kind, key)) }

@@ -108,13 +108,18 @@ extension RunExecution {
     private static let earlyReceipt = ReplayMarker(.stale, RecordKey(.step, StepKey("early", 0)))
 
     /// Call this before a wait that is not in the history takes a message that was waiting for it.
-    func noteNewReceipt(madeAt position: Int64) {
+    /// - Returns: whether the wait comes before the end of the history.
+    func noteNewReceipt(madeAt position: Int64) -> Bool {
         let isEarly = state.withLock { state in
             (state.unclaimed.first(after: state.scheduler.position.ofWaits)
                 ?? state.unclaimed.firstPassed(after: position)) != nil
-                && state.markers.insert(Self.earlyReceipt).inserted
         }
-        if isEarly, recorded.steps[Self.earlyReceipt.key] == nil { record(Self.earlyReceipt) }
+        if isEarly, recorded.steps[Self.earlyReceipt.key] == nil,
+            state.withLock({ $0.markers.insert(Self.earlyReceipt).inserted })
+        {
+            record(Self.earlyReceipt)
+        }
+        return isEarly
     }
 
     /// Pauses the run if a wait after the end of the history would get a message that the run has received before.

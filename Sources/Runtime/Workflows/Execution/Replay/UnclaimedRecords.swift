@@ -12,6 +12,8 @@ struct UnclaimedRecords {
     /// The records that the replay's position has passed, and the time of the latest one.
     private var passed: [RecordKey: Int64] = [:]
     private var passedUntil = Int64.min
+    /// The steps and children that a deploy has added. A saga may have to undo them after a rollback.
+    private var addedEffects: [RecordKey: Int64] = [:]
     /// The records of undo steps.
     private var undos: [RecordKey: Int64] = [:]
     /// The timers of timeouts that have expired, with the times of that.
@@ -27,12 +29,15 @@ struct UnclaimedRecords {
     private var exempt: [RecordKey: Int64] = [:]
     /// The exempt records that calls have claimed despite a difference.
     private var accepted: Set<RecordKey> = []
+    private var hasListedExempt = false
     private(set) var isUnderBaseline = false
 
     /// The position of an added call that was cancelled. The code has then skipped the steps after it, and not dropped them.
     private var interruptedAt: Int64?
     /// The first error that a branch has thrown by itself, and its position.
     private var failedBranch: (error: String, position: Int64)?
+    /// The latest such error, until the function claims another record.
+    private(set) var latestBranchError: String?
 
     /// The calls that took a record by position right after such a marker, by that marker.
     private var replacements: [StepKey: RecordKey] = [:]
@@ -124,7 +129,12 @@ struct UnclaimedRecords {
             if next?.kind == .step { followers[patch] = next }
         }
         // An added call stands before older records, so its time proves nothing. Code that is rolled back lacks that call.
-        if dropped?.isEmpty != false { for call in HistoryPosition(run).added { times[call] = nil } }
+        for call in dropped?.isEmpty != false ? HistoryPosition(run).added : [] {
+            if let time = times.removeValue(forKey: call), call.isEffect, undos[call] == nil, run.steps[call.key] != nil
+            {
+                addedEffects[call] = time
+            }
+        }
     }
 
     func contains(_ record: RecordKey) -> Bool { times[record] != nil }
@@ -135,7 +145,9 @@ struct UnclaimedRecords {
     }
 
     mutating func claim(_ record: RecordKey) {
+        if !addedEffects.isEmpty { addedEffects[record] = nil }
         guard !isEmpty || !passed.isEmpty else { return }
+        if latestBranchError != nil, has(record) { latestBranchError = nil }
         (times[record], patches[record], passed[record]) = (nil, nil, nil)
         (undos[record], timeouts[record], values[record], exempt[record]) = (nil, nil, nil, nil)
     }
@@ -171,6 +183,12 @@ struct UnclaimedRecords {
     }
 
     func hasExempt(after position: Int64) -> Bool { exempt.contains { $0.value > position } }
+
+    /// Returns the exempt records that the code has dropped so far, once.
+    mutating func listExempt(until position: Int64) -> [RecordKey]? {
+        exchange(&hasListedExempt, with: true)
+            ? nil : Array(accepted.union(exempt.filter { $0.value <= position }.keys))
+    }
 
     mutating func takeExempt() -> [RecordKey] {
         isUnderBaseline = false
@@ -230,6 +248,10 @@ struct UnclaimedRecords {
         Self.earliest(of: steps(after: position).filter { $0.key.isEffect })
     }
 
+    func firstAddedEffect(after start: Int64, until end: Int64) -> RecordKey? {
+        Self.earliest(of: addedEffects.filter { start < $0.value && $0.value <= end })
+    }
+
     /// The earliest unclaimed step or drawn value after a position. A new value may have replaced it.
     func firstSource(after position: Int64) -> RecordKey? {
         Self.earliest(of: steps(after: position).filter { $0.key.isEffect || $0.key.key.isValue })
@@ -254,9 +276,9 @@ struct UnclaimedRecords {
         return left.filter { $0.key.kind == .step && $0.value > position }
     }
 
-    var hasFailedBranch: Bool { failedBranch != nil }
-
-    mutating func noteFailedBranch(_ error: String, at position: Int64) { failedBranch = (error, position) }
+    mutating func noteFailedBranch(_ error: String, at position: Int64) {
+        (failedBranch, latestBranchError) = (failedBranch ?? (error, position), error)
+    }
 
     func stepAfterFailedBranch(until end: Int64) -> (step: RecordKey, error: String)? {
         guard let (error, start) = failedBranch else { return nil }

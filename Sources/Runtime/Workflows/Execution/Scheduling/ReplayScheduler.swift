@@ -235,6 +235,8 @@ extension ReplayScheduler {
         return deadlines.first?.key == deadline
     }
 
+    var hasCallsToStart: Bool { new.first.map { $0.value.key != .continuation } ?? false }
+
     var firstDeadline: Int64? { deadlines.first?.key.time }
 
     /// Returns the work of the waits whose deadlines have passed.
@@ -322,6 +324,8 @@ extension ReplayScheduler {
     var hasAddedCall: Bool {
         position.added.contains { calls.contains($0) || calls.contains(RecordKey(.receipt, $0.key)) }
     }
+
+    var hasAddedUndo: Bool { position.added.contains { calls[$0]?.traits.undoCause != nil } }
 
     /// Whether all calls only wait, and the earliest of their deadlines.
     var waiting: (onlyWaits: Bool, until: Int64?) {

@@ -246,6 +246,7 @@ extension RunExecution: RunExecutorHost {
         case .none:
             if recorded.replayBaseline > .min { narrowBaseline() }
             watchIdlePosition()
+            releaseAlarm()
             return false
         case .settled:
             notes?.end.fulfill(nil)

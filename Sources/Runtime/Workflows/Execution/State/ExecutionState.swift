@@ -54,6 +54,8 @@ struct ExecutionState {
         var token: TimerToken?
         /// If no deadline was ever set, the end of the execution need not wake the loop.
         var wasSet = false
+        /// A deadline has passed, and a call that has yet to start may have an earlier one.
+        var isHeld = false
     }
 }
 

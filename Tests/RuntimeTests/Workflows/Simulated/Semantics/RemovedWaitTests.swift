@@ -175,4 +175,17 @@ import Testing
             #expect(text.contains("$uuid/payment") && text.contains("new before"))
         }
     }
+
+    @Test("removing the first of several sleeps in a row does not shorten the last", arguments: [[60], [1, 60]])
+    func sleepsInARow(middle: [Int]) async throws {
+        @Sendable func sleeps(_ durations: [Duration]) -> [any RegisterableWorkflow] {
+            [Semantics.workflow { for duration in durations { try await $0.sleep(for: duration) } }]
+        }
+        let kept = (middle + [100]).map { Duration.seconds($0) }
+        try await play(sleeps([.milliseconds(200)] + kept)) { simulation in
+            try await deploy(sleeps(kept), simulation)
+            #expect(try await simulation.status(after: 145) == .running)
+            #expect(try await simulation.status(after: 15) == .completed)
+        }
+    }
 }
