@@ -56,9 +56,8 @@ class Codec:
         #: The classes that compete for a value with other members of a union.
         self._rivals = {kind for union in unions for kind in _classes(union)}
         #: Whether a value can change although it is a scalar, or although `==` finds no difference.
-        self._is_subtle = (
-            bool(self._rivals) or hint is bytes or any(part is time or hasattr(part, "__post_init__") for part in parts)
-        )
+        self._is_subtle = bool(self._rivals) or hint is bytes or any(map(_escapes_equality, parts))
+        self._has_null_keys = any(map(_has_null_keys, parts))
         self._skips_scalars = not self._is_subtle and not must_decode
         self._has_models = any(_pydantic.owns(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
@@ -121,20 +120,29 @@ class Codec:
         elif members is not None and returned is not None and _generic(kind) is _generic(other):
             fields, private = getattr(kind, "__dataclass_fields__", members), _pydantic.private_data(value)
             for name, item in members.items():
-                if name in fields and name not in private:
+                if type(item) is str and type(returned.get(name)) is bytes and item:
+                    yield _Change(f"{path}.{name}", "str becomes bytes, as if it were Base64; pass bytes")
+                elif name in fields and name not in private:
                     yield from self._changes(item, returned.get(name), f"{path}.{name}")
                 elif not has_same_json(item, returned.get(name)):
                     yield _Change(f"{path}.{name}", "it is not a field", True)
         elif members is None and returned is None and isinstance(value, Mapping) and isinstance(back, Mapping):
-            if len(value) != len(back):
-                yield _Change(path, "two of its keys become equal")
-            for (key, item), (new_key, new) in zip(value.items(), back.items(), strict=False):
-                yield from self._changes(key, new_key, f"{path}.<key>")
-                yield from self._changes(item, new, f"{path}.{key}")
+            yield from self._changes_of_entries(value, back, path)
         elif members is None and returned is None and isinstance(value, _SEQUENCES) and isinstance(back, _SEQUENCES):
             yield from self._changes_of_items(value, back, path)
         elif members is not None or not _is_equal(value, back):
             yield self._replacement(kind, other, path)
+
+    def _changes_of_entries(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
+        if len(value) != len(back):
+            yield _Change(path, "two of its keys become equal")
+        if hasattr(type(value), "getlist") and any(len(value.getlist(key)) > 1 for key in value):
+            yield _Change(path, "a key has several values; pass a dict of lists")
+        for (key, item), (new_key, new) in zip(value.items(), back.items(), strict=False):
+            if key is None and new_key is not None and self._has_null_keys:
+                yield _Change(f"{path}.<key>", "NoneType becomes str; use a string for that key")
+            yield from self._changes(key, new_key, f"{path}.<key>")
+            yield from self._changes(item, new, f"{path}.{key}")
 
     def _changes_of_items(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
         if type(value) is not type(back) and not _is_equal(value, back):
@@ -209,6 +217,16 @@ def _parts(hint: Any, seen: set[int]) -> Iterator[Any]:
         inner += _fields(origin).values() if isinstance(origin, type) else []
     for part in inner:
         yield from _parts(part, seen)
+
+
+def _escapes_equality(hint: object) -> bool:
+    fields = getattr(hint, "__dataclass_fields__", {}).values()
+    return hint is time or hasattr(hint, "__post_init__") or not all(field.compare for field in fields)
+
+
+def _has_null_keys(hint: object) -> bool:
+    is_mapping = isinstance(origin := get_origin(hint), type) and issubclass(origin, Mapping)
+    return is_mapping and any(types.NoneType in get_args(key) for key in get_args(hint)[:1])
 
 
 def _is_choice(union: object) -> bool:

@@ -133,7 +133,7 @@ def _build(hint: Any) -> Decoder:
         return unchanged
     if origin in (typing.Annotated, typing.Union, types.UnionType) and _needs_pydantic(origin, arguments):
         return _pydantic.decoder(hint)
-    if origin in _WRAPPERS:
+    if origin in _WRAPPERS or getattr(origin, "_name", None) == "ReadOnly":
         return decoder(arguments[0])
     if isinstance(hint, typing.NewType):
         return decoder(hint.__supertype__)

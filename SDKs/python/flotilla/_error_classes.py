@@ -235,7 +235,7 @@ def _set_attributes(problem: BaseException, members: dict[str, Any]) -> None:
 
 def _hints(kind: type) -> dict[str, Any]:
     """Returns the annotations of a class, and those of its constructor's parameters."""
-    hints: dict[str, Any] = {}
+    hints: dict[str, Any] = {"object": bytes} if issubclass(kind, UnicodeDecodeError) else {}
     for source in (inspect.getattr_static(kind, "__init__"), kind):
         with contextlib.suppress(Exception):
             hints |= typing.get_type_hints(source)

@@ -69,6 +69,16 @@ def decoder(hint: object) -> Callable[[Any], Any]:
         # pydantic 2.11 added it. A field may have an alias for one direction only.
         return functools.partial(method, by_name=True) if "by_name" in inspect.signature(method).parameters else method
 
+    def validate_row(value: Any) -> Any:
+        """A table of SQLModel takes JSON as it is, and also holds values that are not valid."""
+        try:
+            return model.model_validate(value)
+        except ValueError:
+            return validate()(json.dumps(value))
+
+    model: Any = hint
+    if isinstance(hint, type) and getattr(hint, "model_config", {}).get("table"):
+        return validate_row
     # In JSON mode, strict models accept dates and enums too.
     return lambda value: validate()(json.dumps(value))
 

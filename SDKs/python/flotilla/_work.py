@@ -3,12 +3,14 @@
 import asyncio
 import contextlib
 import inspect
+import os
 import signal
 import subprocess
 import threading
+import traceback
 from collections.abc import Callable
 from contextvars import Context
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import _failures
 from . import _frames as frames
@@ -37,6 +39,15 @@ def _is_from_signal(problem: BaseException) -> bool:
     """Whether a child process has died of a signal that its whole process group may have got, as at Ctrl-C."""
     codes = (link.returncode for link in _failures.chain(problem) if isinstance(link, subprocess.CalledProcessError))
     return any(code in (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM) for code in codes)
+
+
+def _end_forked_child(failure: BaseException | None) -> NoReturn:
+    """A child that a step has forked has no main thread that could exit."""
+    code = failure.code if isinstance(failure, SystemExit) else failure
+    if code is None or isinstance(code, int):
+        os._exit(code or 0)
+    traceback.print_exception(failure)
+    os._exit(1)
 
 
 def _is_from_exit(problem: BaseException) -> bool:
@@ -143,13 +154,15 @@ class Work:
 
     def run(self) -> None:
         """Runs the function on a thread of the pool."""
-        result, failure, context = None, None, self._context
+        result, failure, context, process = None, None, self._context, os.getpid()
         try:
             if self.is_aborted and not self.may_be_duplicate:
                 raise asyncio.CancelledError
             result = context.run(self._function)
         except BaseException as problem:
             failure = problem
+        if os.getpid() != process:
+            _end_forked_child(failure)
         # The loop may have closed meanwhile.
         with contextlib.suppress(RuntimeError):
             self.host.loop.call_soon_threadsafe(self._thread_ended, result, failure, context)

@@ -17,6 +17,8 @@ from zoneinfo import ZoneInfo
 import hypothesis
 import pydantic
 import pytest
+import typing_extensions
+from django.utils.datastructures import MultiValueDict
 from hypothesis import strategies as st
 
 import flotilla
@@ -64,6 +66,16 @@ class Price:
 @dataclass(eq=False)
 class Unequal:
     name: str
+
+
+@dataclass
+class Mail:
+    body: bytes
+    approval: Approved = dataclasses.field(compare=False)
+
+
+class Invoice(typing_extensions.TypedDict):
+    total: typing_extensions.ReadOnly[Decimal]
 
 
 class Plan(enum.Enum):
@@ -161,6 +173,7 @@ def returning(hint, value, received):
         (collections.Counter[int], collections.Counter([404, 404])),
         (Plan | str, Plan.FREE),
         (Plan | str, "other"),
+        (Invoice, {"total": Decimal("9.50")}),
         (Path | str, "text"),
         (Message, {"role": "assistant", "reasoning": "six sevens"}),
         (Any, {"z": 2.0, "a": [1e16, -0.0]}),
@@ -180,6 +193,10 @@ async def test_a_result_comes_back_as_it_was_returned(hint, value):
         (Approved, Countersigned("ann", "bob"), "Countersigned becomes Approved; annotate"),
         (dict[str, UUID | str], {"id": UUID(int=1)}, "at id: UUID becomes str"),
         (list[str] | list[UUID], [UUID(int=1)], r"at \[0\]: UUID becomes str"),
+        (dict[str | None, int], {None: 2}, "NoneType becomes str"),
+        (dict, MultiValueDict({"a": [1, 2]}), "several values"),
+        (Mail, Mail("test", Approved("ann")), "at body: str becomes bytes"),
+        (Mail, Mail(b"", Countersigned("ann", "bob")), "at approval: Countersigned becomes Approved"),
         (Price, Price(1), "at cents: .*__post_init__"),
         (Hidden, Hidden(token="t"), "at token: encoding omits it"),
         (Login, Login(password="made-up"), "password is a SecretStr"),
@@ -543,3 +560,17 @@ async def test_a_result_whose_check_raises_fails_its_step(monkeypatch):
     monkeypatch.setattr(Codec, "_change", lambda *_: 1 / 0)
     with pytest.raises(flotilla.RunFailed, match="division by zero"):
         await asyncio.wait_for(result_of(returning(Approved, Approved("ann"), [])), 30)
+
+
+def test_a_table_model_that_does_not_validate_json_keeps_the_types_of_its_fields():
+    class Row(pydantic.BaseModel):
+        """Like a table of SQLModel."""
+
+        model_config = {"table": True}
+        price: Decimal | None
+
+        @classmethod
+        def model_validate_json(cls, text):
+            return cls.model_construct(**parse(text.encode()))
+
+    assert decoder(list[Row])([{"price": "9.5"}]) == [Row(price=Decimal("9.5"))]

@@ -274,3 +274,12 @@ async def test_a_dataclass_with_an_added_attribute_keeps_what_its_constructor_bu
     restored = [(each.wait, each._code, type(each.serial), each.request) for each in await caught(lambda: error)]
     assert restored == [(Decimal(3), 429, Decimal, "r")] * 2
     assert "Deferred.serial" in caplog.text
+
+
+async def test_a_decoding_error_keeps_its_bytes():
+    @flotilla.error
+    class Garbled(UnicodeDecodeError):
+        pass
+
+    restored = await caught(lambda: Garbled("utf-8", b"\xff", 0, 1, "invalid"))
+    assert [each.object for each in restored] == [b"\xff"] * 2

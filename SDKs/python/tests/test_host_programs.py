@@ -355,3 +355,26 @@ def test_an_exit_in_a_task_of_a_step_fails_the_step_and_not_the_node(tmp_path):
     """
     finished = python(program, tmp_path)
     assert finished.stdout == "SystemExit\n", finished.stderr
+
+
+def test_a_child_that_a_step_forks_can_exit(tmp_path):
+    program = """
+        import os, signal, sys, warnings, flotilla
+
+        warnings.simplefilter("ignore")
+
+        @flotilla.step
+        def convert() -> int:
+            if (child := os.fork()) == 0:
+                signal.alarm(10)
+                sys.exit(3)
+            return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+        @flotilla.workflow
+        async def upload() -> int:
+            return await convert()
+
+        with flotilla.BlockingNode([upload], memory=True) as node:
+            print(node.start(upload).result())
+    """
+    assert python(program, tmp_path).stdout == "3\n"
