@@ -108,9 +108,9 @@ class Codec:
         with contextlib.suppress(Exception):
             if not self._is_subtle and back == value:
                 return None
-        return min(self._changes(value, back, ""), key=lambda change: change.is_declared, default=None)
+        return min(self._changes(value, back, "", set()), key=lambda change: change.is_declared, default=None)
 
-    def _changes(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
+    def _changes(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         kind, other = type(value), type(back)
         members, returned = members_of(value), members_of(back)
         if kind is other and _converters.find(kind):
@@ -123,17 +123,22 @@ class Codec:
                 if type(item) is str and type(returned.get(name)) is bytes and item:
                     yield _Change(f"{path}.{name}", "str becomes bytes, as if it were Base64; pass bytes")
                 elif name in fields and name not in private:
-                    yield from self._changes(item, returned.get(name), f"{path}.{name}")
-                elif not has_same_json(item, returned.get(name)):
+                    yield from self._changes(item, returned.get(name), f"{path}.{name}", seen)
+                elif id(item) in seen:
+                    continue
+                elif has_same_json(item, returned.get(name)):
+                    # Many objects may share one list, such as that of their siblings.
+                    seen.update([id(item)] if isinstance(item, list | dict) else [])
+                else:
                     yield _Change(f"{path}.{name}", "it is not a field", True)
         elif members is None and returned is None and isinstance(value, Mapping) and isinstance(back, Mapping):
-            yield from self._changes_of_entries(value, back, path)
+            yield from self._changes_of_entries(value, back, path, seen)
         elif members is None and returned is None and isinstance(value, _SEQUENCES) and isinstance(back, _SEQUENCES):
-            yield from self._changes_of_items(value, back, path)
+            yield from self._changes_of_items(value, back, path, seen)
         elif members is not None or not _is_equal(value, back):
             yield self._replacement(kind, other, path)
 
-    def _changes_of_entries(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
+    def _changes_of_entries(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         if len(value) != len(back):
             yield _Change(path, "two of its keys become equal")
         if hasattr(type(value), "getlist") and any(len(value.getlist(key)) > 1 for key in value):
@@ -141,10 +146,10 @@ class Codec:
         for (key, item), (new_key, new) in zip(value.items(), back.items(), strict=False):
             if key is None and new_key is not None and self._has_null_keys:
                 yield _Change(f"{path}.<key>", "NoneType becomes str; use a string for that key")
-            yield from self._changes(key, new_key, f"{path}.<key>")
-            yield from self._changes(item, new, f"{path}.{key}")
+            yield from self._changes(key, new_key, f"{path}.<key>", seen)
+            yield from self._changes(item, new, f"{path}.{key}", seen)
 
-    def _changes_of_items(self, value: Any, back: Any, path: str) -> Iterator[_Change]:
+    def _changes_of_items(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         if type(value) is not type(back) and not _is_equal(value, back):
             change = self._replacement(type(value), type(back), path)
             yield change._replace(is_declared=type(value) not in self._rivals)
@@ -156,7 +161,7 @@ class Codec:
             yield _Change(path, f"its {len(value)} items become {len(back)}")
         for index, (item, new) in enumerate(zip(value, back, strict=False)):
             if type(item) not in _SCALARS or type(item) is not type(new) or item != new:
-                yield from self._changes(item, new, f"{path}[{index}]")
+                yield from self._changes(item, new, f"{path}[{index}]", seen)
 
     def _replacement(self, kind: type, other: type, path: str) -> _Change:
         # No message quotes the value, which may be personal.

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import itertools
+import time
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
@@ -606,11 +607,11 @@ async def test_timers_that_became_due_during_a_pause_fire_in_the_order_of_their_
         return len((await run.describe())["timers"]) == 1000
 
     async with node_with(waiting) as node:
-        run = await node.start(waiting)
+        began, run = time.monotonic(), await node.start(waiting)
         await until(has_timers)
-        # On a slow machine, the run may have ended already.
-        with contextlib.suppress(flotilla.WrongState, flotilla.AlreadyCompleted):
-            await run.pause()
-            await asyncio.sleep(6)
-            await run.resume()
+        if time.monotonic() > began + 3:
+            pytest.skip("the machine is too slow to pause the run before its timers are due")
+        await run.pause()
+        await asyncio.sleep(6)
+        await run.resume()
         assert await run.result() == 999

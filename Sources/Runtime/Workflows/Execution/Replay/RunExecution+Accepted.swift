@@ -13,7 +13,7 @@ extension RunExecution {
     static func recordsToCheck(of run: Run, _ key: RunKey, in environment: EngineEnvironment) -> UnclaimedRecords {
         // Below that level, a pause could not be accepted.
         guard run.lastPlace != 0, followsRelease4(run, key, in: environment) else { return UnclaimedRecords() }
-        let dropped = (run.steps[run.droppedRecordsKey] ?? run.steps[run.droppedSoFarKey]).flatMap {
+        let dropped = (run.steps[run.droppedRecordsKey] ?? run.droppedSoFar).flatMap {
             try? JSONCoding.decode(Set<String>.self, from: environment.codec.decode($0.value))
         }
         return UnclaimedRecords(run, dropped: dropped) { value in
@@ -46,7 +46,9 @@ extension RunExecution {
             else { return nil }
             return state.unclaimed.listExempt(until: state.scheduler.position.ofWaits)
         }
-        record(dropped: droppedSoFar, as: recorded.droppedSoFarKey)
+        // A position gets one list, so a second acceptance there covers the rest of the history.
+        let position = UInt64(clamping: state.withLock { $0.scheduler.position.ofWaits })
+        record(dropped: droppedSoFar, as: StepKey(recorded.droppedRecordsKey.name.text, position))
     }
 
     private func record(dropped: [RecordKey]?, as key: StepKey) {
@@ -57,5 +59,11 @@ extension RunExecution {
 
 extension Run {
     /// Stands in for `droppedRecordsKey` if the execution has stopped at an added call.
-    fileprivate var droppedSoFarKey: StepKey { StepKey(droppedRecordsKey.name.text, droppedRecordsKey.occurrence + 1) }
+    fileprivate var droppedSoFar: Step? {
+        guard isBaselineOfOperator else { return nil }
+        let (name, baseline) = (droppedRecordsKey.name, replayBaseline)
+        var found: Step?
+        steps.visit { if $0.name == name, $1.recordedAt > baseline { found = $1 } }
+        return found
+    }
 }

@@ -42,7 +42,8 @@ extension RunExecution {
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         try checkRace("starts \(call.kind) \(call.key)")
         guard let later else { return markIfAccepted(call, madeAt: position) }
-        if let error = state.withLock({ $0.unclaimed.latestBranchError }) {
+        // A loop over a set makes its keyed steps in any order.
+        if let error = state.withLock({ $0.unclaimed.latestBranchError }), !call.key.hasKey || !later.key.hasKey {
             throw pause(afterBranchError: error, before: later)
         }
         // The call may be the old side of a patch whose new side is that later record.

@@ -4,6 +4,7 @@ import FlotillaSimulation
 import Testing
 
 @testable import FlotillaNode
+@testable import FlotillaWorkflows
 @testable import RuntimeTestSupport
 
 /// Loops over a dictionary, whose order differs after a restart.
@@ -55,6 +56,23 @@ import Testing
             #expect(try await simulation.status(after: 35) == .completed)
         }
         #expect(world.effects.sorted() == ["ann ap", "ann us", "bob ap", "bob us"])
+    }
+
+    @Test("a keyed loop continues in another order after a branch has failed as it did before")
+    func afterFailedBranch() async throws {
+        @Sendable func code(_ items: [String]) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                context.execution.noteFailedBranch("an invalid item")
+                for item in items {
+                    try await context.step("send", key: item) { try await $0.clock.sleep(for: .seconds(5)) }
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(["a", "b"])) { simulation in
+            try await simulation.redeploy(code(["b", "a"]))
+            #expect(try await simulation.status(after: 15) == .completed)
+        }
     }
 
     @Test("a keyed step that has moved to another branch pauses the run instead of running again")

@@ -58,6 +58,25 @@ import Testing
         #expect(world.effects == ["a", "b"])
     }
 
+    @Test("an accepted loop that replaces a wait pauses once more at most")
+    func acceptedLoop() async throws {
+        let polling = Semantics.workflow { context in
+            try await world.step("a", context)
+            for _ in 0..<5 { try await context.sleep(for: .seconds(10)) }
+        }
+        try await play(saga("a", isStrict: true)) { simulation in
+            var pauses = 0
+            while try await !simulation.status(after: 0).isFinished {
+                try await simulation.redeploy([polling.strict()])
+                if try await simulation.status(after: 10) == .paused {
+                    pauses += 1
+                    try await accept(simulation)
+                }
+            }
+            #expect(pauses == 2)
+        }
+    }
+
     @Test("after a rollback, a later call does not take the record of an added one", arguments: [false, true])
     func strayRecord(isTimer: Bool) async throws {
         @Sendable func call(_ number: Int, _ context: WorkflowContext) async throws {
