@@ -4,7 +4,7 @@ import FlotillaValues
 
 // The winner of a race is not recorded. A deploy that makes one side faster or slower shows in what the replay cancels.
 
-/// A cancellation that the history does not explain. It is harmless if the function goes on to claim `follower`.
+/// A cancellation that the history does not explain. It is harmless if the function then claims `follower`.
 struct LostRace {
     var loser: RecordKey
     /// Whether a deploy has added the loser. Otherwise the history has its outcome.

@@ -7,7 +7,7 @@ import FlotillaValues
 ///
 /// So if the history has a later call and lacks the undo step, the earlier execution did not compensate.
 struct UndoStarts {
-    /// By call number.
+    /// The undo steps, by call number.
     private var pending = OrderedMap<UInt64, RecordKey>()
     /// The latest call that an earlier execution has started, and the number of calls before it.
     private var lastOld: (call: RecordKey, number: UInt64)?
