@@ -48,7 +48,8 @@ extension RunExecution {
 
     private func checkExpired(_ condition: StepKey, limit: Duration?) throws {
         let key = ConditionKey(condition.name.text, condition.occurrence)
-        guard let value = recorded.steps[key.step]?.value, try readable(value) == Array("[]".utf8) else { return }
+        if let value = recorded.steps[key.step]?.value, try readable(value) != Array("[]".utf8) { return }
+        try checkDeadline(of: key.ask, limit: limit)
         let next = ConditionKey(condition.name.text, condition.occurrence + 1).step
         try checkExpired(RecordKey(.step, key.step), as: key.ask, next: RecordKey(.step, next), limit: limit)
     }

@@ -20,7 +20,10 @@ extension RunExecution {
         let ask = count(box.text.text, counter: .receives)
         let record = RecordKey(.receipt, ask)
         let next = RecordKey(.receipt, StepKey(ask.name.text, ask.occurrence + 1))
-        if !hasEnd { try checkExpired(record, as: ask, next: next, limit: limit?.length) }
+        if !hasEnd {
+            try checkExpired(record, as: ask, next: next, limit: limit?.length)
+            try checkDeadline(of: ask, limit: limit?.length)
+        }
         if let known = recorded.messages?.asks[ask], let deadline = known.deadline, !isAhead(known.recordedAt) {
             limit?.keep(deadline)
         }

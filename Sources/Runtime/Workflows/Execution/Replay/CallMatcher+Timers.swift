@@ -52,8 +52,10 @@ extension CallMatcher {
     /// - Parameters:
     ///   - isInOrder: the function takes its steps' records in their order, so even an equal timer can be too early.
     ///   - isLast: no record follows the timer at the call's position.
+    ///   - removed: a timer that the code may have removed, unless it has the call's duration.
     mutating func matchTimer(
-        _ fingerprint: UInt64, cursor: inout StepKey, at position: Int64, isInOrder: Bool, isLast: Bool
+        _ fingerprint: UInt64, cursor: inout StepKey, at position: Int64, isInOrder: Bool, isLast: Bool,
+        removed: RecordKey?
     )
         -> Decision
     {
@@ -77,7 +79,7 @@ extension CallMatcher {
                 (open[other], unclaimed[other]) = ((fingerprint, nil), nil)
                 return .take(other.key)
             }
-            let isRolledBack = record.fingerprint != fingerprint && isRolledBack(key)
+            let isRolledBack = record.fingerprint != fingerprint && (key == removed || isRolledBack(key))
             let isStale = isStale(record, at: position) || isRolledBack
             let hasLater = timer(fingerprint, after: key, since: position) != nil
             guard

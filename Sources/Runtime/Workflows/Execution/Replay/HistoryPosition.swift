@@ -13,6 +13,8 @@ struct HistoryPosition {
     /// Also counts an added wait for a message or a condition, if that is the latest outcome. It may be an old wait that
     /// was too young to be recorded.
     private(set) var ofAllWaits = Int64.min
+    /// The time of the latest outcome if that belongs to an added step or child.
+    private(set) var ofAddedStep = Int64.min
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
 
@@ -26,6 +28,8 @@ struct HistoryPosition {
         guard !isAdded(RecordKey(place.kind, place.key)) else {
             if place.kind == .receipt || ConditionKey(step: place.key) != nil {
                 ofAllWaits = max(ofAllWaits, place.time)
+            } else if place.kind == .step {
+                ofAddedStep = place.time
             }
             return
         }
@@ -33,7 +37,7 @@ struct HistoryPosition {
         ofRecords = max(ofRecords, place.time)
         guard kind != .record else { return }
         ofWaits = max(ofWaits, place.time)
-        ofAllWaits = ofWaits
+        (ofAllWaits, ofAddedStep) = (ofWaits, .min)
     }
 
     /// Leaves out a record that its call took ahead of others, which may still be claimed.

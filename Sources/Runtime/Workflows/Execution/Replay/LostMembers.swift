@@ -14,46 +14,59 @@ package struct LostMembers {
         guard recorded != decoded, let recorded = try? JSONValue(parsing: recorded),
             let decoded = try? JSONValue(parsing: decoded)
         else { return nil }
-        compare(recorded, decoded, at: "")
+        compare([recorded], [decoded], at: "")
         if paths.isEmpty { return nil }
     }
 
     /// Whether a value can have members at all.
     package static func arePossible(in json: [UInt8]) -> Bool { json.contains(UInt8(ascii: "{")) }
 
-    private mutating func compare(_ recorded: JSONValue, _ decoded: JSONValue, at path: String) {
-        if case .array(let old) = recorded, case .array(let new) = decoded {
-            // A set may have another order, so the members of all elements are compared together.
-            return compare(Self.union(old), Self.union(new), at: path + "[]")
-        }
-        guard case .object(let old) = recorded, case .object(let new) = decoded else { return }
+    /// Compares all values at one path together, because a set may have another order.
+    private mutating func compare(_ recorded: [JSONValue], _ decoded: [JSONValue], at path: String) {
+        let (old, new) = (Contents(recorded), Contents(decoded))
+        if !old.elements.isEmpty { compare(old.elements, new.elements, at: path + "[]") }
+        guard new.hasObject else { return }
         let prefix = path.isEmpty ? "" : path + "."
-        let added = new.filter { old[$0.key] == nil }.sorted { $0.key < $1.key }
-        let addedValues = Set(added.map(\.value))
-        for (name, value) in old.sorted(by: { $0.key < $1.key }) {
-            if let other = new[name] {
-                compare(value, other, at: prefix + name)
+        let added = new.members.filter { old.members[$0.key] == nil }.sorted { $0.key < $1.key }
+        let addedValues = Set(added.map { Self.data(in: $0.value) })
+        // An added member that holds data shows that the decoder has migrated the value, or has a default.
+        let filledKinds = Set(addedValues.joined().filter { !$0.isEmpty }.map(\.emptied))
+        for (name, values) in old.members.sorted(by: { $0.key < $1.key }) {
+            if let others = new.members[name] {
+                compare(values, others, at: prefix + name)
                 continue
             }
-            // An alias has carried the value to its new name.
-            guard value != value.emptied, !addedValues.contains(value) else { continue }
+            // An alias has carried the values to their new name.
+            guard !addedValues.contains(Self.data(in: values)),
+                let value = values.first(where: { $0 != $0.emptied || filledKinds.contains($0) })
+            else { continue }
             paths.append(prefix + name)
-            // An added member that holds data shows that the decoder has migrated the value.
-            guard renamed == nil, addedValues.allSatisfy(\.isEmpty),
-                let other = added.first(where: { $0.value.isDefault(for: value) })
+            guard renamed == nil, filledKinds.isEmpty,
+                let other = added.first(where: { $0.value[0].isDefault(for: value) })
             else { continue }
             renamed = (prefix + name, prefix + other.key)
         }
     }
 
-    private static func union(_ values: [JSONValue]) -> JSONValue {
-        var (members, elements) = ([String: [JSONValue]](), [JSONValue]())
-        for value in values {
-            if case .object(let own) = value { for (name, member) in own { members[name, default: []].append(member) } }
-            if case .array(let own) = value { elements += own }
+    /// One side may leave empty values out.
+    private static func data(in values: [JSONValue]) -> Set<JSONValue> {
+        let filled = values.filter { $0 != $0.emptied }
+        return Set(filled.isEmpty ? values : filled)
+    }
+
+    private struct Contents {
+        var members: [String: [JSONValue]] = [:]
+        var elements: [JSONValue] = []
+        var hasObject = false
+
+        init(_ values: [JSONValue]) {
+            for value in values {
+                if case .array(let own) = value { elements += own }
+                guard case .object(let own) = value else { continue }
+                hasObject = true
+                for (name, member) in own { members[name, default: []].append(member) }
+            }
         }
-        if !members.isEmpty { return .object(members.mapValues(union)) }
-        return elements.isEmpty ? values.first { !$0.isEmpty } ?? values.first ?? .null : .array(elements)
     }
 }
 
@@ -85,6 +98,7 @@ extension JSONValue {
     /// Go's defaults include a struct of empty members, and the first moment of the year 1.
     fileprivate var isEmpty: Bool {
         if case .object(let members) = self { return members.values.allSatisfy(\.isEmpty) }
-        return self == emptied
+        // Decimal numbers are often written as strings.
+        return self == emptied || text.flatMap(Double.init) == 0
     }
 }

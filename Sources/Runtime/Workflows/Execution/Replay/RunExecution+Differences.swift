@@ -193,7 +193,7 @@ extension RunExecution {
         try checkCompensation("returns")
         try checkRace("returns")
         try checkOutlastedWait()
-        try checkDroppedSignals("returns")
+        try checkDroppedMessages("returns")
         guard let later = laterRecord else { return }
         notes?.note(loss: "this code returns before the recorded \(later.kind) \(later.key)")
         guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
@@ -210,6 +210,18 @@ extension RunExecution {
             "the run took the patch '\(patch)', and this code starts \(call.kind) \(call.key) without asking for it",
             remedy: "deploy the code that has the patch",
             accepting: "starts the call, so that the run may take both sides of the patch")
+    }
+
+    /// Call this when a step takes a record from before the replay's position. That record may lie inside a patch.
+    func checkPatches(before call: RecordKey, recordedAt time: Int64) throws {
+        // A loop over a set takes its records in any order.
+        guard !call.key.hasKey,
+            let marker = state.withLock({ $0.matcher.hasJumps ? nil : $0.unclaimed.patch(until: time) })
+        else { return }
+        throw pause(
+            "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code lacks it and "
+                + "calls step \(call.key) later than it was recorded", remedy: "deploy the code that has the patch",
+            accepting: "gives the call that record, so that it does not run")
     }
 
     /// Pauses the run if the function continues where an earlier execution began to compensate.
@@ -263,7 +275,7 @@ extension RunExecution {
 
     /// Pauses the run if it would continue as new before the end of its history, and so repeat the rest.
     func checkContinuation() throws {
-        try checkDroppedSignals("continues as new")
+        try checkDroppedMessages("continues as new")
         guard let later = laterRecord else { return }
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",

@@ -80,15 +80,20 @@ extension RunExecution {
             return state.matcher.reserve(key)
         }
         if let marker { record(marker) }
-        let (isInOrder, isLast) = state.withLock { state in
+        let (isInOrder, isLast, doubtful) = state.withLock { state in
             let key = RecordKey(.sleep, state.names.cursor(name, .timers))
             let time = state.matcher.unclaimed[key]?.time ?? .max
+            let firedAt = state.matcher.has(.passed, key) ? .max : state.matcher.unclaimed[key]?.firedAt ?? .max
             return (
-                state.hasPassedInOrder(time), state.matcher.hasDoubtfulTimers && !state.unclaimed.hasRecord(after: time)
+                state.hasPassedInOrder(time),
+                state.matcher.hasDoubtfulTimers && !state.unclaimed.hasRecord(after: time),
+                state.mayFollowRemovedWait(begunAt: time, endedAt: firedAt) && !state.matcher.has(.edited, key)
+                    ? key : nil
             )
         }
         return try match(name, .sleep) {
-            $0.matchTimer(fingerprint, cursor: &$1, at: $2.ofWaits, isInOrder: isInOrder, isLast: isLast)
+            $0.matchTimer(
+                fingerprint, cursor: &$1, at: $2.ofWaits, isInOrder: isInOrder, isLast: isLast, removed: doubtful)
         }
     }
 

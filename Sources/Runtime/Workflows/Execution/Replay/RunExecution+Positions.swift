@@ -91,6 +91,22 @@ extension RunExecution {
         if let limit, limit > longest, start <= deadline { state.withLock { $0.outlastedWait = (wait, next) } }
     }
 
+    /// Pauses the run if a wait may get the deadline of a removed one with a shorter limit.
+    func checkDeadline(of ask: StepKey, limit: Duration?) throws {
+        guard let limit, let known = recorded.messages?.asks[ask], let deadline = known.deadline else { return }
+        let isDoubtful = state.withLock { state in
+            let start = max(recorded.startedAt, state.scheduler.position.ofWaits)
+            let added = state.scheduler.position.ofAddedStep
+            // A wait that this code has begun ends a whole limit after the added step.
+            return added > recorded.replayBaseline && limit > .nanoseconds(deadline &- start) + .milliseconds(10)
+                && state.mayFollowRemovedWait(begunAt: start, endedAt: deadline)
+        }
+        guard isDoubtful, recorded.messages?.receipt(of: ask) == nil || known.outcome == .timedOut else { return }
+        throw pause(
+            "the recorded wait \(ask) has a shorter limit than this code's, which follows an added step",
+            accepting: "gives this code's wait the recorded deadline")
+    }
+
     /// Pauses the run if a longer wait has taken an expired record, and the code has not reached the next wait of that name.
     func checkOutlastedWait() throws {
         guard
@@ -148,13 +164,14 @@ extension RunExecution {
             accepting: "delivers that message again")
     }
 
-    /// Pauses the run if its execution would end without signals that earlier code was collecting. They count as received,
+    /// Pauses the run if its execution would end without messages that earlier code was collecting. They count as received,
     /// so nothing else would report them. An acceptance of another difference does not cover this.
-    func checkDroppedSignals(_ action: String) throws {
+    func checkDroppedMessages(_ action: String) throws {
         guard let messages = recorded.messages, followsRelease4 else { return }
         for (name, box) in messages.boxes.sorted() {
             let delivered = state.withLock { $0.scheduler.inbox.deliveredCount(in: name) }
-            guard delivered < box.takenCount, let mailbox = Mailbox(name), mailbox.kind == .signal,
+            guard delivered < box.takenCount, let mailbox = Mailbox(name),
+                mailbox.kind == .signal || mailbox.kind == .update,
                 let sentAt = messages.messages[StepKey(name.text, box.takenCount - 1)]?.sentAt,
                 sentAt > recorded.replayBaseline || recorded.isBaselineOfOperator
             else { continue }
@@ -170,13 +187,21 @@ extension RunExecution {
             record(marker, beforeStop: true)
             throw pause(
                 "this code \(action) before the recorded receipt of the last \(box.takenCount - delivered) of the run's "
-                    + "signals to '\(mailbox.name)'",
-                accepting: "drops those signals and the rest of the history; 'workflow history' has their values")
+                    + "\(mailbox.kind)s to '\(mailbox.name)'",
+                accepting:
+                    "drops those \(mailbox.kind)s and the rest of the history; 'workflow history' has their values")
         }
     }
 }
 
 extension ExecutionState {
+    /// Whether a call follows an added step, while the run had not got past the wait that is recorded for it. The code may
+    /// then have removed that wait, and the step only looks added.
+    mutating func mayFollowRemovedWait(begunAt: Int64, endedAt: Int64) -> Bool {
+        begunAt < scheduler.position.ofAddedStep && !unclaimed.hasRecord(after: endedAt)
+            && !unclaimed.hasExempt(after: endedAt)
+    }
+
     /// Whether the replay is past a time of the history. A loop over a set takes its steps' records in another order in
     /// each replay, so its waits only seem to come too late.
     func hasPassedInOrder(_ time: Int64) -> Bool {

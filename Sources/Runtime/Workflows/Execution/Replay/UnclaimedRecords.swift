@@ -29,6 +29,8 @@ struct UnclaimedRecords {
     private var exempt: [RecordKey: Int64] = [:]
     /// The exempt records that calls have claimed despite a difference.
     private var accepted: Set<RecordKey> = []
+    /// The timeouts that expired before the baseline. The position stays before a dropped one while its wait is open.
+    private var exemptTimeouts: Set<RecordKey> = []
     private var hasListedExempt = false
     private(set) var isUnderBaseline = false
 
@@ -96,10 +98,13 @@ struct UnclaimedRecords {
         run.attempts.visit { add(.step, $0, $1.failedAt, $1.fingerprint) }
         run.timers.visit { key, timer in
             let counts = add(.sleep, key, timer.startedAt) || isUnderBaseline
-            if counts, let firedAt = timer.firedAt, firedAt > baseline,
-                Fingerprint.isTimeout(timer.fingerprint, name: key.name)
-            {
+            guard counts, let firedAt = timer.firedAt, Fingerprint.isTimeout(timer.fingerprint, name: key.name) else {
+                return
+            }
+            if firedAt > baseline {
                 timeouts[RecordKey(.sleep, key)] = firedAt
+            } else {
+                exemptTimeouts.insert(RecordKey(.sleep, key))
             }
         }
         run.checkpoints.visit { name, latest in
@@ -187,7 +192,8 @@ struct UnclaimedRecords {
     /// Returns the exempt records that the code has dropped so far, once.
     mutating func listExempt(until position: Int64) -> [RecordKey]? {
         exchange(&hasListedExempt, with: true)
-            ? nil : Array(accepted.union(exempt.filter { $0.value <= position }.keys))
+            ? nil
+            : Array(accepted.union(exempt.filter { $0.value <= position || exemptTimeouts.contains($0.key) }.keys))
     }
 
     mutating func takeExempt() -> [RecordKey] {
@@ -313,9 +319,10 @@ struct UnclaimedRecords {
 
     /// Returns the earliest patch before a position that the code has not asked for, if a step after that position is unclaimed.
     func firstPatch(until position: Int64) -> StepKey? {
-        guard let patch = Self.earliest(of: patches.filter { $0.value <= position }) else { return nil }
-        return firstEffect(after: position) == nil ? nil : patch.key
+        patch(until: position).flatMap { firstEffect(after: position) == nil ? nil : $0 }
     }
+
+    func patch(until time: Int64) -> StepKey? { Self.earliest(of: patches.filter { $0.value <= time })?.key }
 
     /// Returns a patch that the position has passed together with its first step.
     var skippedPatch: StepKey? {

@@ -178,11 +178,14 @@ extension RunExecution {
         if known == nil { known = try await archivedOutcome(of: record) }
         guard known != nil || record.kind == .sleep && recorded.timers[record.key] != nil else { return nil }
         claim(record)
-        state.withLock { state in
+        let isLate = state.withLock { state in
             state.scheduler.hasOldCallInTurn = true
             let position = state.scheduler.position.ofWaits
-            if let known, known.place.time < position, record.isEffect { state.matcher.noteReordering(at: position) }
+            guard let known, known.place.time < position, record.isEffect else { return false }
+            state.matcher.noteReordering(at: position)
+            return true
         }
+        if isLate, let known { try checkPatches(before: record, recordedAt: known.place.time) }
         return known
     }
 

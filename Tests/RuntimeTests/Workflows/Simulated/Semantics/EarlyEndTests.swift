@@ -114,4 +114,19 @@ import Testing
         }
         #expect(world.effects == ["flush"])
     }
+
+    @Test("a smaller batch pauses before it drops an answered update")
+    func smallerBatchOfUpdates() async throws {
+        let add = WorkflowUpdate<Int, Int>("add")
+        @Sendable func code(size: Int) -> [any RegisterableWorkflow] {
+            [Semantics.workflow { for _ in 0..<size { try await $0.receive(add).reply(0) } }]
+        }
+        try await play(code(size: 5)) { simulation in
+            for value in 1...3 { _ = try await simulation.update("run", add, value, updateID: "\(value)") }
+            try await deploy(code(size: 2), simulation)
+            try #require(try await pauseReason(simulation).contains("the last 1 of the run's updates to 'add'"))
+            try await accept(simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
 }

@@ -188,4 +188,36 @@ import Testing
             #expect(try await simulation.status(after: 15) == .completed)
         }
     }
+
+    @Test(
+        "a long wait does not get the deadline of a removed one that was open",
+        arguments: ["sleep", "signal", "condition"], [false, true])
+    func openWait(kind: String, isStrict: Bool) async throws {
+        @Sendable func code(hasFirst: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                func wait(_ seconds: Int) async throws {
+                    switch kind {
+                    case "sleep": try await context.sleep(for: .seconds(seconds))
+                    case "signal": _ = try await context.receive(Self.paid, within: .seconds(seconds))
+                    default: _ = try await context.condition("paid", within: .seconds(seconds)) { false }
+                    }
+                }
+                if hasFirst { try await wait(30) }
+                try await world.step("remind", context)
+                try await wait(100)
+                try await world.step("cancel", context)
+            }
+            return [isStrict ? workflow.strict() : workflow.definition]
+        }
+        try await play(code(hasFirst: true)) { simulation in
+            try await deploy(code(hasFirst: false), simulation)
+            if isStrict { try await accept(simulation) }
+            try #require(try await simulation.status() == .paused && world.effects == ["remind"])
+            try await accept(simulation)
+            try await deploy(code(hasFirst: false), simulation)
+            if kind == "sleep" { #expect(try await simulation.status(after: 60) == .running) }
+            #expect(try await simulation.status(after: 50) == .completed)
+        }
+        #expect(world.effects == ["remind", "cancel"])
+    }
 }

@@ -114,4 +114,27 @@ import Testing
         }
         #expect(world.effects == ["pay"] + (isTimer ? [] : ["mail 0", "mail 1", "mail 20"]) + ["ship"])
     }
+
+    @Test("the accepted removal of an expired timeout holds after a restart")
+    func acceptedTimeout() async throws {
+        let other = WorkflowSignal<Int>("other")
+        @Sendable func code(hasTimeout: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let wait: @Sendable () async throws -> Void = { _ = try await context.receive(other) }
+                if hasTimeout { try? await context.withTimeout(.milliseconds(300), wait) } else { try await wait() }
+                _ = try await context.step("mail") { _ in 1 }
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow]
+        }
+        try await play(code(hasTimeout: true)) { simulation in
+            try await deploy(code(hasTimeout: false), simulation)
+            try #require(try await simulation.status() == .paused)
+            try await accept(simulation)
+            try await deploy(code(hasTimeout: false), simulation)
+            try await simulation.signal("run", other, 1)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
 }

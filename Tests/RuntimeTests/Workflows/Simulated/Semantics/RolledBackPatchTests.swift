@@ -1,0 +1,62 @@
+import Flotilla
+import FlotillaSimulation
+import Testing
+
+@testable import RuntimeTestSupport
+
+/// Code from before a patch, whose calls share a name with those inside the patch.
+@Suite struct RolledBackPatchTests: Deploying {
+    private let world = Semantics.World()
+
+    @Test(
+        "a later step does not take the record of a step inside the patch", arguments: [["mail"], ["check", "mail"]])
+    func laterStep(patched: [String]) async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasPatch, try await context.patched("verify") {
+                    for name in patched { try await world.step(name, context) }
+                }
+                try await world.step("charge", context)
+                _ = try await context.receive(Semantics.proceed)
+                try await world.step("mail", context)
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await deploy(code(hasPatch: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(1))
+            try #require(try await pauseReason(simulation).contains("took the patch 'verify'"))
+            try await deploy(code(hasPatch: true), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == patched + ["charge", "mail"])
+    }
+
+    @Test("a child does not take the record of a child inside the patch", arguments: [false, true], [false, true])
+    func child(isOtherSide: Bool, isRunning: Bool) async throws {
+        let child = Workflow("child", version: 1) { (name: String, context: WorkflowContext) in
+            try await world.step(name, context)
+            if isRunning { try await context.sleep(for: .seconds(20)) }
+            return name
+        }
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasPatch, try await context.patched("verify") {
+                    _ = try await context.child(child, input: "new").result()
+                } else if isOtherSide {
+                    _ = try await context.child(child, input: "old").result()
+                }
+                _ = try await context.receive(Semantics.proceed)
+                _ = try await context.child(child, input: "last").result()
+            }
+            return [workflow, child]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await deploy(code(hasPatch: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status(after: 30) == .paused)
+        }
+        #expect(world.effects == ["new"])
+    }
+}
