@@ -48,7 +48,7 @@ func (wf *Workflow[I, O]) Schedule(ctx context.Context, c Caller, name string, w
 	}) {
 		setNonzero(o.all(), member, value)
 	}
-	o.set("input", inputOf(wf.name, input))
+	o.set("input", inputOf(c, wf.name, input))
 	o.set("name", name)
 	if _, err = c.client().send(ctx, "POST", path("schedules"), &o); errors.Is(err, ErrConflict) {
 		delete(o.members, "name")

@@ -28,7 +28,10 @@ func (wf *Workflow[I, O]) Start(ctx context.Context, c Caller, id string, input 
 	o.set("type", wf.name)
 	o.set("version", wf.version)
 	setNonzero(o.all(), "id", id)
-	o.set("input", inputOf(wf.name, input))
+	o.set("input", inputOf(c, wf.name, input))
+	if o.signal != nil {
+		o.set("signal", o.signal(c))
+	}
 	reply, err := c.client().send(ctx, "POST", path("workflows"), &o)
 	if err != nil {
 		return nil, err

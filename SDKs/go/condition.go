@@ -30,7 +30,7 @@ func ConditionValue[T any](w *Context, name string, find func() (T, bool), opts 
 	}
 	open := &condition{evaluate: func() ([]byte, error) {
 		if found, ok := find(); ok {
-			data, d, err := encodeAndCompare(found, "the value of a condition")
+			data, d, err := encodeAndCompare(w.session(), found, "the value of a condition")
 			// A replay evaluates the conditions that an older SDK has recorded, and cannot ask for a patch here.
 			if d.severity == changed && !w.IsReplaying() {
 				return nil, d.refusal("the value of a condition")

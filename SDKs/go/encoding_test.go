@@ -24,7 +24,7 @@ func (l *customList) UnmarshalJSON(data []byte) error { return json.Unmarshal(da
 
 func hasSeverity[T any](t *testing.T, want severity, value T) []byte {
 	t.Helper()
-	data, d, err := encodeAndCompare(value, "the value")
+	data, d, err := encodeAndCompare(nil, value, "the value")
 	if err != nil || d.severity != want {
 		t.Errorf("%#v gave %v and %v, want severity %d", value, d, err, want)
 	}

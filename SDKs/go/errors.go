@@ -104,6 +104,19 @@ type permanentError struct{ error }
 
 func (e *permanentError) Unwrap() error { return e.error }
 
+func isNilPointer(err error) bool {
+	v := reflect.ValueOf(err)
+	return v.Kind() == reflect.Pointer && v.IsNil()
+}
+
+// explainNil replaces a nil pointer whose methods panic. It stays a failure, as it is for any Go caller.
+func explainNil(err error) error {
+	if isNilPointer(err) && fmt.Sprint(err) == "<nil>" {
+		return fmt.Errorf("a nil %T was returned as an error; return a plain nil for success", err)
+	}
+	return err
+}
+
 // isSame is ==, but false for types that cannot be compared.
 func isSame(one, other error) (same bool) {
 	defer func() { _ = recover() }()
@@ -195,7 +208,8 @@ func (s *session) report(err error, mayBeCancelled bool) errorReport {
 // report describes the outermost error in err's chain that has a name or a code. context.Canceled has one only if
 // mayBeCancelled is set, since a step can also get it from a context of its own.
 func report(err error, mayBeCancelled bool) (r errorReport) {
-	// The methods of a nil pointer in an error interface often panic. Sprint survives that.
+	err = explainNil(err)
+	// The error's methods may panic. Sprint survives that.
 	r = errorReport{Type: "Error", Message: cut(fmt.Sprint(err), messageSizeMax)}
 	defer func() { _ = recover() }()
 	whole := err

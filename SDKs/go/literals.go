@@ -29,10 +29,10 @@ func mayPointToNull(t reflect.Type) bool {
 type literalWarning struct{ reflect.Type }
 
 // warnOfEmptyLiteral only logs, since most programs mean the same by the filled value.
-func warnOfEmptyLiteral[T any](s *session, value T, subject func() string) {
-	if t := typeOf[T](); shapeOf(t).hasLiteral && converterOf(t) == nil {
+func (s *session) warnOfEmptyLiteral(value any, subject string) {
+	if t := reflect.TypeOf(value); s != nil && t != nil && shapeOf(t).hasLiteral {
 		if d := findEmptyLiteral(reflect.ValueOf(value), map[visit]bool{}); d.severity != unchanged {
-			s.warnOnce(literalWarning{t}, d.describe(subject()))
+			s.warnOnce(literalWarning{t}, d.describe(subject))
 		}
 	}
 }

@@ -56,14 +56,14 @@ func (s Signal[T]) Send(ctx context.Context, c Caller, id string, value T, opts 
 	if err != nil {
 		return err
 	}
-	o.set("value", s.checked(value))
+	o.set("value", s.checked(c, value))
 	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o)
 	return err
 }
 
 // SendFrom sends the signal from a workflow, exactly once.
 func (s Signal[T]) SendFrom(w *Context, id string, value T) error {
-	payload, err := s.encode(w, value)
+	payload, err := s.encode(w.session(), w, value)
 	if err == nil {
 		_, err = w.perform(wire.Frame{Kind: wire.Signal, Name: s.name, Payload: payload}, &options{members: object{"id": id}}, nil)
 	}
@@ -71,22 +71,25 @@ func (s Signal[T]) SendFrom(w *Context, id string, value T) error {
 }
 
 // encode also refuses a value that does not decode, which the run would drop. w is nil in a client.
-func (s Signal[T]) encode(w *Context, value T) ([]byte, error) {
+func (s Signal[T]) encode(from *session, w *Context, value T) ([]byte, error) {
 	subject := "the value of signal '" + cut(s.name, 100) + "'"
-	data, d, err := encodeAndCompare(value, subject)
+	data, d, err := encodeAndCompare(from, value, subject)
 	if d = requireDecodable[T](data, d); w == nil && d.severity == changed {
 		return nil, d.refusal(subject)
 	}
 	return refuseIn(w, data, d, err, subject)
 }
 
-func (s Signal[T]) checked(value T) json.Marshaler {
-	return converted(func() ([]byte, error) { return s.encode(nil, value) })
+func (s Signal[T]) checked(c Caller, value T) json.Marshaler {
+	return converted(func() ([]byte, error) { return s.encode(c.client().session, nil, value) })
 }
 
 // With returns an option for Start that sends the signal with the start, also if the run exists.
 func (s Signal[T]) With(value T) Option {
-	return member("Signal.With", "signal", object{"name": s.name, "value": s.checked(value)})
+	return optionFunc(func(o *options) string {
+		o.signal = func(c Caller) object { return object{"name": s.name, "value": s.checked(c, value)} }
+		return "Signal.With"
+	})
 }
 
 // Update is a durable message to a run, with a reply.
@@ -137,7 +140,7 @@ func (r *UpdateRequest[I, O]) Reject(w *Context, reason string) error {
 
 // Send sends the update, and waits for the reply. If ctx ends first, the update stays pending. Options: ID.
 func (u Update[I, O]) Send(ctx context.Context, c Caller, id string, input I, opts ...Option) (output O, err error) {
-	reply, err := c.client().sendAndWait(ctx, runPath(id, "updates", u.name), inputOf(u.name, input), opts)
+	reply, err := c.client().sendAndWait(ctx, runPath(id, "updates", u.name), inputOf(c, u.name, input), opts)
 	if err != nil {
 		return output, err
 	}
@@ -175,7 +178,7 @@ func (q Query[I, O]) Handle(w *Context, handler func(input I) (O, error)) error 
 		if err != nil {
 			return nil, err
 		}
-		return encodeValue(output, "the query's answer")
+		return encodeValue(e.session, output, "the query's answer")
 	}
 	e.write(wire.Frame{Kind: wire.Answers, Name: q.name})
 	return nil
@@ -195,7 +198,7 @@ func (e *execution) answerQuery() {
 // Ask runs the query, and returns its answer.
 func (q Query[I, O]) Ask(ctx context.Context, c Caller, id string, input I) (output O, err error) {
 	reply, err := exchange[struct{ Output json.RawMessage }](
-		ctx, c, "POST", runPath(id, "queries", q.name), object{"input": inputOf(q.name, input)})
+		ctx, c, "POST", runPath(id, "queries", q.name), object{"input": inputOf(c, q.name, input)})
 	if err != nil {
 		return output, err
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // method takes and returns the JSON of an INVOKE frame and its answer.
-type method func([]byte) ([]byte, error)
+type method func(*session, []byte) ([]byte, error)
 
 // Object is a kind of durable object. Each key has a state of type S, and its calls run one at a time.
 type Object[S any] struct {
@@ -30,7 +30,10 @@ func (o *Object[S]) addTo(c *catalog) error {
 	}
 	sort.Strings(names)
 	description := o.json()
-	description["initial"], description["methods"] = checked[S]{o.initial, "the initial state of '" + o.name + "'"}, names
+	description["methods"] = names
+	description["initial"] = converted(func() ([]byte, error) {
+		return encodeValue(c.session, o.initial, "the initial state of '"+o.name+"'")
+	})
 	description["checksState"], methods[""] = true, reencode[S]
 	c.lists["objects"] = append(c.lists["objects"], description)
 	c.objects[o.typeKey] = methods
@@ -57,13 +60,13 @@ type Method[I, O any] struct {
 // an error, the state stays as it was and the caller gets ErrRejected. Pass nil for a method of another program.
 func NewMethod[S, I, O any](o *Object[S], name string, code func(state *S, input I) (O, error)) Method[I, O] {
 	if code != nil {
-		o.methods[name] = func(payload []byte) ([]byte, error) { return invoke(payload, code) }
+		o.methods[name] = func(s *session, payload []byte) ([]byte, error) { return invoke(s, payload, code) }
 	}
 	return Method[I, O]{o.typeKey, name}
 }
 
 // reencode returns a recorded state as this code's type sees it. The engine compares the two.
-func reencode[S any](payload []byte) ([]byte, error) {
+func reencode[S any](_ *session, payload []byte) ([]byte, error) {
 	state, err := decodeAs[S](payload, ErrUndecodableResult, "it")
 	if err != nil {
 		return nil, err
@@ -71,7 +74,7 @@ func reencode[S any](payload []byte) ([]byte, error) {
 	return encodeDecoded(state, "it")
 }
 
-func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, error) {
+func invoke[S, I, O any](s *session, payload []byte, code func(*S, I) (O, error)) ([]byte, error) {
 	parts, err := decode[struct{ State, Input json.RawMessage }](payload)
 	if err != nil {
 		return nil, err
@@ -88,21 +91,22 @@ func invoke[S, I, O any](payload []byte, code func(*S, I) (O, error)) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	recorded, err := encodeState(state)
+	recorded, err := encodeState(s, state)
 	if err != nil {
 		return nil, err
 	}
-	return encode(object{"state": recorded, "output": checked[O]{output, "the method's output"}}, "the method's result")
+	return encode(object{"state": recorded, "output": checked(s, output, "the method's output")}, "the method's result")
 }
 
 // encodeState refuses a state that the next call could not read exactly.
-func encodeState[S any](state S) (data json.RawMessage, err error) {
+func encodeState[S any](s *session, state S) (data json.RawMessage, err error) {
 	const subject = "the object's state"
 	var d difference
 	if converterOf(typeOf[S]()) != nil {
-		data, d, err = encodeAndCompare(state, subject)
-	} else {
-		data, d, err = encodeAndCompare(&state, subject)
+		data, d, err = encodeAndCompare(s, state, subject)
+	} else if data, d, err = encodeAndCompare(nil, &state, subject); err == nil {
+		// The pointer is not the user's, so it may point to nil.
+		s.warnOfEmptyLiteral(state, subject)
 	}
 	if d = requireDecodable[S](data, d); d.severity >= unreadable {
 		return nil, d.refusal(subject)
@@ -112,7 +116,7 @@ func encodeState[S any](state S) (data json.RawMessage, err error) {
 
 // Call calls the method from outside a workflow. Options: ID.
 func (m Method[I, O]) Call(ctx context.Context, c Caller, key string, input I, opts ...Option) (output O, err error) {
-	reply, err := c.client().sendAndWait(ctx, path("objects", m.object.name, key, m.name), inputOf(m.name, input), opts)
+	reply, err := c.client().sendAndWait(ctx, path("objects", m.object.name, key, m.name), inputOf(c, m.name, input), opts)
 	if err != nil {
 		return output, err
 	}

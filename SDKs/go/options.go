@@ -19,6 +19,7 @@ type options struct {
 	traceparent    string
 	isRetryable    func(error) bool
 	cancelsWithRun bool
+	signal         func(Caller) object
 }
 
 // collect applies the options of a call. allowed lists their names, separated by ", ".

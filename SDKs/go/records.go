@@ -11,18 +11,26 @@ import (
 // Recorder is a *Context or an *Attempt. What an attempt records is recorded again if its step is retried.
 type Recorder interface {
 	record(wire.Frame) ([]byte, error)
+	session() *session
 }
 
 func (w *Context) record(f wire.Frame) ([]byte, error) { return w.perform(f, &options{}, nil) }
 
 func (a *Attempt) record(f wire.Frame) ([]byte, error) { return a.work.call(f) }
 
+func (a *Attempt) session() *session {
+	if a.work == nil {
+		return nil
+	}
+	return a.work.session
+}
+
 func recordValue[T any](r Recorder, kind wire.Kind, name string, value T) error {
 	if w, ok := r.(*Context); ok {
 		_, err := performWith(w, kind, name, value, &options{})
 		return err
 	}
-	payload, err := encodeValue(value, "the value for '"+cut(name, 100)+"'")
+	payload, err := encodeValue(r.session(), value, "the value for '"+cut(name, 100)+"'")
 	if err == nil {
 		_, err = r.record(wire.Frame{Kind: kind, Name: name, Payload: payload})
 	}
@@ -31,7 +39,7 @@ func recordValue[T any](r Recorder, kind wire.Kind, name string, value T) error 
 
 // Checkpoint records a value under a key. Clients read it with Client.Checkpoints.
 func Checkpoint(r Recorder, key string, value any) error {
-	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value))
+	return recordValue(r, wire.Checkpoint, key, value)
 }
 
 // Latest returns the last value that the run has recorded under a key, and whether there is one. A value that

@@ -199,6 +199,9 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 	}
 	extra, members := annex{Causes: inner}, map[string]json.RawMessage{}
 	if r.sentinel == nil {
+		if isNilPointer(err) {
+			return nil
+		}
 		fields := exportedFields(reflect.ValueOf(err))
 		extra.Messages = messagesOf(fields, sizeMax/8)
 		extra.Lists = listsOf(fields, sizeMax/4)

@@ -46,8 +46,8 @@ func (d difference) refusal(subject string) error {
 }
 
 // encodeValue returns the JSON of a user's value, and refuses one that T would decode to another value.
-func encodeValue[T any](value T, subject string) (json.RawMessage, error) {
-	data, d, err := encodeAndCompare(value, subject)
+func encodeValue[T any](s *session, value T, subject string) (json.RawMessage, error) {
+	data, d, err := encodeAndCompare(s, value, subject)
 	if d.severity == changed {
 		return nil, d.refusal(subject)
 	}
@@ -55,23 +55,25 @@ func encodeValue[T any](value T, subject string) (json.RawMessage, error) {
 }
 
 // checked is a user's value inside a larger document. It encodes as encodeValue does.
-type checked[T any] struct {
-	value   T
-	subject string
+func checked[T any](s *session, value T, subject string) json.Marshaler {
+	return converted(func() ([]byte, error) { return encodeValue(s, value, subject) })
 }
 
-func (c checked[T]) MarshalJSON() ([]byte, error) { return encodeValue(c.value, c.subject) }
+func inputOf[T any](c Caller, name string, input T) json.Marshaler {
+	return checked(c.client().session, input, "the input of '"+name+"'")
+}
 
-func inputOf[T any](name string, input T) json.Marshaler {
-	return checked[T]{input, "the input of '" + name + "'"}
+// session is nil for an invalid Context, which the call itself reports.
+func (w *Context) session() *session {
+	if w == nil || w.execution == nil {
+		return nil
+	}
+	return w.execution.session
 }
 
 // encodeIn is encodeValue for workflow code. A run that was recorded with such a value keeps replaying.
 func encodeIn[T any](w *Context, value T, subject string) ([]byte, error) {
-	data, d, err := encodeAndCompare(value, subject)
-	if err == nil && w != nil && w.execution != nil {
-		warnOfEmptyLiteral(w.execution.session, value, func() string { return subject })
-	}
+	data, d, err := encodeAndCompare(w.session(), value, subject)
 	return refuseIn(w, data, d, err, subject)
 }
 
@@ -101,22 +103,20 @@ func requireDecodable[T any](data []byte, d difference) difference {
 
 // encodeResult is encodeValue for a step's result, which only T ever reads.
 func encodeResult[T any](s *session, name string, value T) ([]byte, error) {
-	data, d, err := encodeAndCompare(value, "the step's result")
-	subject := func() string { return "the result of step '" + name + "'" }
-	if err == nil {
-		warnOfEmptyLiteral(s, value, subject)
-	}
+	subject := "the result of step '" + name + "'"
+	data, d, err := encodeAndCompare(s, value, subject)
 	if d.severity == unchanged || d.severity == undecodable {
 		return data, err
 	}
 	if d.severity > retyped {
-		return nil, d.refusal(subject())
+		return nil, d.refusal(subject)
 	}
-	s.warnOnce(typeOf[*T](), d.describe(subject()))
+	s.warnOnce(typeOf[*T](), d.describe(subject))
 	return data, nil
 }
 
-func encodeAndCompare[T any](value T, subject string) ([]byte, difference, error) {
+// encodeAndCompare is the one path of every value that is read back. It logs to s, unless that is nil.
+func encodeAndCompare[T any](s *session, value T, subject string) ([]byte, difference, error) {
 	t, dynamic := typeOf[T](), any(value)
 	if t == typeOf[any]() && dynamic != nil && converterOf(reflect.TypeOf(dynamic)) != nil {
 		t = reflect.TypeOf(dynamic)
@@ -125,7 +125,15 @@ func encodeAndCompare[T any](value T, subject string) ([]byte, difference, error
 		data, err := c.encode(dynamic, subject)
 		return data, difference{}, err
 	}
+	if t == typeOf[any]() {
+		if data := encodeByInterface(dynamic); data != nil {
+			return data, difference{}, nil
+		}
+	}
 	data, err := encode(dynamic, subject)
+	if err == nil {
+		s.warnOfEmptyLiteral(dynamic, subject)
+	}
 	if err != nil || shapeOf(t).isPlain && !hasReplacement(data) {
 		return data, difference{}, err
 	}
@@ -153,11 +161,12 @@ func (c comparison) roundTrip(value reflect.Value, data []byte) (d difference) {
 		}
 	}()
 	back := reflect.New(value.Type())
-	if err := unmarshal(data, back.Interface()); err != nil && hasUncalledMethod(value) {
-		return difference{changed, "", "JSON cannot call the MarshalJSON of a value in a map or an any; use pointers as values"}
-	} else if isOfInterface(err) {
-		return difference{unreadable, "", err.Error() + "; use a concrete type, UnmarshalJSON or RegisterConverter"}
-	} else if err != nil {
+	if err := unmarshal(data, back.Interface()); err != nil {
+		if d := findUnwritten(value); d.severity == changed {
+			return d
+		} else if isOfInterface(err) {
+			return difference{unreadable, "", err.Error() + "; use a concrete type, UnmarshalJSON or RegisterConverter"}
+		}
 		return difference{severity: undecodable}
 	}
 	c.checksText = hasReplacement(data)
@@ -170,33 +179,41 @@ func isOfInterface(err error) bool {
 	return errors.As(err, &unfit) && unfit.Type.Kind() == reflect.Interface
 }
 
-// hasUncalledMethod reports whether a value has a part without an address that encodes only through a pointer, as a
-// big.Int in a map does.
-func hasUncalledMethod(v reflect.Value) (found bool) {
+// findUnwritten looks for a part that is written as {}, so that no other type can read it either: an error, or a value
+// without an address that encodes only through a pointer, as a big.Int in a map does.
+func findUnwritten(v reflect.Value) (d difference) {
 	if !v.IsValid() || encodesItself(v) {
-		return false
+		return d
+	}
+	if v.Type() == typeOf[error]() && v.CanInterface() && isWrittenEmpty(v.Interface()) {
+		return difference{changed, "", "JSON lacks the error; store its message, or tag it with `json:\"-\"`"}
 	}
 	if implements(v.Type(), marshalers) {
-		return shapeOf(v.Type()).isCustom && v.CanInterface() && isWrittenEmpty(v.Interface())
+		if shapeOf(v.Type()).isCustom && v.CanInterface() && isWrittenEmpty(v.Interface()) {
+			return difference{changed, "", "JSON cannot call the MarshalJSON of a value in a map or an any; use pointers as values"}
+		}
+		return d
 	}
+	var place string
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
-		return hasUncalledMethod(v.Elem())
+		return findUnwritten(v.Elem())
 	case reflect.Map:
-		for entry := v.MapRange(); !found && entry.Next(); {
-			found = hasUncalledMethod(entry.Value())
+		for entry := v.MapRange(); d.severity == unchanged && entry.Next(); {
+			d, place = findUnwritten(entry.Value()), "[key]"
 		}
 	case reflect.Slice, reflect.Array:
-		for i := 0; !found && i < v.Len(); i++ {
-			found = hasUncalledMethod(v.Index(i))
+		for i := 0; d.severity == unchanged && i < v.Len(); i++ {
+			d, place = findUnwritten(v.Index(i)), fmt.Sprintf("[%d]", i)
 		}
 	case reflect.Struct:
-		for i := 0; !found && i < v.NumField(); i++ {
-			field := v.Type().Field(i)
-			found = isEncoded(field) && !isLeftOut(v.Type(), field) && hasUncalledMethod(v.Field(i))
+		for i := 0; d.severity == unchanged && i < v.NumField(); i++ {
+			if field := v.Type().Field(i); isEncoded(field) && !isLeftOut(v.Type(), field) {
+				d, place = findUnwritten(v.Field(i)), "."+field.Name
+			}
 		}
 	}
-	return found
+	return difference{d.severity, place + d.path, d.text}
 }
 
 func isWrittenEmpty(value any) bool {
@@ -329,14 +346,15 @@ func addressable(v reflect.Value) reflect.Value {
 	return copied
 }
 
-// custom trusts a type's own methods, if its copy encodes as it does.
+// custom trusts a type's own methods, if its copy is equal or encodes as it does.
 func (c comparison) custom(a, b reflect.Value) difference {
 	if isEmpty(a) && isEmpty(b) {
 		return difference{} // With omitempty, an empty slice or map becomes nil.
 	}
 	one, _ := json.Marshal(addressable(a).Addr().Interface())
 	other, _ := json.Marshal(addressable(b).Addr().Interface())
-	if !bytes.Equal(one, other) {
+	// A method that ranges over a map writes another order each time.
+	if !bytes.Equal(one, other) && !reflect.DeepEqual(a.Interface(), b.Interface()) {
 		return lost
 	}
 	return c.besideEmbedded(a, b)

@@ -64,7 +64,7 @@ func TestAResultThatWouldComeBackChangedIsRefusedByItsField(t *testing.T) {
 			"at .Password: its JSON lacks it":      second(Step(w, "e", constant(struct{ Password masked }{"x"}))),
 			"at .Note":                             second(Step(w, "f", constant(stamped{time.Unix(1, 0), "x"}))),
 			"at .left.ID":                          second(Step(w, "g", constant(ambiguous{left{1}, right{2}}))),
-			".Err of type error":                   second(Step(w, "h", constant(struct{ Err error }{errSoldOut}))),
+			".Err: JSON lacks":                     second(Step(w, "h", constant(struct{ Err error }{errSoldOut}))),
 			"use pointers as values":               second(Step(w, "l", constant(map[string]big.Int{"a": *big.NewInt(1)}))),
 			"at .count": second(Step(w, "m", constant(struct {
 				time.Time

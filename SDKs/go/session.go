@@ -64,14 +64,15 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 	setNonzero(hello, "stallTimeout", config.StallTimeout)
 	setNonzero(hello, "exclusive", config.Exclusive)
 	setNonzero(hello, "replayAlways", config.ReplayAlways)
-	options, err := encode(hello, "the configuration")
-	if err != nil {
-		return nil, err
-	}
 	s := &session{
 		config: config, catalog: catalog, logs: make(chan wire.Frame, logBacklog), stopSent: make(chan struct{}),
 		ready: make(chan struct{}), done: make(chan struct{}), ending: make(chan []byte, 1),
 		executions: map[uint64]*execution{}, works: map[uint32]*work{}, requests: map[uint32]chan wire.Frame{},
+	}
+	catalog.session = s
+	options, err := encode(hello, "the configuration")
+	if err != nil {
+		return nil, err
 	}
 	for _, declared := range catalog.types {
 		s.warnOfType(declared.Type, declared.kind, declared.name)

@@ -52,6 +52,7 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 		var isPermanent bool
 		protectThen(w.log, func() (err error) {
 			if result, err = code(w); err != nil {
+				err = explainNil(err)
 				var marked *permanentError
 				isPermanent = errors.As(err, &marked) || isRetryable != nil && !isRetryable(err)
 				// After STOP, the library records only permanent failures.
@@ -197,6 +198,6 @@ func (s *session) serve(f wire.Frame) {
 		if f.Kind == wire.Instance {
 			return nil, s.catalog.services[typeKey{f.Name, target.Version}].serve(w)
 		}
-		return s.catalog.objects[typeKey{target.Object, target.Version}][f.Name](f.Payload)
+		return s.catalog.objects[typeKey{target.Object, target.Version}][f.Name](s, f.Payload)
 	})
 }

@@ -30,6 +30,7 @@ func (k typeKey) json() object { return object{"name": k.name, "version": k.vers
 
 // catalog holds the code of one session. The library checks the names.
 type catalog struct {
+	session   *session
 	workflows map[typeKey]func(*Context, []byte) ([]byte, error)
 	objects   map[typeKey]map[string]method
 	services  map[typeKey]*Service
