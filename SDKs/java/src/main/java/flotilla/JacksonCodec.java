@@ -19,9 +19,11 @@ import com.fasterxml.jackson.databind.MapperFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationConfig;
 import com.fasterxml.jackson.databind.SerializerProvider;
+import com.fasterxml.jackson.databind.annotation.JacksonStdImpl;
 import com.fasterxml.jackson.databind.cfg.CoercionAction;
 import com.fasterxml.jackson.databind.cfg.CoercionInputShape;
 import com.fasterxml.jackson.databind.deser.ContextualDeserializer;
+import com.fasterxml.jackson.databind.deser.std.NumberDeserializers.NumberDeserializer;
 import com.fasterxml.jackson.databind.exc.InvalidDefinitionException;
 import com.fasterxml.jackson.databind.exc.MismatchedInputException;
 import com.fasterxml.jackson.databind.introspect.JacksonAnnotationIntrospector;
@@ -40,6 +42,7 @@ import java.io.StringWriter;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.math.MathContext;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -176,6 +179,7 @@ public final class JacksonCodec implements JsonCodec {
                 (time, out, provider) -> out.writeString(DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time))));
         module.addDeserializer(Json.class, new JsonReader());
         module.addDeserializer(Optional.class, new OptionalReader(null));
+        module.addDeserializer(Number.class, NumberReader.create());
         OptionalNumbers.addTo(module);
         // The order of a HashSet of enums differs between processes, and so between replays.
         module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
@@ -363,6 +367,29 @@ public final class JacksonCodec implements JsonCodec {
             if (bean.getBeanClass() != Optional.class) return usual;
             JavaType content = bean.getType().containedTypeOrUnknown(0);
             return new Writer<Optional<?>>((optional, out, provider) -> write(optional.orElse(null), content, out, provider));
+        }
+    }
+
+    /** Reads a decimal as a BigDecimal if a Double would round it. */
+    @JacksonStdImpl // Otherwise Jackson also uses it for an Object, which programs cast to Double.
+    @SuppressWarnings("serial")
+    private static final class NumberReader extends NumberDeserializer {
+        @SuppressWarnings("unchecked")
+        static JsonDeserializer<Number> create() {
+            return (JsonDeserializer<Number>) (JsonDeserializer<?>) new NumberReader();
+        }
+
+        @Override
+        public Object deserialize(JsonParser in, DeserializationContext context) throws IOException {
+            Object usual = super.deserialize(in, context);
+            if (!(usual instanceof Double near) || !in.hasToken(JsonToken.VALUE_NUMBER_FLOAT)
+                    || near.toString().equals(in.getText())) return usual;
+            var exact = new BigDecimal(in.getText());
+            // Other languages write the same double with other digits, but with no more than 17.
+            var digits = new MathContext(Math.min(exact.precision(), 17));
+            boolean fits = Double.isFinite(near) && (BigDecimal.valueOf(near).compareTo(exact) == 0
+                    || new BigDecimal(near, digits).compareTo(exact) == 0);
+            return fits ? usual : exact;
         }
     }
 

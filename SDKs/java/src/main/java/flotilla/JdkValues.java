@@ -26,7 +26,10 @@ final class JdkValues {
     private JdkValues() {}
 
     /** Judges a value that does not equal its copy. Those that still mean the same are only logged. */
-    static Difference ofUnequal(Object value) {
+    static Difference ofUnequal(Object value, Object back) {
+        if (value instanceof Calendar one && back instanceof Calendar other && offsetOf(one) != offsetOf(other)) {
+            return new Difference(Severity.CHANGED, "", "JSON lacks its time zone; use a ZonedDateTime or an Instant");
+        }
         if (value instanceof Path path && !path.isAbsolute() || value instanceof File file && !file.isAbsolute()) {
             return new Difference(Severity.DECLARED, "", "a relative path becomes absolute; use a String");
         }
@@ -35,6 +38,10 @@ final class JdkValues {
                 || origin.startsWith("java.time") || origin.endsWith("jaxp.datatype");
         return new Difference(isTime || value instanceof InetSocketAddress ? Severity.DECLARED : Severity.CHANGED, "",
                 "the format of its JSON changes a " + value.getClass().getSimpleName() + "; add a converter");
+    }
+
+    private static int offsetOf(Calendar time) {
+        return time.getTimeZone().getOffset(time.getTimeInMillis());
     }
 
     /** Compares two maps or collections, apart from their elements. */

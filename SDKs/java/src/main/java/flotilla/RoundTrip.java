@@ -196,7 +196,7 @@ final class RoundTrip {
                 return new Difference(Severity.DECLARED, "",
                         type.getName() + " becomes " + b.getClass().getName() + "; declare its own class");
             }
-            return a.equals(b) || !definesEquals(type) ? Difference.NONE : JdkValues.ofUnequal(a);
+            return a.equals(b) || !definesEquals(type) ? Difference.NONE : JdkValues.ofUnequal(a, b);
         }
         return type == b.getClass() ? fields(a, b, seen) : replacement(a, b);
     }

@@ -43,7 +43,7 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
         call(new Frame(Wire.CHECKPOINT, key).payload(encode(value, type, key)));
     }
 
-    private byte[] undeclared(Object value, String name) {
+    byte[] undeclared(Object value, String name) {
         return values.undeclared(value, name, this instanceof WorkflowContext ? execution.fiber() : null).bytes();
     }
 

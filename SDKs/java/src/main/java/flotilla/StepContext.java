@@ -76,7 +76,7 @@ public final class StepContext extends RunContext {
 
     /** Sends a heartbeat with progress, from which a later attempt can resume. */
     public void heartbeat(Object progress) {
-        beat(encode(progress, Values.ANY, "heartbeat"));
+        beat(undeclared(progress, "heartbeat"));
     }
 
     private void beat(byte[] progress) {

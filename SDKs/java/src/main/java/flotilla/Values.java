@@ -5,6 +5,7 @@ import flotilla.RoundTrip.Severity;
 import java.lang.System.Logger.Level;
 import java.lang.reflect.Type;
 import java.util.Arrays;
+import java.util.GregorianCalendar;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -119,12 +120,16 @@ final class Values {
         return sorted(value, type, json(value, type), new SortedSets.Pass(SortedSets.Kind.UNORDERED));
     }
 
-    /** Also refuses a value that does not decode, which the run would drop. */
+    /** Also refuses a value that is null or does not decode, which the run would drop. */
     Json ofSignal(Object value, Signal<?> signal, Fiber fiber) {
         String subject = "the value for '" + signal.name + "'";
         Json json = checked(value, signal.value, subject, fiber);
         try {
-            if (jackson != null && !isSimple(value, signal.value)) readBack(json, signal.value, subject);
+            boolean mayBeDropped = value == null || jackson != null && !isSimple(value, signal.value);
+            if (mayBeDropped && readBack(json, signal.value, subject) == null) {
+                throw new Unencodable(ErrorCode.UNENCODABLE,
+                        subject + " is null; declare the signal with Json or an Optional", null);
+            }
         } catch (Unencodable e) {
             if (fiber == null || fiber.patched(REFUSAL_PATCH)) throw e;
         }
@@ -200,7 +205,8 @@ final class Values {
         if (jackson == null) return Difference.NONE;
         try {
             // Without a declared type, the reader probably names the value's own class.
-            boolean isOwn = type.type() == Object.class && !RoundTrip.isOfJdk(value.getClass());
+            boolean isOwn = type.type() == Object.class
+                    && (value instanceof GregorianCalendar || !RoundTrip.isOfJdk(value.getClass()));
             TypeRef<?> read = isOwn ? TypeRef.ofType(value.getClass()) : type;
             Object back = decode(json, read, ErrorCode.UNDECODABLE_RESULT);
             Difference found = compare(value, back);

@@ -223,7 +223,8 @@ public final class WorkflowContext extends RunContext {
     private <T> T restart(Object input, Integer version) {
         Fiber fiber = execution.fiber();
         Frame call = new Frame(Wire.CONTINUE_AS_NEW).options("version", version, "unwinds", true);
-        fiber.call(call.payload(encode(input, version == null ? execution.workflow.input : Values.ANY, "continueAsNew")));
+        fiber.call(call.payload(version == null
+                ? encode(input, execution.workflow.input, "continueAsNew") : undeclared(input, "continueAsNew")));
         throw Continuation.begin(fiber);
     }
 

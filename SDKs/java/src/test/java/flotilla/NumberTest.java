@@ -5,6 +5,7 @@ import static flotilla.Fixtures.outputOf;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import java.math.BigDecimal;
 import java.util.List;
 import java.util.OptionalDouble;
 import java.util.OptionalInt;
@@ -13,6 +14,8 @@ import org.junit.jupiter.api.Test;
 
 class NumberTest {
     private record Totals(OptionalInt count, OptionalLong sum, OptionalDouble mean) {}
+
+    private record Amount(Number value) {}
 
     private record Series(String name, List<Double> ratios) {}
 
@@ -48,5 +51,14 @@ class NumberTest {
             }));
             assertContains(".ratios[1]", assertThrows(FlotillaException.class, () -> values.json(series)).getMessage());
         }
+    }
+
+    @Test
+    void aNumberKeepsTheDigitsThatADoubleLacks() {
+        var type = TypeRef.of(Amount.class);
+        for (Number number : List.<Number>of(new BigDecimal("1.1234567890123456789"), 0.1, -0.0, 2e23, 1, Long.MAX_VALUE)) {
+            assertEquals(number, values.result(values.input(new Amount(number), type, "pay"), type).value);
+        }
+        assertEquals(2e23, values.result(Json.parse("{\"value\":2e23}"), type).value);
     }
 }

@@ -9,8 +9,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import java.math.BigDecimal;
 import java.time.Instant;
+import java.util.Calendar;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.TimeZone;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 
@@ -20,6 +23,8 @@ class ReadBackTest {
     interface Unnamed {}
 
     record Plain(int id) implements Unnamed {}
+
+    record Due(Calendar at) {}
 
     record Holder(Unnamed part, Object amount) {}
 
@@ -110,5 +115,40 @@ class ReadBackTest {
                 return null;
             }));
         }
+    }
+
+    @Test
+    void aNullSignalIsRefusedAtTheSenderUnlessItsTypeHasAValueForIt() {
+        assertEquals("UNENCODABLE", outputOf(w -> caught(Scopes.callable(() -> w.signal("test", Fixtures.WORD, null)))));
+        var values = new Values(new JacksonCodec());
+        assertEquals("UNENCODABLE", caught(() -> values.ofSignal(null, Fixtures.WORD, null)));
+        assertEquals(Json.NULL, values.ofSignal(null, Signal.of("s", Json.class), null));
+        assertEquals(Json.NULL, values.ofSignal(null, Signal.of("s", new TypeRef<Optional<String>>() {}), null));
+    }
+
+    @Test
+    void aCalendarIsRefusedIfItWouldShowAnotherTime() {
+        var values = new Values(new JacksonCodec());
+        var type = TypeRef.of(Due.class);
+        var due = new Due(Calendar.getInstance(TimeZone.getTimeZone("Asia/Tokyo")));
+        assertEquals("UNENCODABLE", caught(() -> values.input(due, type, "due")));
+        assertEquals("UNENCODABLE", caught(() -> values.ofStep(due, type, "due")));
+        assertEquals("UNENCODABLE", caught(() -> values.undeclared(due.at, "due", null)));
+        values.input(new Due(Calendar.getInstance(TimeZone.getTimeZone("Etc/UTC"))), type, "due");
+        new Values(new JacksonCodec(JacksonCodec.defaultMapper().setTimeZone(due.at.getTimeZone()))).input(due, type, "due");
+    }
+
+    @Test
+    void aHeartbeatKeepsTheTypeNamesOfElements() {
+        assertEquals("[Coin[cents=1]]", outputOf(w -> w.step("pay", String.class, Retry.attempts(2), step -> {
+            step.heartbeat(List.of(new Coin(1)));
+            return step.lastProgress(TypeRef.listOf(Named.class)).orElseThrow().toString();
+        })));
+    }
+
+    @Test
+    void theInputOfAnotherVersionKeepsTheTypeNamesOfElements() {
+        var next = Workflow.of("test", 2, TypeRef.listOf(Named.class), TypeRef.of(String.class), (paid, w) -> "" + paid);
+        assertEquals("[Coin[cents=1]]", outputOf(w -> w.continueAsNew(List.of(new Coin(1)), 2), next));
     }
 }
