@@ -6,6 +6,7 @@ import inspect
 import os
 import signal
 import subprocess
+import sys
 import threading
 import traceback
 from collections.abc import Callable
@@ -44,10 +45,13 @@ def _is_from_signal(problem: BaseException) -> bool:
 def _end_forked_child(failure: BaseException | None) -> NoReturn:
     """A child that a step has forked has no main thread that could exit."""
     code = failure.code if isinstance(failure, SystemExit) else failure
-    if code is None or isinstance(code, int):
-        os._exit(code or 0)
-    traceback.print_exception(failure)
-    os._exit(1)
+    if not isinstance(code, int | None):
+        traceback.print_exception(failure)
+        code = 1
+    for stream in sys.stdout, sys.stderr:
+        with contextlib.suppress(Exception):
+            stream.flush()
+    os._exit(code or 0)
 
 
 def _is_from_exit(problem: BaseException) -> bool:
@@ -93,7 +97,7 @@ class Work:
         self.host.has_new_tasks = True
 
     async def _run(self, function: Callable[[], Any]) -> None:
-        self._has_started = True
+        self._has_started, process = True, os.getpid()
         try:
             if self.is_aborted and self._task is not None:
                 if not self.may_be_duplicate:
@@ -106,6 +110,8 @@ class Work:
             else:
                 self._cancelled_by_others(problem)
         except BaseException as problem:
+            if isinstance(problem, SystemExit) and os.getpid() != process:
+                _end_forked_child(problem)
             # The collector closes the coroutine of a task whose loop has ended.
             is_closed = isinstance(problem, GeneratorExit) and not self._is_current()
             if is_closed or _failures.is_interrupt(problem):

@@ -357,16 +357,19 @@ def test_an_exit_in_a_task_of_a_step_fails_the_step_and_not_the_node(tmp_path):
     assert finished.stdout == "SystemExit\n", finished.stderr
 
 
-def test_a_child_that_a_step_forks_can_exit(tmp_path):
-    program = """
+@pytest.mark.parametrize("keyword", ["def", "async def"])
+def test_a_child_that_a_step_forks_exits_with_its_output_written(keyword, tmp_path):
+    program = f"""
         import os, signal, sys, warnings, flotilla
 
         warnings.simplefilter("ignore")
 
         @flotilla.step
-        def convert() -> int:
+        {keyword} convert() -> int:
             if (child := os.fork()) == 0:
                 signal.alarm(10)
+                sys.stdout.reconfigure(write_through=False)
+                print("converted")
                 sys.exit(3)
             return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
@@ -377,4 +380,4 @@ def test_a_child_that_a_step_forks_can_exit(tmp_path):
         with flotilla.BlockingNode([upload], memory=True) as node:
             print(node.start(upload).result())
     """
-    assert python(program, tmp_path).stdout == "3\n"
+    assert python(program, tmp_path).stdout == "converted\n3\n"
