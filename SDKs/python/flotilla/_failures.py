@@ -1,6 +1,7 @@
 """Converts exceptions to and from the errors of the protocol."""
 
 import asyncio
+import dataclasses
 import os
 import signal
 import traceback
@@ -30,6 +31,10 @@ _LAST_ATTEMPT = {f"WorkflowError.{code}": _by_code[code] for code in ("stepTimed
 def _text(problem: BaseException) -> str:
     try:
         text = str(problem)
+        if not text and not problem.args and dataclasses.is_dataclass(problem):
+            # Only positional arguments reach `args`.
+            shown = [getattr(problem, field.name, None) for field in dataclasses.fields(problem) if field.repr]
+            text = str(Exception(*shown))
     except Exception:
         text = "<str() failed>"
     return text[:_MESSAGE_MAX].encode(errors="backslashreplace").decode()

@@ -1,6 +1,8 @@
 """Flotilla's exceptions: one subclass of `FlotillaError` for each error code."""
 
+import pickle
 from dataclasses import dataclass
+from typing import Any, Self
 
 
 @dataclass(frozen=True)
@@ -39,6 +41,20 @@ class FlotillaError(Exception):
     cause: BaseException | None = None
     #: For a conflict: the ID belongs to a run that has finished and was deleted.
     has_already_run: bool = False
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # A process pool hangs or breaks on an error that it cannot load. `failure` still describes the cause.
+        try:
+            pickle.loads(pickle.dumps(self.cause))
+        except Exception:
+            return type(self), self.args, vars(self) | {"cause": None}
+        return type(self), self.args, vars(self)
+
+    def __copy__(self) -> Self:
+        # `copy` would otherwise drop such a cause too.
+        copy = type(self)(*self.args)
+        vars(copy).update(vars(self))
+        return copy
 
 
 class DuplicateStep(FlotillaError):

@@ -1,8 +1,10 @@
 """Errors keep their class."""
 
 import asyncio
+import copy
+import pickle
 import threading
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from decimal import Decimal
 
@@ -283,3 +285,34 @@ async def test_a_decoding_error_keeps_its_bytes():
 
     restored = await caught(lambda: Garbled("utf-8", b"\xff", 0, 1, "invalid"))
     assert [each.object for each in restored] == [b"\xff"] * 2
+
+
+@flotilla.error
+@dataclass(kw_only=True)
+class OverLimit(Exception):
+    cents: int
+    token: str = field(default="made-up", repr=False)
+
+
+async def test_a_dataclass_that_is_built_with_keywords_has_its_visible_fields_as_its_message():
+    @flotilla.workflow
+    async def pay() -> None:
+        raise OverLimit(cents=5)
+
+    with pytest.raises(flotilla.RunFailed) as raised:
+        await result_of(pay)
+    assert raised.value.failure.message == "5"
+
+
+@pytest.mark.parametrize(
+    ("cause", "is_kept"),
+    [(OverLimit(cents=5), False), (ValueError(threading.Lock()), False), (flotilla.TaskFailure("a", "b"), True)],
+)
+def test_every_error_can_be_pickled_whatever_its_cause(cause, is_kept):
+    for kind in (each for each in flotilla.FlotillaError.__subclasses__() if each.__module__.startswith("flotilla")):
+        error = kind("text")
+        error.cause, error.failure = cause, flotilla.Failure("a", "b")
+        back = pickle.loads(pickle.dumps(error))
+        assert (type(back), str(back), back.failure) == (kind, "text", error.failure)
+        assert repr(back.cause) == repr(cause if is_kept else None)
+        assert copy.copy(error).cause is cause
