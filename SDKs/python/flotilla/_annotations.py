@@ -84,5 +84,5 @@ class Annotation:
                 hint = None
             owner = getattr(self._function, "__qualname__", type(self._function).__qualname__)
             what = f"the {'result' if self._name == 'return' else 'input'} of {owner}"
-            self._codec, self._locals = Codec(hint, what), {}
+            self._codec, self._locals = Codec(hint, what, is_input=self._name != "return"), {}
         return self._codec

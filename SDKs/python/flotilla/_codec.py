@@ -7,7 +7,7 @@ import logging
 import types
 import typing
 from collections import deque
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
@@ -22,6 +22,7 @@ from .errors import Unencodable
 _SCALARS = frozenset([str, int, float, bool, types.NoneType])
 _PLAIN = _SCALARS | {dict, list}
 _SEQUENCES = (list, tuple, deque, range, Set)
+_BYTES = (bytes, bytearray)
 _TEXTS = (date, time, UUID, Decimal, PurePath, bytes)
 _UNION_REMEDY = "give each class of the union a field such as kind: Literal['...'], or wrap each member in a dataclass"
 
@@ -33,18 +34,22 @@ class _Change(NamedTuple):
     text: str
     #: The annotation asks for it, as `Any` does for a dataclass that becomes a dict.
     is_declared: bool = False
+    #: The class of a value and the one that replaces it, until the enclosing field has judged them.
+    classes: tuple[type, type] | None = None
 
 
 class Codec:
     """A declared type. `what` names its values in messages.
 
     With `must_decode`, it also refuses a value that does not decode, because its reader could not recover from that.
+    With `is_input`, a string may stand for bytes, because a sender may pass on the Base64 that it has received.
     """
 
-    def __init__(self, hint: object, what: str = "", must_decode: bool = False) -> None:
+    def __init__(self, hint: object, what: str = "", must_decode: bool = False, is_input: bool = False) -> None:
         self.hint = hint
         self.decode = decoder(hint)
         self._must_decode = must_decode
+        self._is_input = is_input
         self._what = what
         self._discards = hint is None or hint is types.NoneType
         self._has_warned = not what
@@ -53,12 +58,14 @@ class Codec:
             # Its decoder makes the parser keep digits, and a record builds its decoders only after the first parse.
             decoder(Decimal)
         unions = [part for part in parts if get_origin(part) in (typing.Union, types.UnionType) and _is_choice(part)]
+        #: The classes of each union in the type.
+        self.unions = [list(_classes(union)) for union in unions]
         #: The classes that compete for a value with other members of a union.
-        self._rivals = {kind for union in unions for kind in _classes(union)}
-        #: Whether a value can change although it is a scalar, or although `==` finds no difference.
-        self._is_subtle = bool(self._rivals) or hint is bytes or any(map(_escapes_equality, parts))
+        self._rivals = {kind for union in self.unions for kind in union}
+        #: Whether a value can change although `==` finds no difference.
+        self._is_subtle = bool(self._rivals) or any(map(_escapes_equality, parts))
         self._has_null_keys = any(map(_has_null_keys, parts))
-        self._skips_scalars = not self._is_subtle and not must_decode
+        self._skips_scalars = not self._is_subtle and not must_decode and not any(part in _BYTES for part in parts)
         self._has_models = any(_pydantic.owns(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
             warn(f"{what} {hazard}")
@@ -69,13 +76,13 @@ class Codec:
 
     def plain(self, value: object, is_internal: bool = False) -> Any:
         """Like `encode`, for a member of a request."""
-        if self is ANY or (type(value) in _SCALARS and self._skips_scalars):
+        if self._is_safe(value):
             return value
         return parse(self.encode(value, is_internal))
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         """Like `encode`. It also returns whether decoding gives back every member of the JSON."""
-        if self is ANY or (type(value) in _SCALARS and self._skips_scalars):
+        if self._is_safe(value):
             return encode(value), True
         if not self._has_models:
             payload = encode(value)
@@ -97,6 +104,11 @@ class Codec:
             warn(f"{self._what} comes back changed{place}: {change.text}")
         return payload, b"{" not in payload
 
+    def _is_safe(self, value: object) -> bool:
+        # A float would round a larger integer.
+        is_scalar = abs(value) <= 2**53 if type(value) is int else type(value) in _SCALARS
+        return self is ANY or (is_scalar and self._skips_scalars)
+
     def _change(self, value: object, payload: bytes) -> _Change | None:
         try:
             back = convert(self.decode, parse(payload))
@@ -108,22 +120,26 @@ class Codec:
         with contextlib.suppress(Exception):
             if not self._is_subtle and back == value:
                 return None
-        return min(self._changes(value, back, "", set()), key=lambda change: change.is_declared, default=None)
+        changes = _judged(self._changes(value, back, "", set()), self.hint)
+        return min(changes, key=lambda change: change.is_declared, default=None)
 
     def _changes(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         kind, other = type(value), type(back)
         members, returned = members_of(value), members_of(back)
-        if kind is other and _converters.find(kind):
-            # Its `==` may not return a boolean.
-            if encode(value) != encode(back):
-                yield _Change(path, "its converter does not restore it")
-        elif members is not None and returned is not None and _generic(kind) is _generic(other):
+        if kind is other and (converter := _converters.find(kind)):
+            # Its `==` may compare identities, or not return a boolean.
+            inner = next(self._changes(converter.encode(value), converter.encode(back), path, seen), None)
+            if inner or (not _is_equal(value, back) and _is_equal(back, converter.decode(parse(encode(value))))):
+                yield _Change(inner.path if inner else path, "its converter does not restore it")
+        elif kind is str and other in _BYTES:
+            is_same = value.encode() == back
+            text = "" if is_same else "str becomes bytes, as if it were Base64; pass bytes"
+            yield _Change(path, text, is_same or self._is_input)
+        elif members is not None and returned is not None and generic_of(kind) is generic_of(other):
             fields, private = getattr(kind, "__dataclass_fields__", members), _pydantic.private_data(value)
             for name, item in members.items():
-                if type(item) is str and type(returned.get(name)) is bytes and item:
-                    yield _Change(f"{path}.{name}", "str becomes bytes, as if it were Base64; pass bytes")
-                elif name in fields and name not in private:
-                    yield from self._changes(item, returned.get(name), f"{path}.{name}", seen)
+                if name in fields and name not in private:
+                    yield from _judged(self._changes(item, returned.get(name), f"{path}.{name}", seen), kind, name)
                 elif id(item) in seen:
                     continue
                 elif has_same_json(item, returned.get(name)):
@@ -170,9 +186,31 @@ class Codec:
         text = f"{kind.__qualname__} becomes {other.__qualname__}"
         if kind in self._rivals and (other in self._rivals or other in (dict, list)):
             return _Change(path, f"{text}; {_UNION_REMEDY}")
-        if kind in _PLAIN and other not in _PLAIN and (other is not bytes or path):
+        if kind in _PLAIN and other not in _PLAIN:
             return _Change(path, "", True)
-        return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN)
+        return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN, (kind, other))
+
+
+def _judged(changes: Iterable[_Change], owner: Any, name: str = "") -> Iterator[_Change]:
+    """Decides the changes that depend on a declaration: that of a class's field, or without a name, a whole type."""
+    for change in changes:
+        if change.classes is None:
+            yield change
+            continue
+        (kind, other), is_declared = change.classes, change.is_declared
+        if kind in _BYTES and other is str:
+            parts = list(_parts(fields_of(owner).get(name, Any) if name else owner, set()))
+            is_declared = str not in parts or any(map(_is_untyped, parts))
+        elif issubclass(kind, other) and (field := getattr(owner, "__dataclass_fields__", {}).get(name)):
+            is_declared = is_declared or not field.compare
+        yield _Change(change.path, change.text, is_declared)
+
+
+def _is_untyped(hint: object) -> bool:
+    kind = get_origin(hint) or hint
+    if isinstance(kind, type) and issubclass(kind, Iterable) and not issubclass(kind, (str, *_BYTES)):
+        return not get_args(hint) and not fields_of(kind)
+    return hint in (Any, object) or isinstance(hint, typing.TypeVar | typing.ForwardRef | str)
 
 
 def has_same_json(one: object, other: object) -> bool:
@@ -198,11 +236,13 @@ def _is_equal(value: Any, back: Any) -> bool:
         return False
 
 
-def _generic(kind: type) -> type:
+def generic_of(kind: type) -> type:
+    """Returns a pydantic model without its type arguments, and any other class as it is."""
     return getattr(kind, "__pydantic_generic_metadata__", {}).get("origin") or kind
 
 
-def _fields(kind: Any) -> dict[str, Any]:
+def fields_of(kind: Any) -> dict[str, Any]:
+    """Returns the annotations of the fields of a model or a record."""
     if hasattr(kind, "model_validate_json"):
         return {name: field.annotation for name, field in kind.model_fields.items()}
     with contextlib.suppress(Exception):
@@ -215,11 +255,12 @@ def _parts(hint: Any, seen: set[int]) -> Iterator[Any]:
     yield hint
     origin = get_origin(hint) or hint
     inner = [] if origin is typing.Literal else list(get_args(hint))
+    inner += [hint.__supertype__] if isinstance(hint, typing.NewType) else []
     if id(origin) not in seen:
         seen.add(id(origin))
         with contextlib.suppress(NameError):
             inner += [origin.__value__] if type(origin).__name__ == "TypeAliasType" else []
-        inner += _fields(origin).values() if isinstance(origin, type) else []
+        inner += fields_of(origin).values() if isinstance(origin, type) else []
     for part in inner:
         yield from _parts(part, seen)
 
@@ -255,9 +296,9 @@ def _secrets(parts: list[Any]) -> Iterator[str]:
 def _ambiguities(union: object) -> Iterator[str]:
     members = [each for each in get_args(union) if isinstance(each, type)]
     for one, other in itertools.combinations(members, 2):
-        fields = _fields(one)
+        fields = fields_of(one)
         is_text = str in (one, other) and (issubclass(one, _TEXTS) or issubclass(other, _TEXTS))
-        if is_text or (fields and fields == _fields(other)):
+        if is_text or (fields and fields == fields_of(other)):
             yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_UNION_REMEDY}"
 
 

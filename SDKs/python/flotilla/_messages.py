@@ -23,7 +23,7 @@ class _Message:
     def __init__(self, name: str, type: object) -> None:
         self.name = name
         # A run drops a signal that does not decode, and its sender would not learn of that.
-        self._codec = Codec(type, f"the value of '{name}'", must_decode=isinstance(self, Signal))
+        self._codec = Codec(type, f"the value of '{name}'", must_decode=isinstance(self, Signal), is_input=True)
         self._decode = self._codec.decode
         self._type = None if self._decode is unchanged else name_of(type)
 
@@ -114,7 +114,7 @@ class Query(Generic[Value, Reply]):
 
     def __init__(self, name: str, input: TypeForm[Value] = JSON, output: TypeForm[Reply] = JSON) -> None:
         self.name = name
-        self._codec = Codec(input, f"the input of query '{name}'")
+        self._codec = Codec(input, f"the input of query '{name}'", is_input=True)
         self._output = Codec(output, f"the answer to query '{name}'")
 
     def answer(self, handler: Callable[[Value], Reply] | Callable[[], Reply]) -> None:

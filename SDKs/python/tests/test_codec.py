@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any, Generic, Literal, NamedTuple, TypedDict, TypeVar
+from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, TypedDict, TypeVar
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -196,7 +196,14 @@ async def test_a_result_comes_back_as_it_was_returned(hint, value):
         (dict[str | None, int], {None: 2}, "NoneType becomes str"),
         (dict, MultiValueDict({"a": [1, 2]}), "several values"),
         (Mail, Mail("test", Approved("ann")), "at body: str becomes bytes"),
-        (Mail, Mail(b"", Countersigned("ann", "bob")), "at approval: Countersigned becomes Approved"),
+        (dict[str, bytes], {"a": "test"}, "at a: str becomes bytes"),
+        (bytes | None, "test", "str becomes bytes"),
+        (NewType("Blob", bytes), "test", "str becomes bytes"),
+        (bytearray, "test", "str becomes bytes"),
+        (str, b"hi", "bytes becomes str"),
+        (list[str], [b"hi"], r"at \[0\]: bytes becomes str"),
+        (tuple[Approved, Any], (Approved(b"ann"), 1), "by: bytes becomes str"),
+        (float, 2**60 + 1, "loses precision"),
         (Price, Price(1), "at cents: .*__post_init__"),
         (Hidden, Hidden(token="t"), "at token: encoding omits it"),
         (Login, Login(password="made-up"), "password is a SecretStr"),
@@ -574,3 +581,49 @@ def test_a_table_model_that_does_not_validate_json_keeps_the_types_of_its_fields
             return cls.model_construct(**parse(text.encode()))
 
     assert decoder(list[Row])([{"price": "9.5"}]) == [Row(price=Decimal("9.5"))]
+
+
+@pytest.mark.parametrize(("has_equality", "write"), [(False, lambda amount: amount), (True, str)])
+def test_a_converter_that_changes_the_type_of_a_field_is_refused(has_equality, write):
+    money = dataclasses.make_dataclass("Money", ["amount"], eq=has_equality)
+    flotilla.converter(money, encode=lambda each: write(each.amount), decode=money)
+    with pytest.raises(flotilla.Unencodable, match="its converter does not restore it"):
+        Codec(money).encode(money(Decimal("1.5")))
+    flotilla.converter(money, encode=lambda each: write(each.amount), decode=lambda text: money(Decimal(text)))
+    assert Codec(money).encode(money(Decimal("1.5"))) == b'"1.5"'
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (dict[str, Any], {"a": b"hi"}),
+        (dict[str, list], {"a": [b"hi"]}),
+        (tuple[str, Page], ("", Page([b"hi"]))),
+        (Mail, Mail(b"", Countersigned("ann", "bob"))),
+    ],
+)
+def test_untyped_bytes_and_a_subclass_in_an_uncompared_field_are_only_logged(hint, value, caplog):
+    Codec(hint, f"a {hint}").encode(value)
+    assert "comes back changed" in caplog.text
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer")
+def test_a_model_may_have_text_as_the_default_of_its_bytes():
+    class Upload(pydantic.BaseModel):
+        body: bytes = "none"
+
+    assert Codec(Upload).encode(Upload()) == b'{"body":"none"}'
+
+
+async def test_a_client_may_send_bytes_as_base64(caplog):
+    attachment = flotilla.Signal("attachment", bytes)
+
+    @flotilla.workflow
+    async def send(mail: Mail) -> bytes:
+        return mail.body + await attachment.receive()
+
+    async with node_with(send) as node:
+        run = await node.start(send, Mail("YQ==", Approved("ann")))
+        await run.signal(attachment, "Yg==")
+        assert await run.result() == b"ab"
+    assert "at body: str becomes bytes" in caplog.text
