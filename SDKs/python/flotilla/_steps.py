@@ -18,6 +18,7 @@ from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
 from ._records import patched, sleep
+from ._unions import mix_up
 from .errors import FlotillaError, InvalidInput, RunCancelled
 
 P = ParamSpec("P")
@@ -209,8 +210,11 @@ class Step(Generic[P, R]):
             if not was_skipped or branch.owed or not await self._is_cleanup():
                 raise
         else:
-            result: R = await execution.decode(codec.decode, payload, f"the result of step '{self.name}'")
+            what = f"the result of step '{self.name}'"
+            result: R = await execution.decode(codec.decode, payload, what)
             if call.flags & frames.COMPARE:
+                if problem := mix_up(codec, result, payload):
+                    await execution.mismatch(what, problem)
                 execution.compare("step", self.name, payload, result)
             return result
         finally:

@@ -1,9 +1,9 @@
 """Deploys that change the type of a step's result, of an input or of an object's state."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import pydantic
 import pytest
@@ -125,3 +125,67 @@ async def test_an_object_keeps_unknown_fields_and_pauses_if_it_cannot_read_its_s
         assert not call.done()
         call.cancel()
         assert (await node.request("GET", "/v1/objects/wallet/ann"))["state"] == {"cents": 44, "note": "kept"}
+
+
+def record(name: str, **fields: Any) -> Any:
+    return make_dataclass(name, fields.items())
+
+
+def model(name: str, **fields: Any) -> Any:
+    return pydantic.create_model(name, **{field: (hint, ...) for field, hint in fields.items()})
+
+
+def paying(make: Any, paid: Any, other: Any) -> Any:
+    batch = make("Batch", payments=list[paid | other])
+
+    @flotilla.step
+    async def charge() -> batch:
+        return batch(payments=[paid(id="1", tx="x")])
+
+    @flotilla.workflow
+    async def pay() -> str:
+        result = await charge()
+        await proceed.receive()
+        return type(result.payments[0]).__name__
+
+    return pay
+
+
+@pytest.mark.parametrize("make", [record, model])
+@pytest.mark.parametrize(
+    ("paid", "pending", "pauses"),
+    [
+        ({"id": str, "ref": str}, {"id": str}, True),
+        ({"id": str, "tx": str, "fee": int}, {"id": str}, True),
+        ({"id": str}, {"why": str}, False),
+        ({"id": str}, {"id": Literal["2"], "why": str}, False),
+    ],
+)
+async def test_a_result_never_becomes_a_smaller_class_of_its_union(
+    make: Any, paid: Any, pending: Any, pauses: bool, tmp_path: Path
+) -> None:
+    other = make("Pending", **pending)
+    async with flotilla.Node([old := paying(make, make("Paid", id=str, tx=str), other)], data=tmp_path) as node:
+        await until_waiting(await node.start(old, id="run"))
+    async with flotilla.Node([paying(make, make("Paid", **paid), other)], data=tmp_path) as node:
+        await (run := node.get_run("run")).signal(proceed, None)
+        if not pauses:
+            assert await run.result(timeout=20) == "Paid"
+            return
+        assert "may have been recorded as Paid" in await asyncio.wait_for(until_paused(run), 10)
+    async with flotilla.Node([old], data=tmp_path) as node:
+        await (run := node.get_run("run")).resume()
+        assert await run.result(timeout=20) == "Paid"
+
+
+async def test_a_class_of_a_union_may_read_the_old_name_of_its_field(tmp_path: Path) -> None:
+    class Paid(pydantic.BaseModel):
+        id: str
+        ref: str = pydantic.Field(validation_alias=pydantic.AliasChoices("ref", "tx"))
+
+    other = model("Denied", id=str, why=str)
+    async with flotilla.Node([old := paying(model, model("Paid", id=str, tx=str), other)], data=tmp_path) as node:
+        await until_waiting(await node.start(old, id="run"))
+    async with flotilla.Node([paying(model, Paid, other)], data=tmp_path) as node:
+        await (run := node.get_run("run")).signal(proceed, None)
+        assert await run.result(timeout=20) == "Paid"
