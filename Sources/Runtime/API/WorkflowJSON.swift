@@ -180,6 +180,7 @@ package enum WorkflowJSON {
         if let owner = info.owner { object["owner"] = number(owner.rawValue) }
         if let parent = info.parent { object["parent"] = .string(parent) }
         if let worker = info.worker { object["worker"] = .string(worker) }
+        if let build = info.build { object["build"] = .string(build) }
         if let reason = info.parkedReason { object["parkedReason"] = .string(reason) }
         if let reason = info.reason { object["reason"] = .string(reason) }
         if !info.attributes.isEmpty { object["attributes"] = .object(info.attributes.mapValues(JSONText.string)) }

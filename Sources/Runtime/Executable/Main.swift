@@ -8,11 +8,15 @@ import Glibc
 struct Main {
     static func main() async {
         guard registersSamples() else { await FlotillaCommand.main(workflows: []) }
+        let samples: [any RegisterableWorkflow] = [
+            orderProcessing, sampleWords, sampleCounter, benchmarkSteps, benchmarkTasks, benchmarkChain, benchmarkWaits,
+        ]
         await FlotillaCommand.main(
-            workflows: [
-                orderProcessing, sampleWords, sampleCounter, benchmarkSteps, benchmarkTasks, benchmarkChain,
-                benchmarkWaits,
-            ], services: [sampleClock], sample: #"sample_words --input '["step:hello", "sleep:500", "step:world"]'"#)
+            workflows: samples.map { sample in
+                var definition = sample.definition
+                definition.isSample = true
+                return definition
+            }, services: [sampleClock], sample: #"sample_words --input '["step:hello", "sleep:500", "step:world"]'"#)
     }
 
     /// A newly installed package and the container image set FLOTILLA_SAMPLES=false. `dev` always has the samples.

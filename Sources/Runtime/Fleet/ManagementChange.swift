@@ -69,7 +69,8 @@ extension ManagementOperation {
             .drainCluster(let id, _), .resumeCluster(let id), .moveRuns(let id, _, _):
             [id]
         case .raiseFeatureLevel, .changeNodeRole, .setPolicy, .moveSlots, .drainNode, .confirmDeparture, .createToken,
-            .revokeToken, .changeServices, .limitQueue, .setHold, .bindPayloadKey:
+            .revokeToken, .changeServices, .limitQueue, .setHold, .bindPayloadKey, .registerWorkflow,
+            .unregisterWorkflow:
             []
         }
     }

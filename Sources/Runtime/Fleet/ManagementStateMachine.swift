@@ -96,6 +96,7 @@ package final class ManagementStateMachine: StateMachine {
         case nothingToUndo = 25
         /// The manager that planned it does not lead any more.
         case formerLeader = 26
+        case invalidRegistration = 60
     }
 
     package private(set) var state = ManagementState()

@@ -40,10 +40,11 @@ struct Hello: Sendable {
         logger = try Self.logger(try options.text("logLevel") ?? "info", link.pipe)
         let replaysAlways = try options.flag("replayAlways") ?? false
         for workflow in try options.list("workflows") ?? [] {
-            let settings = try FrameOptions(workflow, allowing: ["name", "version", "strict"])
+            let settings = try FrameOptions(workflow, allowing: ["name", "version", "strict", "pinned"])
             var definition = HostedExecution.definition(
                 try Self.type(settings), on: link, usesHostThread: role != .simulation, replaysAlways: replaysAlways)
             definition.isStrict = try settings.flag("strict") ?? false
+            definition.isPinned = try settings.flag("pinned") ?? false
             workflows.append(definition)
         }
         if try options.list("objects") != nil {
@@ -61,6 +62,10 @@ struct Hello: Sendable {
             }
             services.append(HostedInstance.service(type, on: link))
         }
+    }
+
+    var stallTimeout: Duration {
+        get throws { max(try options.duration("stallTimeout") ?? .seconds(30), .milliseconds(100)) }
     }
 
     private static func type(_ options: FrameOptions) throws -> WorkflowType {

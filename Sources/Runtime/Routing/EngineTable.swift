@@ -29,7 +29,7 @@ package final class EngineTable: Sendable {
 
     private let state = Lock(State())
     private let hosted: HostedGroups
-    private let context: EngineContext
+    package let context: EngineContext
     private let didChange: @Sendable ([GroupID]) -> Void
 
     /// - Parameters:
@@ -55,7 +55,16 @@ package final class EngineTable: Sendable {
     }
 
     /// Whether this node can run any version of a workflow.
-    package func hasWorkflow(named name: String) -> Bool { context.definitions.keys.contains { $0.name == name } }
+    package func hasWorkflow(named name: String) -> Bool {
+        context.route(of: name) != nil || context.definitions.keys.contains { $0.name == name }
+    }
+
+    /// Takes the workflows that workers have registered, unless this node's own code routes them elsewhere.
+    package func setRoutes(_ registered: [String: WorkerRoute]) {
+        let routes = registered.filter { context.allows($0.key, on: $0.value.queue) != false }
+        guard context.routes.withLock({ exchange(&$0, with: routes) }) != routes else { return }
+        for engine in engines { engine.updateCapabilities() }
+    }
 
     package var payloadWarning: String? { context.payloadWarning.withLock { $0 } }
 

@@ -103,7 +103,8 @@ package final class FleetDirectory: Sendable {
     }
 
     package func nodes(having type: String, version: UInt32) -> Set<NodeID> {
-        versions.withLock { $0[ByteText(type)]?[version] } ?? []
+        read { $0.registrations[ByteText(type)]?.versions.contains(version) == true ? Set($0.nodes.keys) : nil }
+            ?? versions.withLock { $0[ByteText(type)]?[version] } ?? []
     }
 
     /// Whether the policy starts such a run at the home of its ID, and a member of that cluster can run it.

@@ -16,6 +16,7 @@ package struct KnownRequests: Sendable {
         known.add(ReserveRun.self)
         known.add(DescribeRun.self)
         known.add(LocateRun.self)
+        known.add(CheckLease.self)
         known.add(ReadCheckpoints.self)
         known.add(ReadHistory.self)
         known.add(AwaitRun.self)

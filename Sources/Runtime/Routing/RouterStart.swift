@@ -30,8 +30,27 @@ extension WorkflowRouter {
     private typealias Started = StartWithInfo.Reply
 
     private func begin(_ start: WorkflowStart, id: String?, wantsInfo: Bool) async throws -> Started {
-        guard start.hasOptions else { return try await route(start, id: id, wantsInfo: wantsInfo) }
-        return try await withOptions(of: start, id: id) { try await route($0, id: id, wantsInfo: wantsInfo) }
+        let deadline = core.loop.now.advanced(by: Self.clusterPatience)
+        while true {
+            do {
+                guard start.hasOptions else { return try await route(start, id: id, wantsInfo: wantsInfo) }
+                return try await withOptions(of: start, id: id) { try await route($0, id: id, wantsInfo: wantsInfo) }
+            } catch let error as WorkflowError where error.code == .unknownWorkflow {
+                guard core.loop.now < deadline, await isRegistered(start) else { throw error }
+                try await core.loop.sleep(for: .milliseconds(20))
+            }
+        }
+    }
+
+    /// Whether a worker has registered a workflow. This node and the groups learn that a moment after the worker.
+    private func isRegistered(_ start: WorkflowStart) async -> Bool {
+        try? await core.hosted.group(ManagementState.group).barrier()
+        guard let route = engines.context.route(of: start.type) else { return false }
+        return route.versions.contains(start.version ?? route.currentVersion)
+    }
+
+    func newestVersion(of type: String) -> UInt32? {
+        engines.context.route(of: type)?.currentVersion ?? directory.newestVersion(of: type)
     }
 
     private func route(_ start: WorkflowStart, id: String?, wantsInfo: Bool) async throws -> Started {
@@ -48,7 +67,7 @@ extension WorkflowRouter {
             id = request.id
             if let queue = start.options?.queue { _ = try await group(ofQueue: queue) }
         }
-        guard let newest = start.version ?? directory.newestVersion(of: start.type) else {
+        guard let newest = start.version ?? newestVersion(of: start.type) else {
             throw WorkflowError(
                 .unknownWorkflow,
                 "no node ever registered a workflow '\(start.type)'; check the name, or start a node that has it")

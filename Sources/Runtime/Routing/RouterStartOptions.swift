@@ -21,7 +21,7 @@ extension WorkflowRouter {
         try WorkflowLimits.checkID(id)
         _ = try RunAttributes(checking: start.attributes)
         if let queue = start.options?.queue { _ = try await group(ofQueue: queue) }
-        let version = start.version ?? directory.newestVersion(of: start.type)
+        let version = start.version ?? newestVersion(of: start.type)
         guard let version, !directory.nodes(having: start.type, version: version).isEmpty else {
             throw WorkflowError(
                 .unknownWorkflow,

@@ -210,8 +210,7 @@ package struct Run: Sendable {
     @Sparse package var cancellation: Request?
     /// The wish that terminated a terminated run, or paused a paused one.
     @Sparse package var intervention: Request?
-    /// The name of the worker that runs its body in this epoch.
-    @Sparse package var worker: String?
+    @Sparse var dispatch: Dispatch?
     /// The processes that its code has ended.
     @Sparse package var traps: RunTraps?
     @Sparse private var interruption: Interruption?

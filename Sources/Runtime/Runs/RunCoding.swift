@@ -83,6 +83,8 @@ extension Run {
         if let gate { writer.message(110) { gate.write(to: &$0) } }
         if let queueRecord { writer.message(111) { queueRecord.write(to: &$0) } }
         if let successor { writer.message(112) { successor.write(to: &$0) } }
+        if let lease { writer.message(113) { lease.write(to: &$0) } }
+        if let build { writer.stringAlways(114, build) }
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -200,7 +202,7 @@ private struct RunHeader {
     var traps: RunTraps?
     var content: ArchivedContent?
     var deeds: [WorkflowDeed]?
-    var worker: String?
+    var dispatch = Run.Dispatch()
     var semantics = SemanticsVersion.v1
     var interruptedAt: Int64 = 0
     var pausedOwner: Run.PausedOwner?
@@ -257,7 +259,7 @@ private struct RunHeader {
         case 93:
             var inner = try reader.message()
             deeds = (deeds ?? []) + [try WorkflowDeed(from: &inner)]
-        case 94: worker = try reader.string()
+        case 94: dispatch.worker = try reader.string()
         case 95:
             guard let known = SemanticsVersion(rawValue: UInt8(clamping: try reader.varint())) else {
                 throw WireError(.unknownField, "run '\(workflowID)' has a newer semantics version")
@@ -282,6 +284,8 @@ private struct RunHeader {
         case 112:
             var inner = try reader.message()
             successor = try Successor(from: &inner)
+        case 113: dispatch.lease = try WorkerLease(from: &reader)
+        case 114: dispatch.build = try reader.string()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -316,7 +320,7 @@ private struct RunHeader {
         run.traps = traps
         run.content = content
         run.deeds = deeds
-        run.worker = worker
+        run.dispatch = dispatch.unlessEmpty
         (run.semantics, run.interruptedAt) = (semantics, interruptedAt)
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)

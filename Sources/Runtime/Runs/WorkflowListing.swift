@@ -23,6 +23,8 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
     public var owner: NodeID?
     /// The worker that is executing the workflow function. Nil if the owner executes it, or if it is not executing.
     public var worker: String?
+    /// The build that the run is pinned to.
+    public var build: String?
     /// The reason why the run is parked.
     public var parkedReason: String?
     /// The reason for the termination or pause, or else for the requested cancellation. It is empty if no reason was
@@ -59,7 +61,7 @@ public struct WorkflowInfo: Hashable, Codable, Sendable {
         startedAt = run.startedAt
         finishedAt = run.finishedAt
         owner = run.owner
-        worker = run.worker
+        (worker, build) = (run.worker, run.build)
         parkedReason = run.parkedReason
         reason = run.interventionReason ?? run.cancellation?.reason
         cancelRequestedAt = run.cancellation?.requestedAt

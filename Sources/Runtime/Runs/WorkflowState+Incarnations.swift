@@ -26,7 +26,7 @@ extension WorkflowState {
         let base = IncarnationNumbers.base(of: incarnation)
         // Also of runs that have ended: they may have been tried again.
         for (_, key) in startOrder.elements where runs[key].map({ $0.epoch < base }) ?? false {
-            _ = update(key) { ($0.epoch, $0.pausedOwner) = (base, nil) }
+            _ = update(key) { ($0.epoch, $0.pausedOwner, $0.lease) = (base, nil, nil) }
         }
         transfers.outgoingBase = max(transfers.outgoingBase, base)
         for (target, count) in transfers.outgoingCounts { transfers.outgoingCounts[target] = max(count, base) }

@@ -226,9 +226,9 @@ extension WorkflowState {
         update(key) { run in
             let epoch = run.epoch
             change(&run)
-            if run.status != .running || run.epoch != epoch { run.worker = nil }
             if run.status != .paused { run.pausedOwner = nil }
             if run.status != .running { run.wakeAt = 0 }
+            run.checkLease(sinceEpoch: epoch)
             if run.gate != nil, run.status.isFinished {
                 run.gate?.phase = .waiting
                 run.gate?.dueAt = 0

@@ -95,6 +95,10 @@ public struct WorkflowDefinition: RegisterableWorkflow {
     package var queue: String?
     /// See `RegisterableWorkflow.strict()`.
     package var isStrict = false
+    /// See `RegisterableWorkflow.pinned()`.
+    package var isPinned = false
+    /// A sample of the stock executable. A worker's workflow of the same name replaces it.
+    package var isSample = false
     /// When there is something to do for the body of a run that has only waited so far, in nanoseconds since 1970; nil for at
     /// once. It is not begun before, so that a million of them take no more than their records.
     package var beginsAt: (@Sendable (_ run: FlotillaRuns.Run, _ input: [UInt8]) -> Int64?)?

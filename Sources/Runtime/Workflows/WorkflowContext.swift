@@ -181,6 +181,9 @@ public struct StepContext: Sendable {
     var innerPath = ""
     /// Whether the run was cancelled. The step can return early, and its result is still recorded.
     public var isCancelled: Bool { cancel.isMade }
+    /// Whether the node or the worker is closing. The step then has the grace period left, and runs again if it throws.
+    public var isClosing: Bool { heart.execution.isShuttingDown }
+
     /// Whether an earlier owner may already have run this closure without recording a result.
     public var mayBeRepetition: Bool { epoch > 1 }
 }

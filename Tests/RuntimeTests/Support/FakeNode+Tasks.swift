@@ -48,6 +48,8 @@ extension FakeNode: TaskOperations, QueuedTaskSource {
         return [1]
     }
 
+    func exchange(stream request: StreamBatch) async throws -> StreamBatch { request }
+
     func taskQueues() async -> TaskQueues {
         var worker = TaskWorker(id: "w", queue: "media", tasks: ["resize"], slots: 2)
         worker.name = "gpu-1"
@@ -62,7 +64,8 @@ extension FakeNode: TaskOperations, QueuedTaskSource {
     func abandonPolls(of worker: TaskWorker) {}
 
     func watch(
-        _ worker: String, of queue: String, wait: Duration, _ interruption: Promise<HTTPOrigin.Interruption?>
+        _ worker: String, of queue: String, wait: Duration, window: Duration,
+        _ interruption: Promise<HTTPOrigin.Interruption?>
     ) async throws {
         calls.withLock { $0.changes.append("watch \(worker) \(queue) \(wait)") }
     }

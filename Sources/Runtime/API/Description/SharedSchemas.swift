@@ -10,7 +10,8 @@ extension Schema {
         "Run",
         [
             "id": .text, "run": .text, "type": .text, "version": .whole, "execution": .whole, "status": status,
-            "startedAt": .moment, "finishedAt?": .moment, "owner?": .whole, "worker?": .text, "parent?": .text,
+            "startedAt": .moment, "finishedAt?": .moment, "owner?": .whole, "worker?": .text, "build?": .text,
+            "parent?": .text,
             "parkedReason?": .text,
             "reason?": .text, "attributes?": .map(.text), "cancelRequestedAt?": .moment, "timeoutAt?": .moment,
             "queue?": ["name?": .text, "key?": .text, "priority?": .number, "reason?": .text],

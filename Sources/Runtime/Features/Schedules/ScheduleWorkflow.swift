@@ -148,6 +148,7 @@ package struct ScheduleKeeper {
             var version = schedule.version
             if version == nil {
                 version = try await context.step("version") { _ in
+                    if let route = environment.context.route(of: schedule.workflow) { return route.currentVersion }
                     if let newest = environment.context.newestVersion(schedule.workflow) { return newest }
                     return try await environment.withMachine { $0.state.newestVersion(of: schedule.workflow) }
                 }

@@ -60,6 +60,9 @@ extension NodeTasks {
         var served: [String: Set<String>] = [:]
         for known in replies.flatMap(\.workers) {
             served[known.worker.queue, default: []].formUnion(known.worker.tasks)
+            if let suffix = known.worker.build.map(TaskWorker.suffix) {
+                served[known.worker.queue]?.formUnion(known.worker.tasks.map { $0 + suffix })
+            }
         }
         for (index, queued) in tasks.enumerated() {
             tasks[index].hasWorkers = served[queued.queue] != nil

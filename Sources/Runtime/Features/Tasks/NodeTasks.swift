@@ -16,6 +16,15 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     /// The links of bodies that this node has lent, by the digests of their tokens.
     let links = Lock<[[UInt8]: LentBody.Link]>([:])
     let watches = WorkerWatches()
+    let relay: StreamRelay
+    let peers: WorkerPeers
+    /// The executions that wait for a workflow worker or have one, by a random number.
+    let dispatched = Lock<[UInt64: LentBody]>([:])
+    /// The registrations that this node's engines follow.
+    let registrations = Lock<[ByteText: WorkflowRegistration]>([:])
+    /// Since when this node keeps each queue of workflow workers.
+    let keptSince = Lock<[String: MonotonicTime]>([:])
+    let (routeChanges, workerChanges) = (Bell(), Bell())
     /// Workers whose polls nobody reads any more.
     let abandonedPolls = AsyncStream.makeStream(of: TaskWorker.self, bufferingPolicy: .bufferingNewest(1_024))
     let router: WorkflowRouter
@@ -50,6 +59,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         owned = OwnerTasks(loop: router.core.loop, node: node, random: router.random) { queue in
             directory.read { $0.queueLimits[queue]?.concurrency } != nil
         }
+        relay = StreamRelay(node: node, loop: loop)
+        peers = WorkerPeers(node: node, relay: relay, logger: logger, random: router.random)
         router.engines.tools.add(self)
         router.engines.tools.add(self as any WorkflowDispatcher)
     }
@@ -68,7 +79,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         return [
             answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
             answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
-            answer(ListQueuedTasks.self), answer(FindWorker.self), answer(LoseWorker.self),
+            answer(ListQueuedTasks.self), answer(FindWorker.self), answer(LoseWorker.self), answer(ExchangeStream.self),
+            answer(RelayStreams.self), answer(RegisterWorker.self), answer(ForgetWorker.self),
         ]
     }
 
@@ -89,6 +101,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     /// Offers what waits, until the task is cancelled.
     package func run() async {
         defer { kept.close() }
+        loop.execute { self.followRegistrations() }
         await withDiscardingTaskGroup { group in
             // A keeper that hangs delays only the reconciliation, and not the search for lost workers.
             let second = Bell()
@@ -99,10 +112,14 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
                     self.kept.sweep()
                     self.watches.sweep(at: self.loop.now)
                     second.ring()
+                    self.workerChanges.ring()
                 }
             }
             group.addTask { for await _ in second.rings { await self.reconcile() } }
             group.addTask { await self.withdrawAbandonedPolls() }
+            group.addTask { await self.serveStreams() }
+            group.addTask { await self.keepRegistrations() }
+            group.addTask { await self.rerouteWaitingRuns() }
             for await _ in owned.bell.rings {
                 let changes = owned.takeChanges()
                 for (keeper, offers) in Dictionary(grouping: changes.added, by: { keeper(of: $0.queue) }) {
@@ -174,7 +191,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         return nodes.max { (weight($0), $0) < (weight($1), $1) }
     }
 
-    private func avoid(_ keeper: NodeID, because error: any Error, askedAt: MonotonicTime) {
+    func avoid(_ keeper: NodeID, because error: any Error, askedAt: MonotonicTime) {
         // What a node was asked before it ended may fail long after it is back.
         let isBack = answeredAt.withLock { $0[keeper].map { $0 > askedAt } ?? false }
         guard keeper != node, !isBack, !(error is CancellationError) else { return }
@@ -186,6 +203,9 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
 
     /// Has a task's node hand it over.
     func fetch(_ waiting: KeeperMatcher.Waiting, for worker: TaskWorker) async -> TaskWork? {
+        // The owner needs to know only about this task.
+        var worker = worker
+        (worker.tasks, worker.pinned) = ([], worker.pinned?.filter { $0 == waiting.offer.task })
         do {
             return try await ask(FetchTask(number: waiting.offer.number, worker: worker), of: waiting.node).work
         } catch {

@@ -98,7 +98,7 @@ package final class OwnerTasks: Sendable {
             if let (id, step) = waiter {
                 var queued = QueuedTasks(
                     step: step?.name.text ?? "", occurrence: step?.occurrence ?? 0, queue: offer.queue, since: now)
-                queued.task = offer.task
+                queued.task = offer.task + (offer.needs.labels[TaskWorker.buildLabel].map(TaskWorker.suffix) ?? "")
                 state.queued[id, default: [:]][offer.number] = queued
             }
             return offer

@@ -22,13 +22,15 @@ package protocol TaskOperations: Sendable {
     func finishTask(_ token: TaskToken, _ outcome: TaskOutcome?) async throws
     /// - Returns: the owner's bytes, where the request asks for them.
     func exchangeWithBody(_ token: TaskToken, _ request: BodyExchange) async throws -> [UInt8]
+    func exchange(stream request: StreamBatch) async throws -> StreamBatch
     func taskQueues() async -> TaskQueues
     func activity(ofGraph id: String) async throws -> GraphActivity
     /// Whether all nodes know the timeouts and partial results of graphs.
     var runsAllGraphs: Bool { get }
     func abandonPolls(of worker: TaskWorker)
     func watch(
-        _ worker: String, of queue: String, wait: Duration, _ interruption: Promise<HTTPOrigin.Interruption?>
+        _ worker: String, of queue: String, wait: Duration, window: Duration,
+        _ interruption: Promise<HTTPOrigin.Interruption?>
     ) async throws
     /// - Parameter limits: without any, the queue has none from now on.
     func limitQueue(_ queue: String, _ limits: QueueLimits) async throws
@@ -88,7 +90,11 @@ enum TaskRoutes {
         Route(
             "POST /v1/workers/{id}/watch", .worker, "watchWorker",
             "Waits. If the connection closes and the worker does not call again at once, its tasks are reassigned.",
-            query: ["wait?": .duration], body: ["queue": .text], handler: watch),
+            query: ["wait?": .duration, "window?": .duration], body: ["queue": .text], handler: watch),
+        Route(
+            "POST /v1/workers/{id}/stream", .worker, "exchangeStream",
+            "Exchanges binary messages between a workflow worker and the nodes. Only Flotilla's library sends them.",
+            traits: .parsesBody, answers: [200: .text([StreamBatch.mediaType])], handler: stream),
         Route(
             "POST /v1/tasks/{token}", .itsOwnToken, "finishTask", "Reports a task's result, or releases the task.",
             body: [
@@ -98,7 +104,7 @@ enum TaskRoutes {
             traits: .needsBody, handler: finish),
         Route(
             "POST /v1/bodies/{token}", .itsOwnToken, "exchangeWithBody",
-            "Exchanges messages between a Swift workflow worker and the run's owner.",
+            "Exchanges messages between a workflow worker of version 0.2.0 or earlier and the run's owner.",
             body: ["offset": .whole, "bytes?": .text], returns: ["bytes": .text], handler: exchange),
     ]
 
@@ -172,10 +178,21 @@ enum TaskRoutes {
         guard let queue = try call.body.string("queue") else { throw Problem.badRequest("queue is missing") }
         try Caller.current.checkMayTake(from: queue)
         let wait = try call.wait(default: WorkerWatches.waitDefault)
+        let window = min(try call.request.duration("window") ?? .zero, OwnerTasks.silenceMax)
         let interruption = Promise<HTTPOrigin.Interruption?>()
         call.request.origin?.onInterruption { interruption.fulfill($0) }
-        try await call.tasks.watch(call[0], of: queue, wait: wait, interruption)
+        try await call.tasks.watch(call[0], of: queue, wait: wait, window: window, interruption)
         return .done
+    }
+
+    private static func stream(_ call: Call) async throws -> HTTPResponse {
+        guard var request = try? StreamBatch(decoding: call.request.body),
+            [call[0], request.key.queue].allSatisfy({ (1...TaskOffer.nameBytesMax).contains($0.utf8.count) })
+        else { throw Problem.badRequest("the body is not part of a workflow worker's stream") }
+        request.key.worker = call[0]
+        try Caller.current.checkMayTake(from: request.key.queue)
+        let response = try await call.tasks.exchange(stream: request)
+        return HTTPResponse(status: 200, headers: [("Content-Type", StreamBatch.mediaType)], body: response.encoded)
     }
 
     private static func beat(_ call: Call) async throws -> HTTPResponse {

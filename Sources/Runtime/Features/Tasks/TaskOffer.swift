@@ -87,6 +87,10 @@ package struct TaskWorker: Codable, Hashable, Sendable {
     package var labels: [String: String] = [:]
     /// What it has left of each resource.
     package var resources: [String: Int] = [:]
+    /// Set for a workflow worker that holds leases.
+    package var isStreaming: Bool?
+    /// The tasks of the workflows whose runs stay on this worker's build.
+    package var pinned: [String]?
 
     package init(id: String, queue: String, tasks: [String], slots: Int) {
         (self.id, self.queue, self.tasks, self.slots) = (id, queue, tasks, slots)

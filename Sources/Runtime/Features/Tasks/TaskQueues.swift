@@ -9,6 +9,7 @@ package struct TaskQueues: Sendable {
     package var limits: [String: QueueLimits]
     /// The queues that these nodes keep are missing.
     package var unreachableNodes: [NodeID] = []
+    private var runs: [WaitingRuns] = []
 
     package init(workers: [KeeperQueues.Known], lengths: [String: Int], limits: [String: QueueLimits]) {
         (self.workers, self.lengths, self.limits) = (workers, lengths, limits)
@@ -22,13 +23,21 @@ package struct TaskQueues: Sendable {
         self.init(
             workers: workers.sorted { ($0.worker.queue, $0.worker.id) < ($1.worker.queue, $1.worker.id) },
             lengths: replies.reduce(into: [:]) { $0.merge($1.lengths, uniquingKeysWith: +) }, limits: limits)
+        runs = replies.flatMap { $0.runs ?? [] }
     }
 
     /// The queues that have waiting tasks or workers, sorted by name.
     package var loads: [FleetFacts.Queue] {
         let served = Dictionary(grouping: workers, by: \.worker.queue)
-        return Set(lengths.keys).union(served.keys).sorted().map {
-            FleetFacts.Queue(name: $0, waiting: lengths[$0] ?? 0, workers: served[$0]?.count ?? 0)
+        return Set(lengths.keys).union(served.keys).sorted().map { name in
+            var queue = FleetFacts.Queue(name: name, waiting: lengths[name] ?? 0, workers: served[name]?.count ?? 0)
+            for waiting in runs where waiting.offer.queue == name {
+                let kind = TaskKind(task: waiting.offer.task, needs: TaskNeeds(labels: waiting.offer.needs.labels))
+                if served[name]?.contains(where: { $0.isLive && $0.worker.fits(kind) }) != true {
+                    queue.unserved[waiting.subject, default: 0] += waiting.count
+                }
+            }
+            return queue
         }
     }
 }

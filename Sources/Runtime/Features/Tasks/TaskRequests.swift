@@ -129,12 +129,14 @@ package struct ListQueues: TaskRequest {
     package struct Reply: Codable, Sendable {
         var workers: [KeeperQueues.Known]
         var lengths: [String: Int]
+        /// Nil from older nodes.
+        var runs: [WaitingRuns]?
     }
 
     package init() {}
 
     func perform(on exchange: NodeTasks) async throws -> Reply {
-        Reply(workers: exchange.kept.workers, lengths: exchange.kept.lengths)
+        Reply(workers: exchange.kept.workers, lengths: exchange.kept.lengths, runs: exchange.waitingRuns)
     }
 }
 
@@ -181,7 +183,8 @@ struct LoseWorker: TaskRequest {
     var patience: Duration { .seconds(2) }
 
     func perform(on exchange: NodeTasks) async throws -> Nothing {
-        exchange.kept.forget(key.worker, of: key.queue)
+        _ = try await ForgetWorker(key: key).perform(on: exchange)
+        exchange.peers.lose(key)
         exchange.owned.lose(key.worker, of: key.queue)
         return Nothing()
     }

@@ -13,6 +13,9 @@ package struct TaskToken: Hashable, Sendable {
     /// What the run's record and other nodes know of it.
     package var digest: [UInt8] { SHA256Digest(of: secret).bytes }
 
+    /// The ID of the lease, if the task is a workflow's execution.
+    var lease: UInt64 { secret.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } }
+
     private static let prefix = "tsk_"
 
     package init(workflowID: String, node: NodeID, secret: [UInt8]) {

@@ -1,5 +1,6 @@
 import FlotillaAPI
 import FlotillaIO
+import FlotillaRaft
 import FlotillaValues
 
 /// How a worker asks nodes: the one that answered last, and the next where it does not.
@@ -9,6 +10,7 @@ struct WorkerConnection: Sendable {
     private let sender: CurlSender
     private let token: CallerToken
     private let current = Lock(0)
+    private let outage = Lock((failures: 0, warnsAt: ContinuousClock.now))
     var warn: @Sendable (String) -> Void = { Terminal.writeLine($0, to: .error) }
 
     /// A request that has lasted so long has reached a node.
@@ -40,32 +42,48 @@ struct WorkerConnection: Sendable {
             let (place, address) = current.withLock { ($0, addresses[$0 % addresses.count]) }
             let request = try request(address + path, body, timeout: limit + wait)
             let sentAt = ContinuousClock.now
-            do {
-                let answer = try await sender.send(request)
-                if (200..<300).contains(answer.status) {
-                    return (try? JSONText(parsing: answer.body)) ?? .null
-                }
-                if answer.status == 409, path.hasPrefix("/v1/bodies") { throw WorkflowError.bodyIsOver }
-                // A node of an earlier version knows nothing of workers.
-                let isUnknown = answer.status == 404 && path.hasPrefix("/v1/workers")
-                guard isUnknown || Self.transientStatuses.contains(answer.status) else {
-                    var error = APIClient.problem((answer.status, answer.body))
-                    error.status = answer.status
-                    throw error
-                }
-            } catch let error as OutgoingError {
-                guard error.code != .invalidRequest else { throw CommandError(error.message) }
+            if let body = try await attempt(request, at: place, isKnownToOldNodes: !path.hasPrefix("/v1/workers")) {
+                return (try? JSONText(parsing: body)) ?? .null
             }
-            try Task.checkCancellation()
             // A poll that was held and then dropped is no sign of an outage, and the next one need not wait.
             if wait > .zero, sentAt.duration(to: .now) > Self.heldTime { backoff = Backoff() }
-            let isFirst = current.withLock { current in
-                if current == place { current += 1 }
-                return current == addresses.count
-            }
-            if isFirst { warn("no node responds at \(addresses.joined(separator: ", ")); retrying") }
             try await Task.sleep(for: backoff.next(using: &generator))
         }
+    }
+
+    /// - Returns: the body of the answer; nil if another attempt may succeed.
+    private func attempt(_ request: OutgoingRequest, at place: Int, isKnownToOldNodes: Bool) async throws -> [UInt8]? {
+        do {
+            let answer = try await sender.send(request)
+            if (200..<300).contains(answer.status) {
+                outage.withLock { $0.failures = 0 }
+                return answer.body
+            }
+            var error = APIClient.problem((answer.status, answer.body))
+            error.status = answer.status
+            let isUnknown = answer.status == 404 && !isKnownToOldNodes
+            guard isUnknown || Self.transientStatuses.contains(answer.status) else { throw error }
+            fail(
+                at: place, isUnknown ? "the route is unknown there; upgrade the nodes before their workers" : "\(error)"
+            )
+        } catch let error as OutgoingError {
+            try Task.checkCancellation()
+            guard error.code != .invalidRequest else { throw CommandError(error.message) }
+            fail(at: place, error.message)
+        }
+        return nil
+    }
+
+    /// Moves on to the next address, and logs the cause now and then while all of them fail.
+    private func fail(at place: Int, _ cause: String) {
+        current.withLock { if $0 == place { $0 += 1 } }
+        let isDue = outage.withLock { outage in
+            outage.failures += 1
+            guard outage.failures > 2 * addresses.count, outage.warnsAt <= .now else { return false }
+            outage.warnsAt = .now + .seconds(30)
+            return true
+        }
+        if isDue { warn("no node responds at \(addresses.joined(separator: ", ")); retrying: \(cause)") }
     }
 
     private func request(_ url: String, _ body: JSONText, timeout: Duration) throws -> OutgoingRequest {
@@ -77,11 +95,12 @@ struct WorkerConnection: Sendable {
     }
 
     /// Keeps a watch open until the task is cancelled, so that the fleet notices at once if this process dies.
-    func watch(_ worker: TaskWorker) async {
+    func watch(_ worker: TaskWorker, window: Duration? = nil) async {
+        let query = window.map { "?window=\(Int($0 / .milliseconds(1)))ms" } ?? ""
         let body = JSONText.object(["queue": .string(worker.queue)])
         var (place, failures) = (current.withLock { $0 }, 0)
         while !Task.isCancelled {
-            let url = "\(addresses[place % addresses.count])/v1/workers/\(worker.id)/watch"
+            let url = "\(addresses[place % addresses.count])/v1/workers/\(worker.id)/watch\(query)"
             let sentAt = ContinuousClock.now
             let answer = try? await sender.send(request(url, body, timeout: WorkerWatches.waitDefault * 3))
             // A watch that was dropped must be back within `WorkerWatches.returnTime`, so the first retries are quick.
@@ -91,11 +110,22 @@ struct WorkerConnection: Sendable {
             if failures > 0 { try? await Task.sleep(for: failures <= 10 ? .milliseconds(40) : .seconds(1)) }
         }
     }
+}
 
-    func exchange(_ request: BodyExchange, _ token: String) async throws -> [UInt8] {
-        let answer = try await post(
-            "/v1/bodies/\(token)", JSONText(parsing: JSONCoding.encode(request)), wait: BodyExchange.wait,
-            limit: OwnerTasks.beatInterval)
-        return try JSONCoding.decode([String: LinkBytes].self, from: answer.bytes)["bytes"]?.wrappedValue ?? []
+extension WorkerConnection: StreamTransport {
+    func exchange(_ batch: StreamBatch) async throws -> StreamBatch? {
+        let place = current.withLock { $0 }
+        var request = try request(
+            "\(addresses[place % addresses.count])/v1/workers/\(batch.key.worker)/stream", .null,
+            timeout: StreamBatch.wait + Self.connectTimeout)
+        (request.body, request.headers[0].value) = (batch.encoded, StreamBatch.mediaType)
+        guard let body = try await attempt(request, at: place, isKnownToOldNodes: false) else { return nil }
+        guard let response = try? StreamBatch(decoding: body), response.gateway != NodeID(0) else {
+            fail(at: place, "the answer does not come from a Flotilla node")
+            return nil
+        }
+        return response
     }
+
+    func tryNextNode() { current.withLock { $0 += 1 } }
 }

@@ -4,13 +4,16 @@ package import FlotillaIO
 package struct WorkerEmbedding: Sendable {
     let stop: Promise<Void>
     let logger: FlotillaLogger
-    /// Called once the options are known to be valid.
+    /// Called once the worker has registered its workflows, or has found that no node responds.
     let didStart: @Sendable () -> Void
+    let stallHandler = Lock<(@Sendable (Bool) -> Void)?>(nil)
 
     /// - Parameter stop: stops the worker gracefully, as SIGTERM does. Nobody else may wait for it.
     package init(stop: Promise<Void>, logger: FlotillaLogger, didStart: @escaping @Sendable () -> Void) {
         (self.stop, self.logger, self.didStart) = (stop, logger, didStart)
     }
+
+    package func setStalled(_ isStalled: Bool) { stallHandler.withLock { $0 }?(isStalled) }
 
     /// Runs `body`, and cancels it when the worker is to stop.
     func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {

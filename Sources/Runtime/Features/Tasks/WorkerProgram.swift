@@ -2,7 +2,7 @@ import FlotillaAPI
 import FlotillaIO
 import FlotillaValues
 
-/// `flotilla worker run`: does tasks by programs, whose input is JSON on standard input, or runs bodies of workflows.
+/// `flotilla worker run`: does tasks by programs, whose input is JSON on standard input.
 struct WorkerProgram: Sendable {
     /// The commands of the tasks, by their names.
     var commands: [String: String]
@@ -18,10 +18,6 @@ struct WorkerProgram: Sendable {
     /// Whether the fleet reassigns the tasks as soon as this worker's connection closes.
     var isWatched = true
     let connection: WorkerConnection
-    /// Set where the tasks are bodies.
-    var bodies: BodyWorker?
-    /// Set if the worker is part of another program, and leaves signals and the terminal to it.
-    var embedding: WorkerEmbedding?
 
     /// How long a worker that is to end tries to tell of a task.
     private static let farewellTime: Duration = .seconds(5)
@@ -37,27 +33,17 @@ struct WorkerProgram: Sendable {
 
     /// Until the process is told to end, and what has begun is done or given back.
     func run() async throws {
-        let register: @Sendable () async throws -> Void = {
-            _ = try await connection.post("/v1/workers", profile(worker, ["id": .string(worker.id)]))
-        }
-        let greeting = "\(worker.name) runs \(worker.tasks.joined(separator: ", ")) from queue \(worker.queue)."
-        if let embedding {
-            embedding.didStart()
-            try await embedding.untilStopped(register)
-            embedding.logger.info(greeting)
-        } else {
-            try await register()
-            Terminal.writeLine(greeting)
-        }
+        _ = try await connection.post("/v1/workers", profile(worker, ["id": .string(worker.id)]))
+        Terminal.writeLine("\(worker.name) runs \(worker.tasks.joined(separator: ", ")) from queue \(worker.queue).")
         let work = Lock(Work(resources: worker.resources))
         let (tasks, inbox) = AsyncStream.makeStream(of: GivenTask.self)
         let (failure, freed) = (Lock<(any Error)?>(nil), Bell())
         await withDiscardingTaskGroup { group in
             group.addTask { await beat(work) }
-            if isWatched, bodies == nil { group.addTask { await connection.watch(worker) } }
+            if isWatched { group.addTask { await connection.watch(worker) } }
             group.addTask {
                 do {
-                    try await untilStopped { try await takeTasks(work, freed) { inbox.yield($0) } }
+                    try await TerminationSignals.cancelling { try await takeTasks(work, freed) { inbox.yield($0) } }
                 } catch {
                     if !(error is CancellationError) { failure.withLock { $0 = error } }
                 }
@@ -72,19 +58,13 @@ struct WorkerProgram: Sendable {
                     }
                 }
                 group.addTask {
-                    // A released workflow starts no step, and its running steps have a grace period of their own.
-                    do { try await Task.sleep(for: bodies == nil ? patience : .zero) } catch { return }
+                    do { try await Task.sleep(for: patience) } catch { return }
                     for task in work.withLock({ Array($0.running.values) }) { task.fulfill(()) }
                 }
             }
             group.cancelAll()
         }
         if let failure = failure.withLock({ $0 }) { throw failure }
-    }
-
-    private func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {
-        guard let embedding else { return try await TerminationSignals.cancelling(body) }
-        try await embedding.untilStopped(body)
     }
 
     private func takeTasks(
@@ -158,8 +138,7 @@ struct WorkerProgram: Sendable {
                 try await Task.sleep(for: OwnerTasks.beatInterval)
                 let tokens = work.withLock { Array($0.running.keys) }
                 guard !tokens.isEmpty else { continue }
-                // The link of a body says that it goes on.
-                let assignments = (bodies == nil ? tokens : []).map { JSONText.object(["token": .string($0)]) }
+                let assignments = tokens.map { JSONText.object(["token": .string($0)]) }
                 let answer = try await connection.post(
                     "/v1/workers/\(worker.id)/heartbeat", profile(current(work), ["assignments": .array(assignments)]),
                     limit: OwnerTasks.beatInterval)
@@ -185,7 +164,6 @@ struct WorkerProgram: Sendable {
                 for (name, amount) in task.resources { work.resources[name, default: 0] += amount }
             }
         }
-        if let bodies { return await bodies.run(until: isToEnd) { try await connection.exchange($0, task.token) } }
         let told = Promise<Void>()
         // Nil where it was ended early.
         let answer = await withTaskGroup(of: [String: JSONText]?.self) { group in

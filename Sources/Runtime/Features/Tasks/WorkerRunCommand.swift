@@ -40,10 +40,21 @@ package enum WorkerRunCommand {
             ).under("Limits for commands"),
             .values("sandbox-path", "PATH", "with --sandbox: a file or folder that commands may read; may be repeated")
                 .under("Limits for commands"),
-            .value("grace-period", "DURATION", "how long running tasks may take to finish after SIGTERM (default: 30s)")
-                .alias("patience"),
+            .value(
+                "grace-period", "DURATION",
+                "how long running tasks or steps may take to finish after SIGTERM (default: 30s)"
+            )
+            .alias("patience"),
             .flag("no-watch", "keep the tasks until their heartbeat timeout when this worker's connection closes"),
-            .flag("workflows", "instead of tasks: run this executable's workflows, for nodes with --workflows-on"),
+            .flag("workflows", "instead of tasks: run this executable's workflows"),
+            .value("build", "NAME", "the name of this code, such as a Git commit; runs of pinned workflows stay on it")
+                .under("With --workflows"),
+            .value("health", "HOST:PORT", "serve /health/live, /health/ready and /metrics here").under(
+                "With --workflows"),
+            .value(
+                "reconnect-window", "DURATION",
+                "how long this worker keeps its runs after its connection has closed, up to 10s (default: 500ms)"
+            ).under("With --workflows"),
         ])
 
     /// - Parameter bodies: set with --workflows.
@@ -56,9 +67,12 @@ package enum WorkerRunCommand {
         var connection = try WorkerConnection(hosts, options)
         if let logger = embedding?.logger { connection.warn = { logger.warning($0) } }
         do {
-            var program = try await program(options, connection, bodies)
-            program.embedding = embedding
-            try await program.run()
+            let commands = try commands(options, runsWorkflows: bodies != nil)
+            if let bodies {
+                try await program(options, connection, bodies, embedding).run()
+            } else {
+                try await program(options, connection, commands).run()
+            }
         } catch {
             await connection.close()
             throw error
@@ -66,9 +80,8 @@ package enum WorkerRunCommand {
         await connection.close()
     }
 
-    private static func program(_ options: ParsedOptions, _ connection: WorkerConnection, _ bodies: BodyWorker?)
-        async throws -> WorkerProgram
-    {
+    /// Also refuses the options that this kind of worker would ignore.
+    private static func commands(_ options: ParsedOptions, runsWorkflows: Bool) throws -> [String: String] {
         var commands: [String: String] = [:]
         for text in [options.string("task")].compactMap(\.self) + options.arguments {
             guard let pair = AttributeText(text), !pair.value.isEmpty else {
@@ -78,11 +91,11 @@ package enum WorkerRunCommand {
                 throw options.fail("the task '\(pair.name)' has two commands")
             }
         }
-        guard commands.isEmpty != (bodies == nil) else {
+        guard commands.isEmpty == runsWorkflows else {
             throw options.fail("specify either tasks, such as --task resize=./resize.sh, or --workflows")
         }
         for name in ["sandbox", "network", "timeout", "cpu-limit", "memory-limit", "kill-after", "no-watch"]
-        where bodies != nil && (options.has(name) || options.string(name) != nil) {
+        where runsWorkflows && (options.has(name) || options.string(name) != nil) {
             throw options.fail("--\(name) applies only to commands; workflows run in the worker's own process")
         }
         for name in ["sandbox-env", "sandbox-path"] where !options.has("sandbox") && !options.strings(name).isEmpty {
@@ -91,9 +104,16 @@ package enum WorkerRunCommand {
         if let text = options.strings("sandbox-env").first(where: { $0.contains("=") }) {
             throw options.fail("--sandbox-env \(text): expected names; set the value in the worker's environment")
         }
+        for name in ["build", "health", "reconnect-window"] where !runsWorkflows && options.string(name) != nil {
+            throw options.fail("--\(name) needs --workflows")
+        }
+        return commands
+    }
+
+    private static func worker(_ options: ParsedOptions, tasks: [String]) throws -> TaskWorker {
         let id = "worker-\(String(UInt64.random(in: .min ... .max), radix: 36))"
         var worker = TaskWorker(
-            id: id, queue: options.string("queue") ?? "default", tasks: bodies?.tasks ?? commands.keys.sorted(),
+            id: id, queue: options.string("queue") ?? "default", tasks: tasks,
             slots: 0)
         worker.name = options.string("name") ?? id
         for label in try pairs(options, "labels") { worker.labels[label.name] = label.value }
@@ -103,15 +123,38 @@ package enum WorkerRunCommand {
             }
             worker.resources[resource.name] = amount
         }
-        if bodies != nil {
-            worker.resources[LentBody.trial] = 1
-            worker.labels[LentBody.semanticsLabel.name] = LentBody.semanticsLabel.value
-            worker.labels[LentBody.fingerprintsLabel.name] = LentBody.fingerprintsLabel.value
+        return worker
+    }
+
+    private static func program(
+        _ options: ParsedOptions, _ connection: WorkerConnection, _ code: BodyWorker, _ embedding: WorkerEmbedding?
+    ) throws -> WorkflowWorkerProgram {
+        for name in ["queue", "build"]
+        where !(1...TaskOffer.nameBytesMax).contains(options.string(name)?.utf8.count ?? 1) {
+            throw options.fail("--\(name) must have 1 to \(TaskOffer.nameBytesMax) bytes")
         }
+        var (worker, code) = (try worker(options, tasks: []), code)
+        worker.labels[TaskWorker.buildLabel] = options.string("build")
+        if worker.build == nil, let pinned = code.profile(worker).pinned?.first {
+            throw options.fail("the workflow \(pinned) is pinned, so its worker needs --build")
+        }
+        code.gracePeriod = try duration(options, "grace-period") ?? code.gracePeriod
+        let window = try duration(options, "reconnect-window") ?? WorkerWatches.returnTime
+        guard (WorkerWatches.returnTime...OwnerTasks.silenceMax).contains(window) else {
+            throw options.fail("--reconnect-window must be from 500ms to 10s")
+        }
+        return WorkflowWorkerProgram(
+            worker: worker, code: code, concurrency: try options.number("concurrency", in: 1...100_000) ?? 100,
+            reconnectWindow: window, healthAddress: options.string("health"), connection: connection,
+            embedding: embedding)
+    }
+
+    private static func program(_ options: ParsedOptions, _ connection: WorkerConnection, _ commands: [String: String])
+        async throws -> WorkerProgram
+    {
         var program = WorkerProgram(
-            commands: commands, worker: worker,
-            concurrency: try options.number("concurrency", in: 1...1_000) ?? (bodies == nil ? 1 : 100),
-            connection: connection, bodies: bodies)
+            commands: commands, worker: try worker(options, tasks: commands.keys.sorted()),
+            concurrency: try options.number("concurrency", in: 1...1_000) ?? 1, connection: connection)
         program.isWatched = !options.has("no-watch")
         program.limits.time = try duration(options, "timeout")
         program.limits.processor = try duration(options, "cpu-limit")

@@ -7,9 +7,11 @@ import FlotillaValues
 
 /// The watches that workers hold open on this node. A watch is a request whose connection closes when its worker dies.
 final class WorkerWatches: Sendable {
-    struct Key: Codable, Hashable, Sendable {
+    struct Key: Codable, Hashable, Comparable, Sendable {
         var worker: String
         var queue: String
+
+        static func < (a: Key, b: Key) -> Bool { (a.worker, a.queue) < (b.worker, b.queue) }
     }
 
     /// How long a worker has to open another watch. A live one needs a round trip.
@@ -22,6 +24,9 @@ final class WorkerWatches: Sendable {
     func begin(_ key: Key, at now: MonotonicTime) { watches.withLock { $0[key, default: (0, now)].open += 1 } }
 
     func end(_ key: Key, at now: MonotonicTime) { watches.withLock { $0[key] = (($0[key]?.open ?? 1) - 1, now) } }
+
+    /// Another request of the worker has arrived.
+    func touch(_ key: Key, at now: MonotonicTime) { watches.withLock { $0[key, default: (0, now)].endedAt = now } }
 
     /// Whether the worker has a watch here, or had one within `returnTime`.
     func has(_ key: Key, at now: MonotonicTime) -> Bool {
@@ -40,9 +45,10 @@ extension NodeTasks {
     private static let downTime: Duration = .seconds(2)
 
     /// Holds a watch until `wait` is over or `interruption` is fulfilled. If the connection has closed and the worker
-    /// does not return, its tasks go to other workers.
+    /// does not return within `window`, its tasks go to other workers.
     package func watch(
-        _ worker: String, of queue: String, wait: Duration, _ interruption: Promise<HTTPOrigin.Interruption?>
+        _ worker: String, of queue: String, wait: Duration, window: Duration = .zero,
+        _ interruption: Promise<HTTPOrigin.Interruption?>
     ) async throws {
         let key = WorkerWatches.Key(worker: worker, queue: queue)
         watches.begin(key, at: loop.now)
@@ -51,13 +57,17 @@ extension NodeTasks {
         cancelTimer()
         watches.end(key, at: loop.now)
         guard end == .clientLeft else { return }
-        try await loop.sleep(for: WorkerWatches.returnTime)
-        guard !watches.has(key, at: loop.now) else { return }
-        let nodes = await liveNodes()
-        // The worker may be on a node that does not answer, or is too old to know. The heartbeat timeout then decides.
-        guard await askAll(FindWorker(key: key), of: nodes).allSatisfy({ $0.reply == false }) else { return }
-        logger.debug("a worker has closed its connection and not returned", ["worker": worker, "queue": queue])
-        _ = await askAll(LoseWorker(key: key), of: nodes)
+        // The second look is for a request that the worker sent before it died, and that arrived late.
+        for delay in [max(window, WorkerWatches.returnTime), WorkerWatches.returnTime / 2] {
+            try await loop.sleep(for: delay)
+            guard !watches.has(key, at: loop.now) else { continue }
+            let nodes = await liveNodes()
+            // The worker may be on a node that does not answer, or is too old to know. The heartbeat timeout then decides.
+            guard await askAll(FindWorker(key: key), of: nodes).allSatisfy({ $0.reply == false }) else { continue }
+            logger.debug("a worker has closed its connection and not returned", ["worker": worker, "queue": queue])
+            _ = await askAll(LoseWorker(key: key), of: nodes)
+            return
+        }
     }
 
     private func liveNodes() async -> [NodeID] {

@@ -29,6 +29,8 @@ extension ManagementOperation {
         case .createToken: "create a token"
         case .revokeToken: "revoke a token"
         case .changeServices: "change services"
+        case .registerWorkflow(let workflow): "register the workflow '\(workflow.name)'"
+        case .unregisterWorkflow(let name, _): "unregister the workflow '\(name)'"
         case .limitQueue(let queue, _): "set the limits of queue '\(queue)'"
         case .bindPayloadKey: "register a payload key"
         case .setHold(let isHeld): isHeld ? "put the fleet on hold" : "resume the fleet"

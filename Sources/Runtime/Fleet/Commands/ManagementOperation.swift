@@ -48,6 +48,9 @@ package enum ManagementOperation: Hashable, Sendable {
     case setHold(Bool)
     /// From `FeatureLevel.release4` on. The first check value of a key ID stands.
     case bindPayloadKey(String, check: UInt64)
+    /// From `FeatureLevel.release4` on, like the next.
+    case registerWorkflow(WorkflowRegistration)
+    case unregisterWorkflow(String, version: UInt32?)
 
     private enum Number: UInt32 {
         case registerNode = 1
@@ -55,6 +58,8 @@ package enum ManagementOperation: Hashable, Sendable {
             disassociateNode, reportWorkflows, changeNodeRole, setPolicy, moveSlots, drainCluster, resumeCluster,
             moveRuns, drainNode, beginMigration, confirmDeparture, recoverCluster, createToken, revokeToken,
             changeServices, limitQueue, setHold, bindPayloadKey
+        case registerWorkflow = 60
+        case unregisterWorkflow
     }
 
     private static let version: UInt32 = 1
@@ -131,6 +136,13 @@ package enum ManagementOperation: Hashable, Sendable {
         case .limitQueue(let queue, let limits):
             number = .limitQueue
             limits.write(queue, to: &writer)
+        case .registerWorkflow(let workflow):
+            number = .registerWorkflow
+            workflow.write(to: &writer)
+        case .unregisterWorkflow(let name, let version):
+            number = .unregisterWorkflow
+            writer.string(1, name)
+            if let version { writer.varintAlways(4, UInt64(version)) }
         case .setHold(let isHeld):
             number = .setHold
             writer.bool(1, isHeld)
@@ -180,6 +192,10 @@ package enum ManagementOperation: Hashable, Sendable {
         case .limitQueue:
             let (queue, limits) = try QueueLimits.read(from: &reader)
             return .limitQueue(queue, limits)
+        case .registerWorkflow: return .registerWorkflow(try WorkflowRegistration(from: &reader))
+        case .unregisterWorkflow:
+            let workflow = try WorkflowRegistration(from: &reader)
+            return .unregisterWorkflow(workflow.name, version: workflow.versions.first)
         case .setHold:
             var isHeld = false
             while let field = try reader.next() {

@@ -39,6 +39,9 @@ extension ManagementState: SnapshotView {
         for (id, check) in payloadKeys.sorted(by: { $0.key < $1.key }) {
             writer.message(16) { $0.write(payloadKey: id.text, check) }
         }
+        for (_, workflow) in registrations.sorted(by: { $0.key < $1.key }) {
+            writer.message(60) { workflow.write(to: &$0) }
+        }
         return writer.bytes
     }
 
@@ -88,6 +91,10 @@ extension ManagementState: SnapshotView {
                 var inner = try reader.message()
                 let (id, check) = try inner.payloadKey()
                 payloadKeys[ByteText(id)] = check
+            case 60:
+                var inner = try reader.message()
+                let workflow = try WorkflowRegistration(from: &inner)
+                registrations[ByteText(workflow.name)] = workflow
             default: throw reader.unknownField(in: "the management state")
             }
         }

@@ -179,10 +179,15 @@ extension FleetFacts {
     }
 
     private var queuesWithoutWorkers: [FleetProblem] {
-        queues.filter { $0.waiting > 0 && $0.workers == 0 }.map {
-            FleetProblem(
-                .queueWithoutWorkers, .warning, subject: $0.name,
-                "queue '\($0.name)' has \(counted($0.waiting, "waiting task")) and no workers")
+        queues.compactMap { queue in
+            let runs = queue.unserved.sorted { $0.key < $1.key }.map {
+                "\(counted($0.value, "waiting run")) of \($0.key)"
+            }
+            guard !runs.isEmpty || queue.waiting > 0 && queue.workers == 0 else { return nil }
+            let waiting = runs.isEmpty ? counted(queue.waiting, "waiting task") : runs.prefix(5).joined(separator: ", ")
+            return FleetProblem(
+                .queueWithoutWorkers, .warning, subject: queue.name,
+                "queue '\(queue.name)' has \(waiting) and no workers\(queue.workers == 0 ? "" : " with that code")")
         }
     }
 

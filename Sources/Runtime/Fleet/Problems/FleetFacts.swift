@@ -5,6 +5,8 @@ package struct FleetFacts: Sendable {
         package var name: String
         package var waiting: Int
         package var workers: Int
+        /// The numbers of waiting runs that none of the workers can execute, by what they need.
+        package var unserved: [String: Int] = [:]
 
         package init(name: String, waiting: Int, workers: Int) {
             (self.name, self.waiting, self.workers) = (name, waiting, workers)

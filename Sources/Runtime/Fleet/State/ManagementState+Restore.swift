@@ -13,7 +13,7 @@ extension ManagementState {
         )
         // Generated workflow IDs name their first group, which must count as destroyed and never be issued again.
         state.nextGroup = nextGroup
-        (state.services, state.payloadKeys) = (services, payloadKeys)
+        (state.services, state.payloadKeys, state.registrations) = (services, payloadKeys, registrations)
         (state.services.offers, state.services.leaderTerm) = ([:], 0)
         _ = try state.apply([.registerNode(node), .createCommonCluster, .setHold(true)], time: time)
         return state

@@ -28,6 +28,8 @@ package struct ManagementState: Sendable {
     package var services = FleetServices()
     /// Of tasks on workers, by the queues' names.
     package var queueLimits: [String: QueueLimits] = [:]
+    /// The workflows of workers, by name.
+    package var registrations: [ByteText: WorkflowRegistration] = [:]
     /// While the fleet is on hold, it runs no steps and no services.
     package var isHeld = false
     /// The check value of each payload key that has encrypted, by the key's ID.
@@ -86,6 +88,8 @@ package struct ManagementState: Sendable {
         case .revokeToken(let id): return try revokeToken(id)
         case .changeServices(let change): return try self.change(change, time: time)
         case .limitQueue(let queue, let limits): return try limit(queue, limits)
+        case .registerWorkflow(let workflow): return try register(workflow)
+        case .unregisterWorkflow(let name, let version): return unregister(name, version: version)
         case .setHold(let isHeld): return exchange(&self.isHeld, with: isHeld) != isHeld
         case .bindPayloadKey(let id, let check):
             guard payloadKeys[ByteText(id)] == nil else { return false }

@@ -32,7 +32,7 @@ final class NodeRole: HostRole, RequestTarget {
         services = hello.services
         let isExclusive = try hello.options.flag("exclusive") ?? false
         shared = isExclusive ? nil : configuration.dataDirectory.map(SharedDirectory.init)
-        stallTimeout = max(try hello.options.duration("stallTimeout") ?? .seconds(30), .milliseconds(100))
+        stallTimeout = try hello.stallTimeout
     }
 
     func respond(to request: HostRequest) async throws -> HTTPResponse {
@@ -93,7 +93,10 @@ final class NodeRole: HostRole, RequestTarget {
                 return try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { await self.serve(node, session) }
                     group.addTask { try? await self.explainWait(for: node) }
-                    group.addTask { await self.watchForStalls(node, session.pipe) }
+                    group.addTask { [self] in
+                        await session.pipe.watchForStalls(
+                            of: "node", after: stallTimeout, configuration.logger, report: node.setStalled)
+                    }
                     defer { group.cancelAll() }
                     try await node.run()
                 }
@@ -129,22 +132,6 @@ final class NodeRole: HostRole, RequestTarget {
                 "waiting until the node is ready: it reads its data, and needs a majority of the fleet; check that \(peers) can be reached, and open the nodes of a fleet concurrently"
             )
             try await Task.sleep(for: Self.warningInterval)
-        }
-    }
-
-    /// Raft has its own threads, so a node whose host is stuck stays a healthy member, and would keep its runs forever.
-    private func watchForStalls(_ node: Node, _ pipe: HostPipe) async {
-        // Counted in looks, so that a pause of the whole process is no stall.
-        let looksOfStall = 30
-        var (ignored, looks) = (UInt64?.none, 0)
-        while (try? await Task.sleep(for: stallTimeout / looksOfStall)) != nil {
-            let now = pipe.ignoredExchange
-            (ignored, looks) = (now, now != nil && now == ignored ? looks + 1 : 0)
-            if looks == looksOfStall {
-                configuration.logger.warning(
-                    "the program has not served its node for \(stallTimeout), so other nodes take over its runs")
-            }
-            node.setStalled(looks >= looksOfStall)
         }
     }
 }

@@ -65,6 +65,9 @@ final class RemoteRole: HostRole, RequestTarget {
     private func work(didStart: @escaping @Sendable () -> Void) async throws {
         let stop = Promise<Void>()
         let embedding = WorkerEmbedding(stop: stop, logger: hello.logger, didStart: didStart)
+        let timeout = try hello.stallTimeout
+        async let _: Void = hello.link.pipe.watchForStalls(
+            of: "worker", after: timeout, hello.logger, report: embedding.setStalled)
         // Not a child of this task: running steps get their grace period after the cancellation.
         let worker = Task { [hello] in
             try await EmbeddedCommands.runWorker(

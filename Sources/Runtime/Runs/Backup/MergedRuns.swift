@@ -57,7 +57,8 @@ package struct MergedRuns {
         state.startCount += 1
         run.sequence = state.startCount
         // No registered node has tenure 0, so a running run is an orphan, whichever nodes join.
-        (run.tenure, run.isListed, run.worker, run.pausedOwner) = (0, false, nil, nil)
+        (run.tenure, run.isListed, run.pausedOwner) = (0, false, nil)
+        run.endLease()
         // The former fleet may have run its steps after the backup, so no owner counts as its first.
         run.epoch = max(run.epoch, 1)
         state.restore(run, for: copy.key)

@@ -206,7 +206,7 @@ extension Run {
         renamed.execution = execution
         renamed.origin = origin
         renamed.content = content
-        renamed.semantics = semantics
+        (renamed.semantics, renamed.build) = (semantics, build)
         (renamed.output, renamed.failure) = (output, failure)
         return renamed
     }

@@ -10,11 +10,17 @@ extension WorkflowOperation {
         package var worker: String?
         /// The run is assigned anew, since a worker that may still be at a step has its fencing token.
         package var reassigns: Bool
+        /// From `FeatureLevel.release4` on, like `build`.
+        package var lease: WorkerLease?
+        /// Pins the run, unless it is pinned already.
+        package var build: String?
     }
 
-    package static func lendRun(_ address: RunAddress, to worker: String?, reassigns: Bool = false) -> WorkflowOperation
-    {
-        .lendRun(LendRun(address: address, worker: worker, reassigns: reassigns))
+    package static func lendRun(
+        _ address: RunAddress, to worker: String?, reassigns: Bool = false, lease: WorkerLease? = nil,
+        build: String? = nil
+    ) -> WorkflowOperation {
+        .lendRun(LendRun(address: address, worker: worker, reassigns: reassigns, lease: lease, build: build))
     }
 
     /// Whether the body of that workflow may ask for it: nothing else that a worker sends reaches the log.
@@ -48,25 +54,29 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
         writer.write(address)
         if let worker { writer.stringAlways(3, worker) }
         writer.bool(4, reassigns)
+        if let lease { writer.message(5) { lease.write(to: &$0) } }
+        if let build { writer.stringAlways(6, build) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = RunFields()
-        var (worker, reassigns) = (String?.none, false)
+        var (worker, reassigns, lease, build) = (String?.none, false, WorkerLease?.none, String?.none)
         while let field = try reader.next() {
             switch field {
             case 3: worker = try reader.string()
             case 4: reassigns = try reader.bool()
+            case 5: lease = try WorkerLease(from: &reader)
+            case 6: build = try reader.string()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
-        self.init(address: try fields.address(), worker: worker, reassigns: reassigns)
+        self.init(address: try fields.address(), worker: worker, reassigns: reassigns, lease: lease, build: build)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         var sequence: UInt64 = 0
         let result = try state.withOwnedRun(address, context, whilePaused: false) { run in
-            run.worker = worker
+            run.dispatch = Run.Dispatch(worker: worker, lease: lease, build: run.build ?? build).unlessEmpty
             sequence = run.sequence
             return OperationResult()
         }

@@ -9,6 +9,12 @@ extension WorkflowOperation {
         /// Rises with each start of the node's process.
         package var boot: UInt64
         package var capabilities: [WorkflowType]
+        /// From `FeatureLevel.release4` on: only changes the types of a registered node, which keeps its runs.
+        package var isUpdate = false
+    }
+
+    package static func updateExecutor(node: NodeID, boot: UInt64, capabilities: [WorkflowType]) -> WorkflowOperation {
+        .registerExecutor(RegisterExecutor(node: node, boot: boot, capabilities: capabilities, isUpdate: true))
     }
 
     package static func registerExecutor(
@@ -26,6 +32,7 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         writer.varint(1, node.rawValue)
         writer.varint(2, boot)
         for capability in capabilities { writer.message(3) { capability.write(to: &$0) } }
+        writer.bool(4, isUpdate)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -37,6 +44,7 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
             case 3:
                 var inner = try reader.message()
                 capabilities.append(try WorkflowType(from: &inner))
+            case 4: isUpdate = try reader.bool()
             default: throw reader.unknownField(in: "registerExecutor")
             }
         }
@@ -44,6 +52,7 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let capabilities = Set(capabilities)
+        if isUpdate { return update(&state, to: capabilities, context) }
         let known = state.executors[node]
         if let known {
             guard boot >= known.boot else {
@@ -63,5 +72,24 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         // A later life of a process knows nothing of the runs that the earlier one had.
         state.endTenure(of: node, registering: capabilities, context)
         return OperationResult(registration: registration)
+    }
+
+    private func update(_ state: inout WorkflowState, to types: Set<WorkflowType>, _ context: ApplyContext)
+        -> OperationResult
+    {
+        // A node without types is stopping.
+        guard let known = state.executors[node], known.isAlive, known.boot == boot, !known.capabilities.isEmpty,
+            known.capabilities != types
+        else { return OperationResult(wasDone: true) }
+        state.executors[node]?.capabilities = types
+        state.knownTypes.formUnion(types)
+        let open = state.unfinishedByType
+        for type in known.capabilities.subtracting(types)
+        where open[type] ?? 0 == 0 && !state.executors.contains(where: { $0.value.canRun(type) }) {
+            state.knownTypes.remove(type)
+        }
+        state.changes.executors = true
+        state.assignWaiting(limit: WorkflowState.inlineAssignmentsMax, wakingUntil: nil, at: context.time)
+        return OperationResult(registration: known.registration)
     }
 }

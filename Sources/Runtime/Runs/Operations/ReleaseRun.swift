@@ -40,6 +40,7 @@ extension WorkflowOperation.ReleaseRun: ReplicatedOperation {
         var running: UInt64?
         let result = try state.withOwnedRun(address, context) { run in
             run.pausedOwner = nil
+            run.endLease()
             if run.status == .running { running = run.sequence }
             return OperationResult()
         }

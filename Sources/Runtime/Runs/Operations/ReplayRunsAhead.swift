@@ -35,6 +35,7 @@ extension WorkflowOperation.ReplayRunsAhead: ReplicatedOperation {
         let runs = state.startOrder.elements(after: after, limit: Self.portion)
         for (sequence, key) in runs
         where state.runs.read(key, { $0.status == .running && context.isAhead($0.lastPlace) }) == true {
+            state.update(key) { $0.lease = nil }
             state.reassign(sequence, at: context.time)
         }
         return OperationResult(hasMore: runs.count == Self.portion, sequence: runs.last?.key ?? after)

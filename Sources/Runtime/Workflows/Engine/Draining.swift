@@ -8,7 +8,7 @@ import FlotillaValues
 
 extension RunListener {
     /// Starts the grace period. Idempotent; any thread.
-    package func drain() {
+    package func drain(within gracePeriod: Duration? = nil) {
         execution.recordYoungWaits()
         let isFirst = execution.state.withLock { state in
             state.scheduler.isFrozen = true
@@ -16,7 +16,7 @@ extension RunListener {
         }
         guard isFirst else { return }
         didBeginDrain()
-        execution.haltAfterGracePeriod()
+        execution.haltAfterGracePeriod(gracePeriod)
     }
 }
 
@@ -60,11 +60,13 @@ extension RunExecution {
     /// The node or the worker is stopping.
     package func noteShutdown() { state.withLock { $0.lifecycle.isShuttingDown = true } }
 
+    var isShuttingDown: Bool { state.withLock { $0.lifecycle.isShuttingDown } }
+
     /// The program may be closing its pools and connections, so a failure during a shutdown is not recorded. The step
     /// stays in doubt, and runs again as after a crash.
     /// - Throws: `CancellationError` once the execution has stopped, if the failure is dropped.
     func dropIfShuttingDown(_ error: any Error, of step: StepKey) async throws {
-        guard state.withLock({ $0.lifecycle.isShuttingDown }), (error as? WorkflowError)?.isPermanent != true else {
+        guard isShuttingDown, (error as? WorkflowError)?.isPermanent != true else {
             return
         }
         environment.logger.log(
@@ -77,8 +79,8 @@ extension RunExecution {
         throw CancellationError()
     }
 
-    fileprivate func haltAfterGracePeriod() {
-        let (loop, gracePeriod) = (environment.loop, environment.limits.stepGracePeriod)
+    fileprivate func haltAfterGracePeriod(_ length: Duration? = nil) {
+        let (loop, gracePeriod) = (environment.loop, length ?? environment.limits.stepGracePeriod)
         loop.execute { [weak self] in
             let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in _ = self?.halt(.drained)
             }
@@ -119,7 +121,9 @@ extension WorkflowEngine {
             listener.execution.recordYoungWaits()
             if listener.freeze() { busy.append(listener) } else { _ = listener.execution.halt(.drained) }
         }
-        if hasPeers, !busy.isEmpty, let registration, environment.context.featureLevel.agreed >= FeatureLevel.release3 {
+        if hasPeers, !busy.isEmpty || listeners.contains(where: { $0 is RemoteListener }), let registration,
+            environment.context.featureLevel.agreed >= FeatureLevel.release3
+        {
             let draining = busy.map(\.execution.recorded.sequence)
             // If it fails, the handover at the node's end moves the runs.
             environment.submit(.loseExecutor(node: node, registration: registration, draining: draining), ownerEpoch: 0)

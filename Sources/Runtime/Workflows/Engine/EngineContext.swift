@@ -10,6 +10,8 @@ package final class EngineContext: Sendable {
     package let boot: UInt64
     /// What this node can run.
     package let definitions: [WorkflowType: WorkflowDefinition]
+    /// The workflows of workers, by name.
+    package let routes = Lock<[String: WorkerRoute]>([:])
     /// The same that the groups' state machines write to.
     package let checkpoints: CheckpointJournal
     /// The groups' own.

@@ -197,7 +197,10 @@ extension WorkflowEngine {
 
     /// - Returns: nil where the group chooses the version as it applies the start, which spares a read from a majority.
     private func chosenType(of request: StartRunRequest) async throws -> WorkflowType? {
-        let (name, newest, key) = (request.start.type, request.newest, RunKey(defaultNamespace, request.id))
+        let (name, key) = (request.start.type, RunKey(defaultNamespace, request.id))
+        let route = environment.context.route(of: name)
+        if request.newest == nil, request.start.version == nil, route?.versions == [1] { return nil }
+        let newest = request.newest ?? route?.currentVersion
         if let version = request.start.version { return WorkflowType(name, version: version) }
         // Nobody can have begun a run with an id that was made for this one: there is nothing to look up.
         if let newest, request.placement == .generated { return WorkflowType(name, version: newest) }

@@ -37,7 +37,8 @@ extension WorkflowEngine: WorkflowObserver {
                     guard !state.holdBack(assignment, run.value.traps, environment.loop.now) else { continue }
                     // A run that was assigned once is new: what limits those is admission.
                     state.receive(
-                        assignment, waitsForRoom: assignment.epoch > 1 && run.value.cancellation == nil,
+                        assignment,
+                        waitsForRoom: assignment.epoch > 1 && run.value.cancellation == nil && run.value.lease == nil,
                         isPunctual: changes.punctual.contains(key))
                     state.listener(of: key)?.execution.touch()
                     state.keepFirstRecord(run, of: key)
@@ -81,7 +82,7 @@ extension WorkflowEngine: WorkflowObserver {
         if hasWork { ring() }
         if changes.executors || changes.everything {
             state.withLock { $0.registration.note(isRegistered: isRegistered) }
-            if !isRegistered { ring() }
+            if isRegistered { updateCapabilities(in: machine.state) } else { ring() }
         }
     }
 
@@ -170,15 +171,9 @@ extension WorkflowEngine: WorkflowObserver {
     ) async {
         guard let listener = await read(assignment, stop: stop, cancel: cancel) else { return }
         let (execution, remote) = (listener.execution, (listener as? RemoteListener)?.remote)
-        guard let definition = definitions[execution.recorded.type] else {
-            // Not a failure of the run: it stays recorded, and the next registration of this node moves it.
-            environment.logger.log(
-                .error,
-                "this node was assigned a run of \(execution.recorded.type), which it has not registered",
-                execution.metadata)
-            return
-        }
-        if let beginsAt = definition.beginsAt, let input = try? await execution.input(),
+        let definition = definitions[execution.recorded.type]
+        guard definition != nil || remote != nil else { return await giveBack(execution) }
+        if let beginsAt = definition?.beginsAt, let input = try? await execution.input(),
             let time = beginsAt(execution.recorded, input), time > environment.loop.wallNow.nanoseconds
         {
             let rest = EngineState.Rest(until: time, beganAt: environment.loop.now)
@@ -190,7 +185,7 @@ extension WorkflowEngine: WorkflowObserver {
         let work: @Sendable () async -> Void = {
             if let remote {
                 await self.serve(remote, execution)
-            } else {
+            } else if let definition {
                 await TrapMark.$current.withValue(execution.mark) { await execution.runFunction(definition) }
             }
             execution.endFunction()
@@ -216,6 +211,18 @@ extension WorkflowEngine: WorkflowObserver {
         // What its task took is free before the run counts as ended, so that it can be given back with the others'.
         if execution.functionHasEnded { await body.value }
         await execution.pauseForMismatch()
+    }
+
+    /// Has the group reassign or park a run whose type this node no longer has.
+    private func giveBack(_ execution: RunExecution) async {
+        environment.logger.log(
+            .info, "this node was assigned a run of \(execution.recorded.type), which it does not have",
+            execution.metadata)
+        // The group may still list the type for this node, and would return the run at once.
+        guard (try? await environment.loop.sleep(for: .seconds(1))) != nil,
+            environment.context.featureLevel.agreed >= FeatureLevel.release4
+        else { return }
+        _ = try? await environment.proposeUntilAnswered(execution.release, ownerEpoch: execution.epoch)
     }
 
     /// The run's record, if it is still this node's in this epoch. From then on the execution hears of what is

@@ -38,6 +38,15 @@ package final class FailedRuns: Sendable {
 
     private var second: Int64 { Int64(clamping: now().nanoseconds / 1_000_000_000) }
 
+    /// Starts the counters of types that workers have brought.
+    package func add(types: [String]) {
+        state.withLock { state in
+            for type in types where state.tallies[type] == nil && state.tallies.count < Self.typesMax {
+                state.tallies[type] = Tally()
+            }
+        }
+    }
+
     package func note(_ id: String, type: String, _ failure: WorkflowFailure) {
         let second = second
         let position = state.withLock { state in

@@ -17,6 +17,15 @@ extension RegisterableWorkflow {
         definition.queue = queue
         return definition
     }
+
+    /// Returns a definition whose runs stay on the build of the worker that began them, so that no deploy changes them.
+    ///
+    /// Its workers need `--build`. It has no effect on a node that executes the workflow itself.
+    public func pinned() -> WorkflowDefinition {
+        var definition = definition
+        definition.isPinned = true
+        return definition
+    }
 }
 
 /// Dispatches workflow functions to workers. It is one of a node's `WorkflowTools`.
@@ -43,6 +52,8 @@ package protocol RemoteExecution: Sendable {
 
     /// Whether the function was evicted before it had received all changes. On the loop.
     var hasMissedChanges: Bool { get }
+    /// Whether the execution ends with this owner, because its worker is too old to hold a lease.
+    var needsOwner: Bool { get }
 }
 
 /// An event of a run that its worker needs.
@@ -81,7 +92,7 @@ struct RemoteListener: RunListener {
     func didChange(_ run: Run, child: StepKey?) { if let child { remote.send(.childEnded(child, run)) } }
     func didReplace(_ run: Run) { remote.send(.replaced) }
     func didRequestCancellation() { remote.send(.endRequested) }
-    func freeze() -> Bool { !execution.isOver }
+    func freeze() -> Bool { !execution.isOver && remote.needsOwner }
     func didBeginDrain() { remote.send(.drain) }
 }
 
@@ -89,7 +100,10 @@ extension WorkflowEngine {
     var dispatcher: (any WorkflowDispatcher)? { environment.context.tools.get((any WorkflowDispatcher).self) }
 
     func listener(for execution: RunExecution) -> any RunListener {
-        guard let queue = definitions[execution.recorded.type]?.queue, let dispatcher else { return execution }
+        // A lease is adopted even if this node would execute the run itself.
+        guard let queue = environment.context.queue(of: execution.recorded.type) ?? execution.recorded.lease?.queue,
+            let dispatcher
+        else { return execution }
         let wakeCount = state.withLock { $0.running[execution.key]?.wakeCount ?? 0 }
         let remote = dispatcher.dispatch(
             execution.recorded, execution.key, to: queue, wakeCount: wakeCount, in: environment)

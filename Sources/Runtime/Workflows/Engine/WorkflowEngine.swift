@@ -152,11 +152,11 @@ public final class WorkflowEngine: Sendable {
     /// Registers this node as an executor. A child of the supervisor, whenever the group does not know the node or has
     /// given it up.
     private func register() async {
-        let operation = WorkflowOperation.registerExecutor(
-            node: node, boot: boot, capabilities: definitions.keys.sorted())
         do {
             try await reportTraps()
             try await waitUntilFit()
+            let operation = WorkflowOperation.registerExecutor(
+                node: node, boot: boot, capabilities: environment.context.capabilities.sorted())
             let result = try await environment.context.registrations.run(on: environment.loop) {
                 try await environment.proposeUntilAnswered(operation, ownerEpoch: 0)
             }

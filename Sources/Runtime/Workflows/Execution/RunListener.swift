@@ -61,8 +61,12 @@ extension RunExecution: RunListener {
 
     package func didReplace(_ run: Run) {
         let unresolved = state.withLock { state in
+            // The outcomes are not found in their order, so none is delivered before all are known.
+            state.scheduler.beginRead()
             state.scheduler.inbox.replace(by: run.messages)
-            return state.scheduler.unresolved
+            let sent = (recorded.relations?.outbox.elements ?? []).compactMap(\.value.step).map { RecordKey(.step, $0) }
+            return state.scheduler.unresolved + state.scheduler.expected.sorted()
+                + sent.filter(state.claims.startedCalls.contains)
         }
         for record in unresolved {
             if record.kind == .receipt {
@@ -73,11 +77,16 @@ extension RunExecution: RunListener {
                 }
             } else if let known = run.outcome(of: record) {
                 didRecord(record, known)
+            } else if record.kind == .step, run.isArchived(record.key) {
+                // Only a replay reads the archive.
+                state.withLock { $0.scheduler.endGracePeriod(of: record) }
+                drain()
             }
         }
         let cancellation = RecordKey(.step, StepKey.endRequest)
         if let known = run.outcome(of: cancellation) { didRecord(cancellation, known) }
         for check in state.withLock({ $0.isOver ? [] : $0.scheduler.watchers.allChecks }) { check(run) }
+        state.withLock { $0.scheduler.endRead() }
         executor.wake()
     }
 

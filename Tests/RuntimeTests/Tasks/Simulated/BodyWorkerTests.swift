@@ -121,12 +121,14 @@ struct BodyWorkerTests {
         #expect(records.withLock { $0[0] } == records.withLock { $0[1] })
     }
 
-    @Test("runs end as they would, while workers are killed, cut off or give their bodies back, and nodes crash")
-    func faults() async throws {
+    @Test(
+        "runs end as they would, while workers are killed, cut off or give their bodies back, and nodes crash",
+        arguments: [false, true])
+    func faults(isOld: Bool) async throws {
         for seed in Simulation.seeds(10) {
             try await Self.withNodes(Self.workflows, seed: seed) { simulation in
                 let (workers, world) = (SimulatedBodyWorkers(), simulation.world)
-                try await workers.run(["v", "w"], Self.workflows, in: simulation) {
+                try await workers.run(["v", "w"], Self.workflows, isOld: isOld, in: simulation) {
                     for id in ["a", "b"] { _ = try await simulation.submit(Self.all, id: id, input: 0) }
                     let first = world.random(below: 4)
                     for fault in first..<first + 4 {
@@ -215,15 +217,15 @@ struct BodyWorkerTests {
         }
     }
 
-    @Test("a body on a worker hears that its run is cancelled, or terminated")
-    func ends() async throws {
+    @Test("a body on a worker hears that its run is cancelled, or terminated", arguments: [false, true])
+    func ends(isOld: Bool) async throws {
         let heard = Lock<[String: Bool]>([:])
         let long = Workflow("long", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
             defer { heard.withLock { $0[context.workflowID] = context.isTerminated } }
             while true { try await context.step("tick") { try await $0.clock.sleep(for: .seconds(1)) } }
         }
         try await Self.withNodes([long]) { simulation in
-            try await SimulatedBodyWorkers().run(["w"], [long], in: simulation) {
+            try await SimulatedBodyWorkers().run(["w"], [long], isOld: isOld, in: simulation) {
                 for (id, action) in [("cancelled", WorkflowAction.cancel), ("terminated", .terminate)] {
                     _ = try await simulation.submit(long, id: id, input: 0)
                     await simulation.advance(by: .seconds(3))
@@ -291,8 +293,9 @@ struct BodyWorkerTests {
 
     @Test("a worker that cannot read its owner's answer has the run paused, and says why")
     func unreadableAnswer() async throws {
-        let link = BodyOwner.Link(on: EventLoop())
-        let owner = BodyOwner(link)
+        let link = BodyLink<BodyNews, BodyCall>(on: EventLoop())
+        let owner = BodyOwner()
+        owner.attach { link.send($0) }
         owner.inspect(about: nil) { _ in Issue.record("there is no run to look at") }
         owner.hear(.init(value: LinkBytes([0x80])), to: 1)
         let said = String(decoding: try await link.outgoing(from: 0), as: UTF8.self)

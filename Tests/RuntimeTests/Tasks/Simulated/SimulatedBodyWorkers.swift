@@ -9,11 +9,12 @@ import FlotillaSimulation
 @testable import FlotillaWorkflows
 @testable import RuntimeTestSupport
 
-/// Workers of the queue "default" that run bodies in a simulation; one that ends comes back under its name.
+/// Workflow workers in a simulation. One that ends comes back under its name.
 final class SimulatedBodyWorkers: Sendable {
     private struct Life {
         let end = Promise<Void>()
-        var releases: [Promise<Void>] = []
+        var stream: StreamWorker?
+        var releases: [Promise<Duration>] = []
         var trials = 1
     }
 
@@ -23,24 +24,44 @@ final class SimulatedBodyWorkers: Sendable {
     private let lives = Lock<[String: Life]>([:])
     /// While set, no request of any worker arrives.
     let isCutOff = Lock(false)
+    /// Why the fleet has refused a worker.
+    let refusal = Lock<String?>(nil)
 
     func kill(_ name: String) { lives.withLock { $0[name] }?.end.fulfill(()) }
-    func release(_ name: String) { for body in lives.withLock({ $0[name]?.releases ?? [] }) { body.fulfill(()) } }
+    func release(_ name: String) {
+        let life = lives.withLock { $0[name] }
+        life?.stream?.close()
+        for release in life?.releases ?? [] { release.fulfill(.seconds(10)) }
+    }
 
-    /// Keeps workers running while `body` does.
+    subscript(name: String) -> StreamWorker? { lives.withLock { $0[name]?.stream } }
+
+    /// Keeps workers running while `body` does, and kills them then.
+    /// - Parameters:
+    ///   - isOld: they use the routes of version 0.2.0.
+    ///   - loss: the share of the requests, and of the responses, that a stream loses.
     func run(
         _ names: [String], _ workflows: [any RegisterableWorkflow], codec: PayloadCoding = .json,
+        queue: String = "default", build: String? = nil, concurrency: Int = 100, isOld: Bool = false,
+        loss: Double = 0.02,
         in simulation: SimulatedCluster, _ body: () async throws -> Void
     ) async throws {
         let process = simulation.world.process(of: NodeID(99)) ?? simulation.world.start(NodeID(99))
-        var worker = try BodyWorker(workflows, codec: codec, loop: process.makeLoop(), logger: .silent)
-        worker.random = { simulation.world.random(below: .max) }
-        try await withThrowingTaskGroup(of: Void.self) { [worker] group in
+        var code = try BodyWorker(workflows, codec: codec, loop: process.makeLoop(), logger: .silent)
+        code.random = { simulation.world.random(below: .max) }
+        let transport = Transport(workers: self, simulation: simulation, loss: loss)
+        try await withThrowingTaskGroup(of: Void.self) { [code] group in
             defer { group.cancelAll() }
             for name in names {
                 group.addTask {
                     while true {
-                        try await Self.$name.withValue(name) { try await self.live(name, worker, simulation) }
+                        var worker = TaskWorker(id: "\(name)-\(code.random())", queue: queue, tasks: [], slots: 10)
+                        (worker.name, worker.labels[TaskWorker.buildLabel]) = (name, build)
+                        try await Self.$name.withValue(name) {
+                            if isOld { return try await self.poll(code.profile(worker), code, simulation) }
+                            await self.live(
+                                name, StreamWorker(worker, code: code, concurrency: concurrency, transport: transport))
+                        }
                         try await simulation.world.sleep(for: .seconds(1))
                     }
                 }
@@ -49,30 +70,109 @@ final class SimulatedBodyWorkers: Sendable {
         }
     }
 
-    private func live(_ name: String, _ worker: BodyWorker, _ simulation: SimulatedCluster) async throws {
-        let life = Life()
+    private func live(_ name: String, _ stream: StreamWorker) async {
+        let life = Life(stream: stream)
+        lives.withLock { $0[name] = life }
+        async let _: Void = {
+            do { try await stream.run() } catch is CancellationError {} catch { refusal.withLock { $0 = "\(error)" } }
+            life.end.fulfill(())
+        }()
+        try? await life.end.wait()
+    }
+
+    /// A load balancer that picks a node for each request.
+    private struct Transport: StreamTransport {
+        let workers: SimulatedBodyWorkers
+        let simulation: SimulatedCluster
+        let loss: Double
+
+        func tryNextNode() {}
+
+        func exchange(_ request: StreamBatch) async throws -> StreamBatch? {
+            let world = simulation.world
+            try await world.sleep(for: world.random(in: .microseconds(100) ... .milliseconds(3)))
+            let nodes = simulation.runningNodes
+            guard !nodes.isEmpty, !world.chance(loss), !workers.isCutOff.withLock({ $0 }) else { return nil }
+            let node = try simulation.node(nodes[Int(world.random(below: UInt64(nodes.count)))])
+            let answer = Promise<[UInt8]?>()
+            // Not a child, because a node that has crashed never answers.
+            let task = Task {
+                answer.fulfill(
+                    try? await node.forWorkers.exchange(stream: StreamBatch(decoding: request.encoded)).encoded)
+            }
+            defer { task.cancel() }
+            async let _: Void = {
+                try? await world.sleep(for: .seconds(4))
+                answer.fulfill(nil)
+            }()
+            guard let bytes = try await answer.wait(), !world.chance(loss) else { return nil }
+            try await world.sleep(for: world.random(in: .microseconds(100) ... .milliseconds(3)))
+            return try StreamBatch(decoding: bytes)
+        }
+    }
+
+    // MARK: Workers of version 0.2.0
+
+    private func execute(
+        _ token: TaskToken, _ code: BodyWorker, _ release: Promise<Duration>, _ simulation: SimulatedCluster
+    ) async {
+        let link = BodyLink<BodyNews, BodyCall>(on: code.loop)
+        await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await link.untilSilent() }
+            group.addTask {
+                var messages = link.messages.makeAsyncIterator()
+                guard case .terms(let terms)? = await messages.next() else { return }
+                let execution = try WorkerExecution(terms, code)
+                execution.owner.attach { link.send($0) }
+                async let _ = execution.report(await execution.run())
+                async let _ = execution.release.fulfill(try await release.wait())
+                defer { execution.stop(.lost) }
+                while let news = await messages.next() { code.loop.execute { try? execution.hear(news) } }
+            }
+            group.addTask {
+                var offset = 0
+                while true {
+                    let bytes = try await self.exchange(BodyExchange(offset: offset), token, simulation)
+                    link.noteContact()
+                    try link.receive(bytes, at: offset)
+                    offset += bytes.count
+                }
+            }
+            group.addTask {
+                var offset = 0
+                while true {
+                    let bytes = try await link.outgoing(from: offset)
+                    if !bytes.isEmpty {
+                        _ = try await self.exchange(
+                            BodyExchange(offset: offset, bytes: LinkBytes(bytes)), token, simulation)
+                    }
+                    offset += bytes.count
+                }
+            }
+            _ = await group.nextResult()
+            group.cancelAll()
+        }
+    }
+
+    private func poll(_ worker: TaskWorker, _ code: BodyWorker, _ simulation: SimulatedCluster) async throws {
+        let (name, life) = (worker.name, Life())
         lives.withLock { $0[name] = life }
         async let _: Void = withThrowingDiscardingTaskGroup { group in
-            let id = "\(name)-\(simulation.world.random(below: .max))"
             while true {
-                var asking = TaskWorker(id: id, queue: "default", tasks: worker.tasks, slots: 10)
-                asking.labels = Dictionary(
-                    uniqueKeysWithValues: [LentBody.semanticsLabel, LentBody.fingerprintsLabel].map {
-                        ($0.name, $0.value)
-                    })
-                (asking.name, asking.resources) = (name, [LentBody.trial: lives.withLock { $0[name]?.trials ?? 0 }])
+                var asking = worker
+                asking.resources = [LentBody.trial: lives.withLock { $0[name]?.trials ?? 0 }]
                 let tasks = try await request(simulation) { [asking] in
                     try await $0.forWorkers.tasks(for: asking, wait: .seconds(1))
                 }
                 for task in tasks {
                     guard let token = TaskToken(task.token) else { continue }
-                    let (release, trials) = (Promise<Void>(), task.needs.resources.count)
+                    let (release, trials) = (Promise<Duration>(), task.needs.resources.count)
                     lives.withLock { lives in
                         lives[name]?.releases.append(release)
                         lives[name]?.trials -= trials
                     }
                     group.addTask {
-                        await worker.run(until: release) { try await self.exchange($0, token, simulation) }
+                        await self.execute(token, code, release, simulation)
                         self.lives.withLock { $0[name]?.trials += trials }
                     }
                 }

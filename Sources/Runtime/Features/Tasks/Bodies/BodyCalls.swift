@@ -78,6 +78,8 @@ struct BodyCalls: Sendable {
                     link.send(.answer(call: number, try await work()))
                 } catch is CancellationError {
                     // The worker has given it up, or hears that the body is over.
+                } catch let error as WorkflowError where error.code == .stopped {
+                    // This node is stopping, and the worker repeats the call to the next owner.
                 } catch {
                     link.send(.answer(call: number, .init(error: LinkBytes(error: error))))
                 }

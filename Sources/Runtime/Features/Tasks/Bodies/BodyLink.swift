@@ -18,6 +18,7 @@ final class BodyLink<Incoming: Decodable & Sendable, Outgoing: Encodable & Senda
         var messages: [Outgoing] = []
         var reader: Promise<Void>?
         var isClosed = false
+        var stream: (@Sendable (Outgoing) -> Void)?
     }
 
     /// Bytes of one direction that are still needed, and how many came before them.
@@ -45,11 +46,27 @@ final class BodyLink<Incoming: Decodable & Sendable, Outgoing: Encodable & Senda
     }
 
     func send(_ message: Outgoing) {
-        queue.withLock { queue in
-            queue.messages.append(message)
-            return queue.reader.take()
-        }?.fulfill(())
+        let (stream, reader) = queue.withLock { queue in
+            if queue.stream == nil { queue.messages.append(message) }
+            return (queue.stream, queue.reader.take())
+        }
+        stream?(message)
+        reader?.fulfill(())
     }
+
+    /// Sends all messages over a worker's stream instead, which passes those of the other end to `deliver`.
+    func redirect(to stream: @escaping @Sendable (Outgoing) -> Void) {
+        while true {
+            let waiting = queue.withLock { queue in
+                if queue.messages.isEmpty { queue.stream = stream }
+                return exchange(&queue.messages, with: [])
+            }
+            if waiting.isEmpty { return }
+            for message in waiting { stream(message) }
+        }
+    }
+
+    func deliver(_ message: Incoming) { inbox.yield(message) }
 
     /// The next bytes for the other end, which has all before `offset`; none where there are none in time.
     func outgoing(from offset: Int) async throws -> [UInt8] {

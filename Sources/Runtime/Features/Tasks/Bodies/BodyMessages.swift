@@ -23,6 +23,7 @@ extension LinkBytes {
         // Older workers refuse these fields, and no worker needs them.
         (run.tenure, run.wakeAt) = (0, 0)
         (run.gate, run.successor) = (nil, nil)
+        (run.lease, run.build) = (nil, nil)
         self.init(TransferredRun(key: key, run: run).encoded)
     }
 
@@ -53,13 +54,15 @@ struct BodyTerms: Codable, Sendable {
     /// Nil from older nodes.
     var isReplayStrict: Bool?
     var wantsSpans: Bool
+    /// The build that the run is pinned to.
+    var build: String?
     /// The body is only replayed, to answer the query of this name.
     var query: String?
     var queryInput: LinkBytes?
 
     init(_ run: Run, _ key: RunKey, _ environment: EngineEnvironment) {
         let limits = environment.limits
-        (self.run, group) = (LinkBytes(run, key), environment.group)
+        (self.run, group, build) = (LinkBytes(run, key), environment.group, run.build)
         // No body is lent below that level.
         featureLevel = max(environment.context.featureLevel.agreed, FeatureLevel.release2)
         (inputBytesMax, resultBytesMax) = (limits.inputBytesMax, limits.resultBytesMax)
@@ -126,6 +129,8 @@ enum BodyEnd: Codable, Sendable {
     /// From `FeatureLevel.release4` on: released with no step running.
     case releasedInOrder
     case lost
+    /// Only on the owner: the worker may have missed news, so the execution has to be adopted again.
+    case disconnected
 
     static func otherVersion(_ sign: String) -> BodyEnd {
         .mismatch(reason: "\(sign); run the nodes' version on workers, then resume the run")
@@ -177,4 +182,12 @@ extension RecordedOutcome {
 extension WorkflowType {
     /// The task by which workers ask for bodies of this type.
     var bodyTask: String { "\(name)@\(version)" }
+
+    init?(bodyTask task: String) {
+        guard let at = task.utf8.lastIndex(of: UInt8(ascii: "@")), let name = String(task.utf8[..<at]),
+            let version = String(task.utf8[at...].dropFirst()).flatMap({ UInt32($0) }), version > 0,
+            (1...WorkflowLimits.nameBytesMax).contains(name.utf8.count), !name.hasPrefix("$")
+        else { return nil }
+        self.init(name, version: version)
+    }
 }

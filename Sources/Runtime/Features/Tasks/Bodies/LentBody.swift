@@ -1,36 +1,26 @@
 import FlotillaActors
+import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
-package import FlotillaRuns
-package import FlotillaValues
-package import FlotillaWorkflows
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
 
-extension NodeTasks: WorkflowDispatcher {
-    /// A body that only waits gives up its place on a worker sooner than its memory on a node.
-    private static let restsAfterMax: Duration = .seconds(1)
-
-    package func dispatch(
-        _ run: Run, _ key: RunKey, to queue: String, wakeCount: Int, in environment: EngineEnvironment
-    ) -> any RemoteExecution {
-        var terms = BodyTerms(run, key, environment)
-        terms.restsAfter = environment.limits.restsAfter.map { pause in
-            min(max(pause, RunExecution.evictionDelays.lowerBound), Self.restsAfterMax) * (1 << min(wakeCount, 14))
-        }
-        return LentBody(run, key, terms, queue: queue, environment, self)
-    }
-
-    package func answer(
-        _ query: String, input: [UInt8], of run: Run, _ key: RunKey, on queue: String, in environment: EngineEnvironment
-    ) async throws -> [UInt8] {
-        var terms = BodyTerms(run, key, environment)
-        (terms.query, terms.queryInput) = (query, LinkBytes(input))
-        return try await LentBody(run, key, terms, queue: queue, environment, self).answer()
-    }
-}
-
-/// One life of a body on a worker, on the node that owns its run: from the offer to what follows from its end.
+/// An execution on a worker, as the run's owner sees it: from the offer or the adoption to the command that follows its end.
 final class LentBody: RemoteExecution {
     typealias Link = BodyLink<BodyCall, BodyNews>
+
+    private enum Phase {
+        /// Can transition to: waiting, abandoned.
+        case new
+        /// Can transition to: streaming, polling, abandoned.
+        case waiting(TaskOffer, since: MonotonicTime)
+        /// A worker gets the execution over its stream, and holds a lease unless it answers a query.
+        case streaming(WorkerLease, worker: String)
+        /// A worker of version 0.2.0 or earlier has it.
+        case polling
+        case abandoned
+    }
 
     /// Each worker has one of this resource, so that two runs which may both have ended workers never share one.
     static let trial = "trial"
@@ -41,25 +31,38 @@ final class LentBody: RemoteExecution {
     /// A query waits so long for a worker.
     private static let queryPatience: Duration = .seconds(5)
 
+    let queue: String
     private let run: Run
     private let key: RunKey
-    private let queue: String
     private let environment: EngineEnvironment
-    private let exchange: NodeTasks
+    private let tasks: NodeTasks
     private let link: Link
     private let calls: BodyCalls
+    private let isQuery: Bool
+    private let phase: Lock<Phase>
     private let end = Promise<BodyEnd>()
     private let changeCount = Lock(0)
 
     init(
         _ run: Run, _ key: RunKey, _ terms: BodyTerms, queue: String, _ environment: EngineEnvironment,
-        _ exchange: NodeTasks
+        _ tasks: NodeTasks
     ) {
-        (self.run, self.key, self.queue, self.environment, self.exchange) = (run, key, queue, environment, exchange)
+        (self.run, self.key, self.queue, self.environment, self.tasks) = (run, key, queue, environment, tasks)
+        isQuery = terms.query != nil
+        phase = Lock(run.lease.map { .streaming($0, worker: run.worker ?? "") } ?? .new)
         link = Link(on: environment.loop, lineBytesMax: 4 * Command.sizeLimit)
-        calls = BodyCalls(run: run, key: key, environment: environment, owned: exchange.owned, link: link, end: end)
+        calls = BodyCalls(run: run, key: key, environment: environment, owned: tasks.owned, link: link, end: end)
         link.send(.terms(terms))
     }
+
+    var waiting: (offer: TaskOffer, since: MonotonicTime)? {
+        phase.withLock { if case .waiting(let offer, let since) = $0 { (offer, since) } else { nil } }
+    }
+    var workerName: String { phase.withLock { if case .streaming(_, let name) = $0 { name } else { "" } } }
+    private var lease: WorkerLease? { phase.withLock { if case .streaming(let lease, _) = $0 { lease } else { nil } } }
+    var needsOwner: Bool { phase.withLock { if case .polling = $0 { true } else { false } } }
+
+    // MARK: Events
 
     func send(_ change: RunChange) {
         changeCount.withLock { $0 += 1 }
@@ -70,15 +73,47 @@ final class LentBody: RemoteExecution {
         case .childEnded(let child, let run):
             link.send(.childEnded(child: child, excerpt: LinkBytes(run.excerpt(about: child), key)))
         case .endRequested: link.send(.endRequested)
-        case .drain where run.semantics == .v2 && link.hasHadContact: link.send(.drain)
-        case .drain, .replaced: end.fulfill(.released)
+        case .drain where abandon(): finish(.releasedInOrder)
+        case .drain where lease != nil || run.semantics == .v2 && link.hasHadContact: link.send(.drain)
+        case .drain: finish(.released)
+        case .replaced: finish(.disconnected)
         }
     }
+
+    func deliver(_ call: BodyCall) { link.deliver(call) }
+
+    func finish(_ reason: BodyEnd) { end.fulfill(reason) }
 
     var hasMissedChanges: Bool {
         guard case .rests(_, let heard, _)? = end.value else { return true }
         return changeCount.withLock { $0 != heard }
     }
+
+    /// Leaves a phase in which no worker has the execution.
+    /// - Returns: false if it was in another one.
+    private func advance(to next: Phase) -> Bool {
+        phase.withLock { phase in
+            switch phase {
+            case .new, .waiting: phase = next
+            case .streaming, .polling, .abandoned: return false
+            }
+            return true
+        }
+    }
+
+    private func abandon() -> Bool { advance(to: .abandoned) }
+
+    /// Has the run dispatched again if it waits for workers that are no longer the right ones.
+    func checkRoute() {
+        guard let waiting else { return }
+        let isOutdated = environment.context.queue(of: run.type) != queue || waiting.offer != offer || isOutdatedObject
+        // An eviction that has missed a change is followed by a new execution at once.
+        if isOutdated, abandon() { finish(.rests(until: nil, changes: -1, isDisturbed: false)) }
+    }
+
+    private var isOutdatedObject: Bool { tasks.newerType(ofObject: run, key, in: environment) != nil }
+
+    // MARK: The end
 
     func serve(_ execution: RunExecution) async -> Int64?? {
         do {
@@ -90,13 +125,16 @@ final class LentBody: RemoteExecution {
             case .mismatch(let reason):
                 execution.note(mismatch: reason.cut(WorkflowLimits.reasonBytesMax - 16))
                 return nil
-            case .lost: try await reportDeath(epoch: run.epoch)
-            case .releasedInOrder:
+            case .lost where link.hasHadContact: try await reportDeath(epoch: run.epoch)
+            case .releasedInOrder where environment.context.featureLevel.agreed >= FeatureLevel.release4:
                 execution.noteStopInOrder()
-                _ = try await execution.propose(.lendRun(execution.address, to: nil))
                 _ = try await execution.propose(execution.release)
                 return nil
-            case .released, .answered: break
+            case .disconnected where lease != nil:
+                _ = try await execution.propose(
+                    .lendRun(execution.address, to: workerName, reassigns: true, lease: lease))
+                return nil
+            case .lost, .released, .releasedInOrder, .answered, .disconnected: break
             }
             _ = try await execution.propose(.lendRun(execution.address, to: nil, reassigns: true))
         } catch {
@@ -105,34 +143,43 @@ final class LentBody: RemoteExecution {
         return nil
     }
 
-    fileprivate func answer() async throws -> [UInt8] {
+    func answer() async throws -> [UInt8] {
         switch try await lend(nil) {
         case .answered(let answer):
             if let failure = answer.error { throw failure.error }
             return answer.value?.wrappedValue ?? []
-        case .lost: try await reportDeath(epoch: 0)
-        case .rests, .mismatch, .released, .releasedInOrder: break
+        case .lost where link.hasHadContact: try await reportDeath(epoch: 0)
+        case .lost, .rests, .mismatch, .released, .releasedInOrder, .disconnected: break
         }
         throw WorkflowError(
             .unavailable,
             "no worker of queue '\(queue)' is available for \(run.type); start one with 'worker run --workflows'")
     }
 
+    /// A run that meets with one lost worker after the other is paused, as it is where nodes are lost.
+    private func reportDeath(epoch: UInt64) async throws {
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release2 else { return }
+        let report = DeathReport(node: DeathReport.worker, suspects: [.init(sequence: run.sequence, epoch: epoch)])
+        _ = try await environment.proposeUntilAnswered(.death(report), ownerEpoch: 0)
+    }
+
+    // MARK: Finding a worker
+
     /// - Parameter execution: nil for a query, which records nothing.
     private func lend(_ execution: RunExecution?) async throws -> BodyEnd {
-        while execution != nil, environment.context.featureLevel.agreed < FeatureLevel.release2 {
+        while !isQuery, environment.context.featureLevel.agreed < FeatureLevel.release2 {
             try await environment.loop.sleep(for: .seconds(1))
         }
         return try await withThrowingDiscardingTaskGroup { group in
             defer { group.cancelAll() }
             group.addTask {
                 try? await self.attend(execution)
-                self.end.fulfill(.released)
+                self.finish(.released)
             }
-            if execution == nil {
+            if isQuery {
                 group.addTask {
                     try? await self.environment.loop.sleep(for: Self.queryPatience)
-                    if !self.link.hasHadContact { self.end.fulfill(.released) }
+                    if !self.link.hasHadContact { self.finish(.released) }
                 }
             }
             let end = try await end.wait()
@@ -141,52 +188,95 @@ final class LentBody: RemoteExecution {
         }
     }
 
-    /// Finds a worker, and serves it until it is silent.
-    private func attend(_ execution: RunExecution?) async throws {
+    private var offer: TaskOffer {
         var offer = TaskOffer(run.type.bodyTask, queue: queue)
-        let deaths = execution == nil ? run.traps?.queries : run.traps?.deaths.filter { $0.place == run.lastPlace }
+        let deaths = isQuery ? run.traps?.queries : run.traps?.deaths.filter { $0.place == run.lastPlace }
         if deaths?.count ?? 0 >= RunTraps.suspiciousDeaths { offer.needs.resources = [Self.trial: 1] }
         if run.semantics == .v2 { offer.needs.labels = [Self.semanticsLabel.name: Self.semanticsLabel.value] }
         if run.hasFingerprints { offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value }
-        if execution == nil { offer.priority = TaskOffer.priorities.upperBound }
-        let token = exchange.owned.makeToken(for: key.workflowID.text)
-        exchange.links.withLock { $0[token.digest] = link }
-        defer { close(token.digest, isTerminated: execution?.isTerminated == true) }
+        offer.needs.labels[TaskWorker.buildLabel] =
+            run.build ?? tasks.registration(of: run.type.name)?.currentBuild(of: run.type.version)
+        if isQuery { offer.priority = TaskOffer.priorities.upperBound }
+        return offer
+    }
+
+    /// Finds a worker or adopts one, and serves it until the task is cancelled.
+    private func attend(_ execution: RunExecution?) async throws {
+        let (token, offer) = (tasks.owned.makeToken(for: key.workflowID.text), offer)
+        tasks.dispatched.withLock { $0[token.lease] = self }
+        defer { tasks.dispatched.withLock { $0[token.lease] = nil } }
+        if let lease = run.lease {
+            let number = tasks.owned.takeUp(offer)
+            defer { tasks.owned.leave(number) }
+            return await stream(lease, offer, execution)
+        }
+        if isOutdatedObject {
+            // The group changes the version when it assigns the object. It may not know the new one yet.
+            try await environment.loop.sleep(for: .milliseconds(50))
+            return finish(.releasedInOrder)
+        }
+        guard advance(to: .waiting(offer, since: environment.loop.now)) else { return try await Promise<Void>().wait() }
+        checkRoute()
         let work = TaskWork(
             token: token.text, task: offer.task, input: Array("null".utf8), idempotencyKey: "", attempt: 1,
             needs: offer.needs, progress: nil)
-        let waiter: OwnerTasks.Waiter? = execution == nil ? nil : (key.workflowID.text, nil)
-        let given = try await exchange.owned.give(work, offer, for: waiter) { worker in
-            guard let execution else { return }
-            _ = try await execution.propose(.lendRun(execution.address, to: worker.name.cut(TaskOffer.nameBytesMax)))
+        defer { if needsOwner { closePolledLink(token.digest, isTerminated: execution?.isTerminated == true) } }
+        let given = try await tasks.owned.give(work, offer, for: isQuery ? nil : (key.workflowID.text, nil)) { worker in
+            let name = worker.name.cut(TaskOffer.nameBytesMax)
+            let lease = WorkerLease(id: token.lease, workerID: worker.id, queue: worker.queue)
+            guard advance(to: worker.isStreaming == true ? .streaming(lease, worker: name) : .polling) else {
+                throw CancellationError()
+            }
+            guard needsOwner else { return }
+            tasks.links.withLock { $0[token.digest] = link }
+            if let execution { _ = try await execution.propose(.lendRun(execution.address, to: name)) }
         }
-        defer { exchange.owned.leave(given.number) }
-        async let _: Void = calls.answer(for: execution)
-        try await link.untilSilent()
-        environment.logger.log(.warning, "worker \(given.worker.name) was lost while it executed run \(key)")
-        // Its last request for tasks may still wait, and would be given this body again.
-        var lost = given.worker
-        lost.slots = 0
-        _ = try? await exchange.tasks(for: lost, wait: .zero)
-        end.fulfill(link.hasHadContact ? .lost : .released)
+        defer { tasks.owned.leave(given.number) }
+        guard let lease else { return try await servePolls(of: given.worker, execution) }
+        if let execution {
+            let build = given.worker.pins(run.type) ? given.worker.build : nil
+            _ = try await execution.propose(.lendRun(execution.address, to: workerName, lease: lease, build: build))
+        }
+        await stream(lease, offer, execution)
     }
 
-    private func close(_ digest: [UInt8], isTerminated: Bool) {
-        let close: @Sendable () -> Void = { [links = exchange.links, link] in
+    // MARK: Serving it
+
+    private func stream(_ lease: WorkerLease, _ offer: TaskOffer, _ execution: RunExecution?) async {
+        let (peers, worker) = (tasks.peers, WorkerPeers.Key(worker: lease.workerID, queue: lease.queue))
+        let start = LinkStart(
+            lease: lease.id, epoch: run.epoch, isAdoption: run.lease != nil, isTrial: !offer.needs.resources.isEmpty)
+        let (number, isAlive) = peers.open(self, start, to: worker)
+        if isAlive || start.isAdoption { link.noteContact() }
+        link.redirect { peers.send($0, on: number, to: worker) }
+        await calls.answer(for: execution)
+        if execution?.isTerminated == true { link.send(.terminated) }
+        guard !isQuery else { return peers.close(number, to: worker, with: .expired(lease: lease.id)) }
+        peers.close(number, to: worker, with: .detached(link: number))
+        // This spares the worker a question if the run has ended.
+        execution?.inspect(about: nil) { if $0.lease != lease { peers.send(.expired(lease: lease.id), to: worker) } }
+    }
+
+    private func servePolls(of worker: TaskWorker, _ execution: RunExecution?) async throws {
+        async let _: Void = calls.answer(for: execution)
+        try await link.untilSilent()
+        environment.logger.log(.warning, "worker \(worker.name) was lost while it executed run \(key)")
+        // Its last poll may still wait, and would be given this run again.
+        var lost = worker
+        lost.slots = 0
+        _ = try? await tasks.tasks(for: lost, wait: .zero)
+        finish(.lost)
+    }
+
+    private func closePolledLink(_ digest: [UInt8], isTerminated: Bool) {
+        let close: @Sendable () -> Void = { [links = tasks.links, link] in
             links.withLock { $0[digest] = nil }
             link.close()
         }
         guard isTerminated, link.hasHadContact else { return close() }
-        // The link stays for a while, since a body may ask whether its run was terminated.
+        // The link stays for a while, since a function may ask whether its run was terminated.
         link.send(.terminated)
         let loop = environment.loop
         loop.execute { _ = loop.schedule(at: loop.now.advanced(by: OwnerTasks.silenceMax), close) }
-    }
-
-    /// A run that meets with one lost worker after the other is paused, as it is where nodes are lost.
-    private func reportDeath(epoch: UInt64) async throws {
-        guard environment.context.featureLevel.agreed >= FeatureLevel.release2 else { return }
-        let report = DeathReport(node: DeathReport.worker, suspects: [.init(sequence: run.sequence, epoch: epoch)])
-        _ = try await environment.proposeUntilAnswered(.death(report), ownerEpoch: 0)
     }
 }

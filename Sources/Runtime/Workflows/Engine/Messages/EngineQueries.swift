@@ -32,7 +32,7 @@ extension WorkflowEngine {
             throw WorkflowError(
                 .wrongState, "workflow '\(id)' no longer accepts queries: \(StoredWording.traps.display(traps.reason))")
         }
-        if let queue = definitions[run.type]?.queue, let dispatcher {
+        if let queue = environment.context.queue(of: run.type), let dispatcher {
             return try await dispatcher.answer(name, input: input, of: run, key, on: queue, in: environment)
         }
         let address = RunAddress(workflowID: id, runID: run.runID)

@@ -4,57 +4,88 @@ import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
-/// The owner of a run as its body on a worker asks it: each call is a line of the link, and has its answer there.
+/// The owner of a run, as a function on a worker calls it.
 final class BodyOwner: OwnerProxy, SpanSink {
-    typealias Link = BodyLink<BodyNews, BodyCall>
+    typealias Sink = @Sendable (BodyCall) -> Void
     private typealias Handler = @Sendable (Result<BodyNews.Answer, any Error>) -> Void
 
     private struct State {
-        var count = 0
-        var open: [Int: Handler] = [:]
+        /// Nil between two owners.
+        var sink: Sink?
+        var (lastID, sentCount) = (0, 0)
+        /// By ID. `number` counts the calls to the current owner, which answers by it.
+        var open: [Int: (call: BodyCall, number: Int, handler: Handler)] = [:]
+        var ids: [Int: Int] = [:]
         var isClosed = false
+
+        @discardableResult
+        mutating func send(_ call: BodyCall, id: Int? = nil) -> Bool {
+            guard let sink else { return false }
+            sentCount += 1
+            if let id {
+                ids[sentCount] = id
+                open[id]?.number = sentCount
+            }
+            sink(call)
+            return true
+        }
     }
 
-    private let link: Link
     private let state = Lock(State())
 
-    init(_ link: Link) { self.link = link }
+    /// Changes the owner, and repeats the calls without an answer. Each of them may be carried out twice.
+    func attach(_ sink: Sink?) {
+        state.withLock { state in
+            (state.sink, state.sentCount, state.ids) = (state.isClosed ? nil : sink, 0, [:])
+            for (id, open) in state.open.sorted(by: { $0.key < $1.key }) { state.send(open.call, id: id) }
+        }
+    }
 
     /// Says something that has no answer.
-    func say(_ call: BodyCall) { send(call, nil) }
+    /// - Returns: false if there is no owner.
+    @discardableResult
+    func say(_ call: BodyCall) -> Bool { state.withLock { $0.send(call) } }
 
     /// On the loop.
     func hear(_ answer: BodyNews.Answer, to call: Int) {
-        state.withLock { $0.open.removeValue(forKey: call) }?(
-            answer.error.map { .failure($0.error) } ?? .success(answer))
+        let open = state.withLock { state in
+            state.ids.removeValue(forKey: call).flatMap { state.open.removeValue(forKey: $0) }
+        }
+        open?.handler(answer.error.map { .failure($0.error) } ?? .success(answer))
     }
 
     /// Ends all calls: the body has stopped here.
     func close() {
         let open = state.withLock { state in
-            state.isClosed = true
+            (state.isClosed, state.sink) = (true, nil)
             return exchange(&state.open, with: [:])
         }
-        for number in open.keys.sorted() { open[number]?(.failure(CancellationError())) }
+        for id in open.keys.sorted() { open[id]?.handler(.failure(CancellationError())) }
     }
 
     @discardableResult
-    private func send(_ call: BodyCall, _ handler: Handler?) -> Int {
-        let number: Int? = state.withLock { state in
+    private func send(_ call: BodyCall, _ handler: @escaping Handler) -> Int {
+        let id: Int? = state.withLock { state in
             guard !state.isClosed else { return nil }
-            state.count += 1
-            state.open[state.count] = handler
-            link.send(call)
-            return state.count
+            state.lastID += 1
+            state.open[state.lastID] = (call, 0, handler)
+            state.send(call, id: state.lastID)
+            return state.lastID
         }
-        if number == nil { handler?(.failure(CancellationError())) }
-        return number ?? 0
+        if id == nil { handler(.failure(CancellationError())) }
+        return id ?? 0
     }
 
     private func ask(_ call: BodyCall) async throws -> BodyNews.Answer {
         let answer = Completion<BodyNews.Answer>()
-        let number = send(call) { answer.finish($0) }
-        defer { if state.withLock({ $0.open.removeValue(forKey: number) }) != nil { say(.cancel(call: number)) } }
+        let id = send(call) { answer.finish($0) }
+        defer {
+            state.withLock { state in
+                guard let open = state.open.removeValue(forKey: id) else { return }
+                state.ids[open.number] = nil
+                state.send(.cancel(call: open.number))
+            }
+        }
         return try await answer.wait()
     }
 

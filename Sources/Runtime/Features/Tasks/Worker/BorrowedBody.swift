@@ -9,8 +9,10 @@ struct BorrowedBody: Sendable {
     private let execution: RunExecution
     /// How many changes of the run the body has heard of; held while it hears of one, or is put to rest.
     private let changeCount = Lock(0)
+    private let heardUntil: Lock<Int64>
 
     init(_ run: Run, _ key: RunKey, _ environment: EngineEnvironment, owner: any OwnerProxy) {
+        heardUntil = Lock(run.lastPlace)
         let cancel = CancelRequest()
         if run.cancellation != nil { cancel.make() }
         execution = RunExecution(
@@ -19,10 +21,12 @@ struct BorrowedBody: Sendable {
 
     private var loop: any Loop { execution.environment.loop }
 
+    /// On the loop.
     func hear(_ news: BodyNews) throws {
         switch news {
         case .recorded(let bytes):
             let known = try RecordedOutcome(decoding: bytes)
+            heardUntil.withLock { $0 = max($0, known.place.time) }
             change { execution.didRecord(RecordKey(known.place.kind, known.place.key), known) }
         case .childEnded(let child, let excerpt):
             let run = try excerpt.run.run
@@ -33,25 +37,53 @@ struct BorrowedBody: Sendable {
                 execution.didRequestCancellation()
             }
         case .drain: execution.drain()
-        case .terms, .answer, .terminated: break
+        case .terms(let terms): try resume(terms)
+        case .answer, .terminated: break
         }
     }
 
-    private func change(_ tell: @escaping @Sendable () -> Void) {
-        loop.execute {
-            changeCount.withLock { count in
-                guard !execution.isOver else { return }
-                count += 1
-                execution.touch()
-                tell()
-            }
+    /// Continues under a new owner, whose terms have everything that was recorded meanwhile.
+    private func resume(_ terms: BodyTerms) throws {
+        let run = try terms.run.run.run
+        // A rescued fleet may have lost records that the function has seen.
+        guard heardUntil.withLock({ exchange(&$0, with: run.lastPlace) }) <= run.lastPlace,
+            terms.tokenOffset ?? 0 == execution.environment.context.tokenOffset
+        else {
+            changeCount.withLock { $0 = -1 }
+            return stop(.lost)
         }
+        if run.type != execution.recorded.type { execution.drain() }
+        if run.cancellation != nil { try hear(.endRequested) }
+        changeCount.withLock { count in
+            // The new owner counts from here. A function that was evicted before has missed its terms.
+            count = execution.isOver ? -1 : 0
+            guard count == 0 else { return }
+            execution.touch()
+            execution.didReplace(run)
+        }
+    }
+
+    private func change(_ tell: () -> Void) {
+        changeCount.withLock { count in
+            guard !execution.isOver else { return }
+            count += 1
+            execution.touch()
+            tell()
+        }
+    }
+
+    /// Adds the number of changes that the function has got from the current owner. On the loop, where owners change.
+    func counting(_ end: BodyEnd) -> BodyEnd {
+        guard case .rests(let until, _, let isDisturbed) = end else { return end }
+        return .rests(until: until, changes: changeCount.withLock { $0 }, isDisturbed: isDisturbed)
     }
 
     func stop(_ reason: RunExecution.Stop) { _ = execution.halt(reason) }
 
     /// - Returns: what the owner has to hear; nil where the task was cancelled.
-    func run(_ definition: WorkflowDefinition, restsAfter: Duration?, until release: Promise<Void>) async -> BodyEnd? {
+    func run(_ definition: WorkflowDefinition, restsAfter: Duration?, until release: Promise<Duration>) async
+        -> BodyEnd?
+    {
         let hasEnded = Promise<Void>()
         // No child, as on a node: a body that ignores cancellation would keep its place for ever.
         let body = execution.start {
@@ -63,9 +95,9 @@ struct BorrowedBody: Sendable {
         let rest = await withTaskGroup(of: Int64??.self) { group in
             group.addTask { (try? await execution.stop.wait()).flatMap { _ in Int64??.none } }
             group.addTask {
-                guard (try? await release.wait()) != nil else { return nil }
+                guard let gracePeriod = try? await release.wait() else { return nil }
                 execution.noteShutdown()
-                execution.drain()
+                execution.drain(within: gracePeriod)
                 // The first task ends the group when the steps have finished.
                 try? await Promise<Void>().wait()
                 return nil
@@ -80,14 +112,15 @@ struct BorrowedBody: Sendable {
         }
         execution.end(isTerminated: false)
         body.cancel()
-        let grace = loop.now.advanced(by: execution.environment.limits.stepGracePeriod)
+        let grace = loop.now.advanced(
+            by: release.value == nil ? execution.environment.limits.stepGracePeriod : .seconds(1))
         let timer = loop.promise(hasEnded, fulfilledAt: grace, with: ())
         defer { timer.cancel() }
         try? await hasEnded.wait()
         guard !Task.isCancelled else { return nil }
         if let until = rest {
             return .rests(
-                until: until, changes: changeCount.withLock { $0 }, isDisturbed: execution.wasEvictedPrematurely)
+                until: until, changes: 0, isDisturbed: execution.wasEvictedPrematurely)
         }
         let unreadable = execution.unreadable.map {
             "its worker cannot read its record (\($0.message)); give workers the nodes' --payload-keys, then resume the run"

@@ -1,0 +1,142 @@
+import FlotillaActors
+import FlotillaFleet
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaValues
+import FlotillaWorkflows
+
+// A node's part in the streams of workflow workers. docs/internals/workers.md has the design.
+
+extension NodeTasks {
+    /// A poll is also the worker's sign of life to the keeper of its queue.
+    static let pollWait: Duration = .seconds(2)
+    /// Other workers get their share of a backlog between two polls.
+    private static let slotsPerPoll = 250
+
+    /// Answers a request of a worker's stream, on any node.
+    package func exchange(stream request: StreamBatch) async throws -> StreamBatch {
+        guard router.core.featureLevel.agreed >= FeatureLevel.release4 else {
+            throw WorkflowError(.unavailable, "some nodes are older than this worker; upgrade all nodes first")
+        }
+        try router.directory.checkMembership()
+        watches.touch(request.key, at: loop.now)
+        let nodes = router.directory.read { $0.nodes.keys.sorted() }
+        var response = StreamBatch(gateway: node, nodes: nodes, keeper: keeper(of: request.key.queue))
+        guard request.gateway == node else {
+            // If the gateway is gone, the worker continues with this node.
+            guard nodes.contains(request.gateway),
+                let reply = try? await ask(ExchangeStream(batch: request.encoded), of: request.gateway)
+            else { return response }
+            return try StreamBatch(decoding: reply.wrappedValue)
+        }
+        let answer = relay.beginWait(request)
+        for other in nodes {
+            var part = request
+            (part.segments, part.isForWorker) = (request.segments.filter { $0.node == other }, false)
+            if other == node { peers.receive(part) } else if !part.segments.isEmpty { relay.forward(part, to: other) }
+        }
+        try await answer.wait()
+        var (budget, ownBudget) = (StreamBatch.budget, StreamBatch.budget)
+        response.segments = relay.takeMail(for: request.key, budget: &budget)
+        response.segments += peers.take(for: request.key, through: node, budget: &ownBudget)
+        return response
+    }
+
+    /// Until the task is cancelled.
+    func serveStreams() async {
+        await withDiscardingTaskGroup { group in
+            group.addTask { [self] in
+                for await _ in peers.arrivals.rings {
+                    while (try? await loop.sleep(for: StreamPipe.tickInterval)) != nil, peers.tick() { relay.tick() }
+                }
+            }
+            group.addTask { [self] in
+                await withDiscardingTaskGroup { group in
+                    for await request in peers.requests.stream {
+                        group.addTask { [self] in
+                            if let reply = try? await reply(to: request) { peers.send(reply, to: request.key) }
+                        }
+                    }
+                }
+            }
+            for await (other, bell) in relay.newLanes.stream {
+                group.addTask { for await _ in bell.rings { await self.flush(to: other) } }
+            }
+        }
+    }
+
+    /// Sends a node everything that waits for it. What arrives meanwhile forms the next request.
+    private func flush(to other: NodeID) async {
+        var (batches, announced) = relay.takeLane(to: other)
+        var budget = 4 * StreamBatch.budget
+        for key in announced {
+            let segments = peers.take(for: key, through: other, budget: &budget)
+            if !segments.isEmpty { batches.append(StreamBatch(key: key, isForWorker: true, segments: segments)) }
+        }
+        guard !batches.isEmpty else { return }
+        var writer = ProtobufWriter()
+        for batch in batches { writer.message(1) { batch.write(to: &$0) } }
+        let askedAt = loop.now
+        do {
+            _ = try await ask(RelayStreams(batches: writer.bytes), of: other)
+        } catch {
+            avoid(other, because: error, askedAt: askedAt)
+        }
+    }
+
+    private func reply(to request: WorkerPeers.Request) async throws -> NodeMessage? {
+        let keeper = keeper(of: request.key.queue)
+        switch (request.message, request.worker) {
+        case (.hello, let worker?): return try await ask(RegisterWorker(worker: worker), of: keeper)
+        case (.poll(let number, let slots, let running, let takesTrial), var worker?):
+            (worker.slots, worker.running, worker.resources[LentBody.trial]) = (slots, running, takesTrial ? 1 : 0)
+            guard slots > 0 else {
+                _ = try await ask(HearWorker(worker: worker), of: keeper)
+                return nil
+            }
+            worker.slots = min(slots, Self.slotsPerPoll)
+            let work = try await tasks(for: worker, wait: Self.pollWait)
+            return .polled(number: number, leases: work.compactMap { TaskToken($0.token)?.lease })
+        case (.leave, _):
+            _ = try await ask(ForgetWorker(key: request.key), of: keeper)
+            return nil
+        case (.check(let lease, let id), _):
+            do {
+                return try await router.perform(CheckLease(id: id, lease: lease), on: id) ? nil : .expired(lease: lease)
+            } catch let error as WorkflowError where error.code == .notFound {
+                return .expired(lease: lease)
+            }
+        case (.hello, nil), (.poll, nil), (.call, _): return nil
+        }
+    }
+}
+
+/// Passes a worker's request on to its gateway.
+struct ExchangeStream: TaskRequest {
+    typealias Reply = LinkBytes
+    static let name = "exchangeStream"
+    @Base64 var batch: [UInt8]
+    var patience: Duration { StreamBatch.wait + .milliseconds(1_500) }
+
+    func perform(on tasks: NodeTasks) async throws -> LinkBytes {
+        LinkBytes(try await tasks.exchange(stream: StreamBatch(decoding: batch)).encoded)
+    }
+}
+
+/// Carries the segments of any number of workers between a gateway and another node.
+struct RelayStreams: TaskRequest {
+    typealias Reply = Nothing
+    static let name = "relayStreams"
+    @Base64 var batches: [UInt8]
+    var patience: Duration { .seconds(3) }
+
+    func perform(on tasks: NodeTasks) async throws -> Nothing {
+        var reader = ProtobufReader(batches)
+        while try reader.next() != nil {
+            let batch = try StreamBatch(reader.message())
+            if batch.isForWorker { tasks.relay.post(batch) } else { tasks.peers.receive(batch) }
+        }
+        return Nothing()
+    }
+}

@@ -1,0 +1,108 @@
+import FlotillaIO
+
+/// The executions that a worker has, and their links to the runs' owners. It has no clock and sends nothing.
+struct WorkerLeases {
+    struct Link: Hashable {
+        var address: StreamClient.Address
+        var number: UInt64
+    }
+
+    struct Entry {
+        /// Nil between two owners.
+        var link: Link?
+        var epoch: UInt64
+        var isTrial: Bool
+        /// Nil until the terms have arrived.
+        var execution: WorkerExecution?
+        var ticksWithoutOwner = 0
+    }
+
+    enum Admission {
+        case accepted
+        /// A later owner has adopted the execution.
+        case ignored
+        case declined(BodyEnd)
+    }
+
+    private static let reservationTicks = 12
+    private static let memoryTicks = 120
+    private static let checkTicks = 4
+    /// Each check costs the fleet a read.
+    private static let checksPerTick = 100
+
+    let concurrency: Int
+    private(set) var entries: [UInt64: Entry] = [:]
+    private(set) var hasTrial = false
+    private var links: [Link: UInt64] = [:]
+    /// The leases that the queue has announced and whose starts are on their way, with the tick of that.
+    private var reserved: [UInt64: Int] = [:]
+    /// The leases that have ended lately, in two generations. A late start must not begin one of them.
+    private var (ended, endedBefore) = (Set<UInt64>(), Set<UInt64>())
+    private var ticks = 0
+
+    init(concurrency: Int) { self.concurrency = concurrency }
+
+    var freeSlots: Int { max(0, concurrency - entries.count - reserved.count) }
+    var executions: [WorkerExecution] { entries.sorted { $0.key < $1.key }.compactMap(\.value.execution) }
+
+    subscript(link: Link) -> (lease: UInt64, execution: WorkerExecution?)? {
+        links[link].map { ($0, entries[$0]?.execution) }
+    }
+
+    private func hasEnded(_ lease: UInt64) -> Bool { ended.contains(lease) || endedBefore.contains(lease) }
+
+    mutating func reserve(_ lease: UInt64) { if entries[lease] == nil, !hasEnded(lease) { reserved[lease] = ticks } }
+
+    /// - Parameter takesNew: the worker is neither closing nor stalled.
+    mutating func admit(_ start: LinkStart, on link: Link, takesNew: Bool) -> Admission {
+        reserved[start.lease] = nil
+        if let known = entries[start.lease] {
+            guard start.epoch >= known.epoch else { return .ignored }
+            if let old = known.link { links[old] = nil }
+            entries[start.lease] = Entry(
+                link: link, epoch: start.epoch, isTrial: known.isTrial, execution: known.execution)
+        } else if start.isAdoption || hasEnded(start.lease) {
+            ended.insert(start.lease)
+            return .declined(.released)
+        } else if takesNew, entries.count < concurrency, !(start.isTrial && hasTrial) {
+            entries[start.lease] = Entry(link: link, epoch: start.epoch, isTrial: start.isTrial)
+            hasTrial = hasTrial || start.isTrial
+        } else {
+            ended.insert(start.lease)
+            return .declined(.releasedInOrder)
+        }
+        links[link] = start.lease
+        return .accepted
+    }
+
+    mutating func begin(_ execution: WorkerExecution, of lease: UInt64) { entries[lease]?.execution = execution }
+
+    mutating func detach(_ link: Link) { if let lease = links.removeValue(forKey: link) { entries[lease]?.link = nil } }
+
+    @discardableResult
+    mutating func remove(_ lease: UInt64) -> Entry? {
+        ended.insert(lease)
+        guard let entry = entries.removeValue(forKey: lease) else { return nil }
+        if let link = entry.link { links[link] = nil }
+        if entry.isTrial { hasTrial = false }
+        return entry
+    }
+
+    /// - Returns: the leases to check, which have been without an owner that answers for longest.
+    mutating func tick(live: Set<StreamClient.Address>) -> [(lease: UInt64, entry: Entry)] {
+        ticks += 1
+        reserved = reserved.filter { ticks - $0.value < Self.reservationTicks }
+        if ticks.isMultiple(of: Self.memoryTicks) { endedBefore = exchange(&ended, with: []) }
+        var due: [(lease: UInt64, entry: Entry)] = []
+        for index in entries.indices where entries.values[index].link.map({ live.contains($0.address) }) != true {
+            entries.values[index].ticksWithoutOwner += 1
+            if entries.values[index].ticksWithoutOwner >= Self.checkTicks {
+                due.append((entries[index].key, entries[index].value))
+            }
+        }
+        due.sort { ($1.entry.ticksWithoutOwner, $0.lease) < ($0.entry.ticksWithoutOwner, $1.lease) }
+        let checked = Array(due.prefix(Self.checksPerTick))
+        for (lease, _) in checked { entries[lease]?.ticksWithoutOwner = -2 * Self.checkTicks }
+        return checked
+    }
+}

@@ -1,0 +1,74 @@
+import FlotillaIO
+
+/// A worker's right to execute a run. It outlives the run's owner, so that the next one continues with that execution.
+///
+/// A lease expires when an owner removes it. From `FeatureLevel.release4` on.
+package struct WorkerLease: Hashable, Sendable {
+    /// Random, and new for each execution.
+    package var id: UInt64
+    package var workerID: String
+    package var queue: String
+
+    package init(id: UInt64, workerID: String, queue: String) {
+        (self.id, self.workerID, self.queue) = (id, workerID, queue)
+    }
+
+    func write(to writer: inout ProtobufWriter) {
+        writer.fixed64(1, id)
+        writer.string(2, workerID)
+        writer.string(3, queue)
+    }
+
+    init(from outer: inout ProtobufReader) throws(WireError) {
+        self.init(id: 0, workerID: "", queue: "")
+        var reader = try outer.message()
+        while let field = try reader.next() {
+            switch field {
+            case 1: id = try reader.fixed64()
+            case 2: workerID = try reader.string()
+            case 3: queue = try reader.string()
+            default: throw reader.unknownField(in: "a lease")
+            }
+        }
+    }
+}
+
+extension Run {
+    /// The fields that only runs on workers have, behind one pointer.
+    struct Dispatch: Hashable, Sendable {
+        var worker: String?
+        var lease: WorkerLease?
+        var build: String?
+
+        var unlessEmpty: Dispatch? { self == Dispatch() ? nil : self }
+    }
+
+    /// The name of the worker that executes the run.
+    package var worker: String? {
+        get { dispatch?.worker }
+        set { dispatch = Dispatch(worker: newValue, lease: lease, build: build).unlessEmpty }
+    }
+
+    package var lease: WorkerLease? {
+        get { dispatch?.lease }
+        set { dispatch = Dispatch(worker: worker, lease: newValue, build: build).unlessEmpty }
+    }
+
+    /// The build that the run is pinned to.
+    package var build: String? {
+        get { dispatch?.build }
+        set { dispatch = Dispatch(worker: worker, lease: lease, build: newValue).unlessEmpty }
+    }
+
+    mutating func endLease() { dispatch = Dispatch(build: build).unlessEmpty }
+
+    /// Call this after a transition. A worker without a lease loses the run with the epoch.
+    mutating func checkLease(sinceEpoch old: UInt64) {
+        guard dispatch != nil else { return }
+        let isKept =
+            lease == nil
+            ? status == .running && epoch == old
+            : status == .running && !isDormant && !isQueued || status == .parked || pausedOwner != nil
+        if !isKept { endLease() }
+    }
+}

@@ -1,0 +1,140 @@
+import Flotilla
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaTasks
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Workflows that workers bring", .timeLimit(.minutes(5)))
+struct RegistrationTests {
+    private static let go = WorkflowSignal<Int>("go")
+    private static let ask = ObjectMethod<Int, Int>("ask")
+    private let workers = SimulatedBodyWorkers()
+
+    /// Returns its version and the worker that finishes it. It first waits for a signal if its input says so.
+    private static func order(_ version: Int = 1) -> Workflow<Bool, String> {
+        Workflow("order", version: version) { waits, context in
+            if waits { _ = try await context.receive(go) }
+            return "\(version) \(SimulatedBodyWorkers.name ?? "node")"
+        }
+    }
+
+    private func start(_ id: String, waits: Bool = false, _ simulation: SimulatedCluster) async throws {
+        await simulation.advance(by: .seconds(2))
+        let start = WorkflowStart("order", version: nil, input: Array("\(waits)".utf8))
+        _ = try await simulation.node(1).running().router.start(start, id: id)
+    }
+
+    private func result(_ id: String, _ simulation: SimulatedCluster) async throws -> String {
+        try await start(id, simulation)
+        return try await simulation.result(of: id, as: String.self)
+    }
+
+    private func unserved(_ simulation: SimulatedCluster) async throws -> [String: Int]? {
+        await simulation.advance(by: .seconds(15))
+        return try await simulation.node(1).forWorkers.taskQueues().loads.first?.unserved
+    }
+
+    @Test(
+        "a start by name follows a deploy and its rollback, and succeeds without workers", arguments: [1, 5],
+        [false, true])
+    func versions(nodes: Int, isOld: Bool) async throws {
+        try await withStockFleet(nodes: nodes) { simulation in
+            try await workers.run(["v"], [Self.order()], isOld: isOld, in: simulation) {
+                #expect(try await result("a", simulation) == "1 v")
+                try await workers.run(["w"], [Self.order(2)], in: simulation) { () throws in
+                    #expect(try await result("b", simulation) == "2 w")
+                    #expect(try await result("a", simulation) == "1 v")
+                }
+                await simulation.advance(by: .seconds(12))
+                #expect(try await result("c", simulation) == "1 v")
+            }
+            await simulation.advance(by: .seconds(30))
+            for node in 1...nodes { simulation.crash(node) }
+            for node in 1...nodes { simulation.restart(node) }
+            try await simulation.untilFormed()
+            try await start("d", simulation)
+            #expect(try await unserved(simulation) == ["'order@1'": 1])
+            try await workers.run(["x"], [Self.order()], in: simulation) {
+                let result = try await result("d", simulation)
+                #expect(result == "1 x")
+            }
+        }
+    }
+
+    @Test("a second queue is refused a workflow's name until its registration is removed")
+    func conflict() async throws {
+        try await withStockFleet { simulation in
+            try await workers.run(["v"], [Self.order()], in: simulation) { _ = try await result("a", simulation) }
+            await simulation.advance(by: .seconds(12))
+            try await workers.run(["w"], [Self.order()], queue: "other", in: simulation) {
+                try await start("b", simulation)
+                #expect(workers.refusal.withLock { $0 }?.contains("'order' belongs to the queue 'default'") == true)
+                try await simulation.node(1).running().core.manage([.unregisterWorkflow("order", version: nil)])
+                #expect(try await simulation.result(of: "b", as: String.self) == "1 w")
+            }
+        }
+    }
+
+    @Test("a node's own code wins over a worker's, unless it is a sample", arguments: [false, true])
+    func ownCode(isSample: Bool) async throws {
+        var own = Self.order().definition
+        own.isSample = isSample
+        try await withSimulation(seed: 1, nodes: 0, workflows: []) { [own] simulation in
+            simulation.hasWorkers = true
+            simulation.addNode(workflows: [own])
+            try await simulation.untilFormed()
+            try await workers.run(["w"], [Self.order(), Self.order(2)], in: simulation) {
+                let result = try await result("a", simulation)
+                #expect(result == (isSample ? "2 w" : "1 node"))
+            }
+        }
+    }
+
+    @Test("a pinned run waits for its own build, and new runs go to the newest one")
+    func builds() async throws {
+        let code = [Self.order().pinned()]
+        try await withStockFleet { simulation in
+            try await workers.run(["v"], code, build: "old", in: simulation) {
+                try await start("a", waits: true, simulation)
+                await simulation.advance(by: .seconds(5))
+            }
+            try await workers.run(["w"], code, build: "new", in: simulation) {
+                try await simulation.signal("a", Self.go, 1)
+                #expect(try await unserved(simulation) == ["'order@1, build old'": 1])
+                try await workers.run(["v"], code, build: "old", in: simulation) { () throws in
+                    #expect(try await simulation.result(of: "a", as: String.self) == "1 v")
+                    for id in ["b", "c", "d"] { #expect(try await result(id, simulation) == "1 w") }
+                }
+            }
+            await simulation.advance(by: .seconds(15))
+            try await start("e", simulation)
+            try await workers.run(["x"], code, build: "next", in: simulation) {
+                let result = try await result("e", simulation)
+                #expect(result == "1 x")
+            }
+        }
+    }
+
+    @Test("an object moves to a newer version, and new objects follow a rollback")
+    func objects() async throws {
+        @Sendable func object(_ version: Int) -> DurableObject<Int> {
+            DurableObject("cart", version: version, initial: 0).on(Self.ask) { (_: inout Int, _: Int) in version }
+        }
+        try await withStockFleet { simulation in
+            for (version, key) in [(1, "a"), (2, "a"), (1, "b")] {
+                try await workers.run(["w"], [object(version)], in: simulation) { () throws in
+                    await simulation.advance(by: .seconds(13))
+                    #expect(try await simulation.node(1).call(object(version), key, Self.ask, 0) == version)
+                }
+            }
+        }
+    }
+}

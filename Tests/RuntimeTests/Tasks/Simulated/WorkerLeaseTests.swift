@@ -1,0 +1,195 @@
+import Flotilla
+import FlotillaIO
+import FlotillaRaft
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaTasks
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+/// Runs `body` on nodes that have no workflows.
+func withStockFleet(
+    seed: UInt64 = 1, nodes: Int = 3, _ body: @escaping @Sendable (SimulatedCluster) async throws -> Void
+) async throws {
+    try await withSimulation(seed: seed, nodes: nodes, workflows: [], configure: snapshotOften) { simulation in
+        try await simulation.untilFormed()
+        try await body(simulation)
+    }
+}
+
+@Suite("Leases of workers", .timeLimit(.minutes(30)))
+struct WorkerLeaseTests {
+    private static let note = WorkflowSignal<Int>("note")
+    private static let add = ObjectMethod<Int, Int>("add")
+    private static let counter = DurableObject("counter", version: 1, initial: 0).on(add) {
+        (count: inout Int, more: Int) in
+        count += more
+        return count
+    }
+    /// The idempotency key of each attempt, with its fencing tokens.
+    private let ledger = Lock<[String: [UInt64]]>([:])
+    private let workers = SimulatedBodyWorkers()
+
+    private func work(_ name: String, _ duration: Duration, _ context: WorkflowContext) async throws {
+        try await context.step(name) { [ledger] step in
+            ledger.withLock { $0[step.idempotencyKey, default: []].append(step.fencingToken) }
+            try await step.clock.sleep(for: duration)
+        }
+    }
+
+    private var slow: Workflow<Int, Int> {
+        Workflow("slow", version: 1) { seconds, context in
+            try await work("first", .seconds(seconds), context)
+            try await work("second", .zero, context)
+            return seconds
+        }
+    }
+
+    /// Has calls of all kinds open at any moment.
+    private var busy: Workflow<Int, Int> {
+        Workflow("busy", version: 1) { sum, context in
+            var sum = sum
+            for _ in 1...3 {
+                async let long: Void = work("long", .seconds(4), context)
+                async let child = context.child(slow, input: 1).result()
+                for number in 1...5 {
+                    try await work("short", .milliseconds(300), context)
+                    try await context.checkpoint("number", number)
+                    try await context.sleep(for: .milliseconds(100))
+                }
+                sum += try await context.call(Self.counter, context.workflowID, Self.add, 1)
+                sum += try await context.receive(Self.note)
+                sum += try await child
+                try await long
+            }
+            if context.executionNumber == 1 { try await context.continueAsNew(sum) }
+            return sum
+        }
+    }
+
+    private var repeated: [String] { ledger.withLock { $0.filter { $0.value.count > 1 }.keys.sorted() } }
+    private var running: Int { ["v", "w"].reduce(0) { $0 + (workers[$1]?.status.running ?? 0) } }
+
+    private func withRun(
+        of seconds: Int, nodes: Int = 3,
+        _ body: @escaping @Sendable (SimulatedCluster, _ owner: Int) async throws -> Void
+    ) async throws {
+        try await withStockFleet(nodes: nodes) { simulation in
+            try await workers.run(["w"], [slow], in: simulation) {
+                await simulation.advance(by: .seconds(1))
+                _ = try await simulation.submit(slow, id: "a", input: seconds)
+                await simulation.advance(by: .seconds(1))
+                let owner = try #require(try await simulation.ask { try await $0.describe("a").info.owner })
+                try await body(simulation, Int(owner.rawValue))
+            }
+        }
+    }
+
+    @Test("no step of a healthy worker runs twice while nodes restart, crash and join, and workers close")
+    func faults() async throws {
+        for seed in Simulation.seeds(10) {
+            ledger.withLock { $0 = [:] }
+            try await withStockFleet(seed: seed) { simulation in
+                let (world, ids) = (simulation.world, ["a", "b", "c"])
+                try await workers.run(["v", "w"], [busy, slow, Self.counter], in: simulation) {
+                    await simulation.advance(by: .seconds(2))
+                    for id in ids { _ = try await simulation.submit(busy, id: id, input: 0) }
+                    for round in UInt64(1)...6 {
+                        await simulation.advance(by: world.random(in: .zero ... .seconds(3)))
+                        let (fault, node) = (world.random(below: 6), Int(world.random(below: 3)) + 1)
+                        switch fault {
+                        case 0, 1: await simulation.stop(node)
+                        case 2, 3: simulation.crash(node, dropUnsynced: true)
+                        case 4: workers.release(world.chance(0.5) ? "v" : "w")
+                        default: simulation.addNode(workflows: [])
+                        }
+                        for id in ids { try await simulation.signal(id, Self.note, 10, from: ("test", round)) }
+                        await simulation.advance(by: world.random(in: .zero ... .seconds(5)))
+                        if fault < 4 { simulation.restart(node) }
+                        try await simulation.untilFormed()
+                    }
+                    for id in ids { #expect(try await simulation.result(of: id, as: Int.self) == 87, "seed \(seed)") }
+                    try await simulation.wait(until: "all slots are free", within: .seconds(30)) { running == 0 }
+                }
+                #expect(repeated == [] && ledger.withLock { $0.count } == 144, "seed \(seed)")
+            }
+        }
+    }
+
+    @Test("a step outlasts the restart of all nodes, and keeps its fencing token", arguments: [1, 3], [false, true])
+    func outage(nodes: Int, crashes: Bool) async throws {
+        try await withRun(of: 10, nodes: nodes) { (simulation, _) throws in
+            for node in 1...nodes { if crashes { simulation.crash(node) } else { await simulation.stop(node) } }
+            await simulation.advance(by: .seconds(20))
+            for node in 1...nodes { simulation.restart(node) }
+            #expect(try await simulation.result(of: "a", as: Int.self) == 10)
+        }
+        #expect(ledger.withLock { Array($0.values) } == [[1], [1]])
+    }
+
+    @Test("an expired lease is not adopted: the step runs again under a higher token, and its first execution stops")
+    func expiry() async throws {
+        try await withRun(of: 100) { (simulation, owner) throws in
+            workers.isCutOff.withLock { $0 = true }
+            await simulation.advance(by: .seconds(13))
+            await simulation.stop(owner)
+            workers.isCutOff.withLock { $0 = false }
+            await simulation.advance(by: .seconds(15))
+            #expect(running == 1 && workers["w"]?.status.adoptionCount == 0)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 100)
+        }
+        let tokens = ledger.withLock { $0.sorted { $0.key < $1.key }.map(\.value) }
+        #expect(tokens.map(\.count) == [2, 1] && tokens[0][0] < tokens[0][1])
+    }
+
+    @Test(
+        "an execution ends whose run was cancelled, paused or terminated while it had no owner",
+        arguments: [WorkflowAction.cancel, .pause, .terminate])
+    func betweenOwners(action: WorkflowAction) async throws {
+        try await withRun(of: action == .cancel ? 10 : 1_000) { (simulation, owner) throws in
+            simulation.crash(owner)
+            _ = try await simulation.control("a", action)
+            try await simulation.wait(until: "the slot is free", within: .seconds(30)) { running == 0 }
+        }
+        #expect(ledger.withLock { Array($0.values) } == [[1]])
+    }
+
+    @Test("a stalled worker gives its runs up and takes no others until it recovers")
+    func stall() async throws {
+        try await withRun(of: 5) { (simulation, _) throws in
+            workers["w"]?.setStalled(true)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await simulation.ask { try await $0.describe("a").info.worker } == nil)
+            #expect(running == 0 && workers["w"]?.status.problem != nil)
+            workers["w"]?.setStalled(false)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 5)
+        }
+    }
+
+    @Test("a worker takes no more runs than its concurrency, and large values cross its stream")
+    func limits() async throws {
+        let (active, text) = (Lock((now: 0, most: 0)), String(repeating: "x", count: 600_000))
+        let large = Workflow("large", version: 1) { (number: Int, context: WorkflowContext) in
+            try await context.step("make") { step in
+                active.withLock { $0 = ($0.now + 1, max($0.most, $0.now + 1)) }
+                defer { active.withLock { $0.now -= 1 } }
+                try await step.clock.sleep(for: .seconds(1))
+                return number == 0 ? text : ""
+            }.utf8.count
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [large], concurrency: 3, loss: 0.1, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                for number in 0..<10 { _ = try await simulation.submit(large, id: "\(number)", input: number) }
+                for number in 0..<10 {
+                    #expect(try await simulation.result(of: "\(number)", as: Int.self) == (number == 0 ? 600_000 : 0))
+                }
+            }
+        }
+        #expect(active.withLock { $0.most } == 3)
+    }
+}
