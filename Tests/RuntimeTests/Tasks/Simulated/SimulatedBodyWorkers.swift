@@ -68,6 +68,8 @@ final class SimulatedBodyWorkers: Sendable {
             }
             try await body()
         }
+        // The last sweep for slow steps is still scheduled.
+        await simulation.advance(by: .seconds(2))
     }
 
     private func live(_ name: String, _ stream: StreamWorker) async {
