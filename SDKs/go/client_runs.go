@@ -79,6 +79,8 @@ type RunInfo struct {
 	RunID   string `json:"run"`
 	Type    string
 	Version int
+	// Build is the build that the run is pinned to, if any.
+	Build string
 	// Status is running, parked, paused, completed, failed, cancelled, terminated or continued.
 	Status string
 	// Reason says why the run was paused, cancelled or terminated, and ParkedReason why it is parked.
@@ -144,7 +146,13 @@ func (c *Client) Retry(ctx context.Context, id string) error { return c.control(
 
 // Fork starts a new run with the records of a run from before one of its steps.
 func (c *Client) Fork(ctx context.Context, id, fromStep, newID string) (RunInfo, error) {
+	return c.ForkToVersion(ctx, id, fromStep, newID, 0)
+}
+
+// ForkToVersion is Fork with another version of the workflow for the new run. Zero keeps the version.
+func (c *Client) ForkToVersion(ctx context.Context, id, fromStep, newID string, version int) (RunInfo, error) {
 	body := object{"from": fromStep}
+	setNonzero(body, "version", version)
 	setNonzero(body, "id", newID)
 	return exchange[RunInfo](ctx, c, "POST", runPath(id, "fork"), body)
 }
@@ -161,6 +169,9 @@ type Filter struct {
 	StartedFrom, StartedBefore time.Time
 	// Internal includes the runs behind objects, schedules and jobs.
 	Internal bool
+	// Version is that of the workflow, and Build the one that runs are pinned to.
+	Version int
+	Build   string
 }
 
 func (f Filter) parameters() object {
@@ -171,6 +182,7 @@ func (f Filter) parameters() object {
 	return object{
 		"status": f.Status, "type": f.Type, "idPrefix": f.IDPrefix, "attribute": f.Attributes,
 		"startedFrom": f.StartedFrom, "startedBefore": f.StartedBefore, "internal": internal,
+		"version": f.Version, "build": f.Build,
 	}
 }
 

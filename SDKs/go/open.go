@@ -32,6 +32,17 @@ type Config struct {
 	// "keep-finished". Values are strings, numbers, booleans, durations, or slices for repeated options.
 	Settings map[string]any
 
+	// Build names a worker's code, such as a Git commit. See Workflow.Pinned.
+	Build string
+	// Health is the address at which a worker serves /health/live, /health/ready and /metrics.
+	Health string
+	// Concurrency is how many runs a worker executes at once, up to 100,000 (default: 100).
+	Concurrency int
+	// GracePeriod is how long the steps of a closing worker may take to finish (default: 30 s).
+	GracePeriod time.Duration
+	// ReconnectWindow is how long a worker keeps its runs without a connection, from 500 ms (the default) to 10 s.
+	ReconnectWindow time.Duration
+
 	// Log takes the records of the node and of Context.Log, possibly concurrently. Nil writes to package log.
 	Log func(LogRecord)
 	// LogLevel is the lowest level that is logged.
@@ -39,7 +50,7 @@ type Config struct {
 
 	// EvictAfter is how long a run may wait before its goroutines end (default: 10 s). It is replayed later.
 	EvictAfter time.Duration
-	// StallTimeout is how long this process may be unresponsive before other nodes take its runs (default: 30 s).
+	// StallTimeout is how long this process may be unresponsive before others take its runs (default: 30 s).
 	StallTimeout time.Duration
 	// Exclusive makes Open fail if another process has the data directory. By default, this process becomes a client
 	// of that one, and takes over when it ends.
@@ -127,11 +138,16 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	return open(ctx, config, object{"role": "client", "settings": config.settings()}, nil)
 }
 
-// OpenWorker returns a client that also runs workflow functions for the nodes in Config.Join. Those nodes name the
-// queue in their setting "workflows-on".
+// OpenWorker returns a client that also runs workflows and objects for the nodes in Config.Join, which need not have
+// their code. It waits up to 3 s to register them, and fails with ErrConflict if another queue has one of their names.
 func OpenWorker(ctx context.Context, config Config, queue string, definitions ...Definition) (*Client, error) {
 	settings := config.settings()
-	setNonzero(settings, "queue", queue)
+	for name, value := range (object{
+		"queue": queue, "build": config.Build, "health": config.Health, "concurrency": config.Concurrency,
+		"grace-period": config.GracePeriod, "reconnect-window": config.ReconnectWindow,
+	}) {
+		setNonzero(settings, name, value)
+	}
 	return open(ctx, config, object{"role": "worker", "settings": settings}, definitions)
 }
 

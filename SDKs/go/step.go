@@ -142,6 +142,15 @@ func (a *Attempt) RunCancelled() <-chan struct{} {
 	return a.work.execution.runCancelled
 }
 
+// Closing returns a channel that is closed when the node or worker begins to close. The step then has the grace
+// period left, and runs again if it fails with an error that is not permanent.
+func (a *Attempt) Closing() <-chan struct{} {
+	if a.work == nil {
+		return nil
+	}
+	return a.work.session.stopSent
+}
+
 // Heartbeat reports that the attempt is alive. Unless progress is nil, the next attempt can read it with Progress.
 func (a *Attempt) Heartbeat(progress any) error {
 	if progress != nil {

@@ -73,6 +73,7 @@ type Workflow[I, O any] struct {
 	typeKey
 	code     func(*Context, I) (O, error)
 	isStrict bool
+	isPinned bool
 }
 
 // NewWorkflow defines a workflow. Versions start at 1, and a run keeps the version that it began with.
@@ -95,12 +96,21 @@ func (wf *Workflow[I, O]) Strict() *Workflow[I, O] {
 	return &strict
 }
 
+// Pinned returns a workflow whose runs stay on the Config.Build of the worker that started them, so that a deploy
+// cannot change them. Register the result, since the receiver does not change.
+func (wf *Workflow[I, O]) Pinned() *Workflow[I, O] {
+	pinned := *wf
+	pinned.isPinned = true
+	return &pinned
+}
+
 func (wf *Workflow[I, O]) addTo(c *catalog) error {
 	if wf.code == nil {
 		return newError(ErrInvalidConfiguration, "workflow '%s' has no function", wf.name)
 	}
 	description := wf.json()
 	setNonzero(description, "strict", wf.isStrict)
+	setNonzero(description, "pinned", wf.isPinned)
 	c.lists["workflows"] = append(c.lists["workflows"], description)
 	c.types = append(c.types,
 		declaredType{typeOf[I](), "the input of workflow", wf.name},

@@ -144,6 +144,11 @@ class StepContext:
         attempt = self._attempt
         return attempt.is_aborted or attempt.execution.is_cancelled or bool(attempt.flags & frames.RUN_CANCELLED)
 
+    @property
+    def is_closing(self) -> bool:
+        """Whether the node or worker is closing. The step has the grace period left, and runs again if it raises."""
+        return self._attempt.host.is_stopping
+
     def heartbeat(self, progress: object = None) -> None:
         """Reports that the step is alive, and saves its progress for the next attempt. It does not wait.
 

@@ -21,6 +21,7 @@ from ._node import Node
 from ._objects import Method, Object
 from ._records import Stream
 from ._runs import Run, StreamEvent
+from ._termination import termination
 from ._typing import JSON, TypeForm, Value
 from ._workflows import Workflow
 from .errors import Stopped, WrongState
@@ -212,9 +213,9 @@ class BlockingRun(_Facade, Generic[Out]):
         """See `Run.checkpoints`."""
         return self._thread.run(self.aio.checkpoints, key, type)
 
-    def fork(self, step: str, *, id: str | None = None) -> "BlockingRun[Out]":
+    def fork(self, step: str, *, id: str | None = None, version: int | None = None) -> "BlockingRun[Out]":
         """See `Run.fork`."""
-        return BlockingRun(self._thread, self._thread.run(self.aio.fork, step, id=id))
+        return BlockingRun(self._thread, self._thread.run(self.aio.fork, step, id=id, version=version))
 
     describe = _blocking(Run.describe)
     history = _blocking(Run.history)
@@ -287,6 +288,12 @@ class BlockingClient(_Facade):
         """See `Client.state`."""
         state: T = self._thread.run(self.aio.state, object, key)
         return state
+
+    def serve(self) -> None:
+        """See `Client.serve`."""
+        with termination(self._thread.open()) as signalled:
+            self._thread.run(self.aio._serve_until, signalled)
+        self.close()
 
     wait_closed = _blocking(Client.wait_closed)
     request = _blocking(Client.request)

@@ -40,6 +40,9 @@ class RunFilter(TypedDict, total=False):
     """The keywords of `list_runs` and `count_runs`."""
 
     workflow: Workflow[Any, Any] | str
+    version: int
+    #: The build that runs are pinned to.
+    build: str
     status: str
     id_prefix: str
     attributes: Mapping[str, str]

@@ -83,9 +83,14 @@ class Node(Client):
 
 
 class WorkflowWorker(Client):
-    """Executes workflows for nodes that were started with `workflows_on=queue`. It stores nothing.
+    """Executes workflows and objects for nodes that need not have their code. It stores nothing.
 
-    `join` lists the HTTP addresses of nodes. Other keywords are options of `flotilla worker run`.
+    `join` lists the HTTP addresses of nodes. `build` names this code, for `pinned` workflows. `health` is the HOST:PORT
+    of probes and metrics. `concurrency` limits the runs that execute at once, and `threads` their plain `def` steps.
+    Running steps get `grace_period` when it closes. It loses its runs if it is disconnected for `reconnect_window`, or
+    if this loop is blocked for `stall_timeout`. Other keywords are options of `flotilla worker run`.
+
+    Opening registers the definitions, and raises `Conflict` if another queue has one of their names.
     """
 
     def __init__(
@@ -94,7 +99,16 @@ class WorkflowWorker(Client):
         *,
         join: str | Iterable[str],
         queue: str,
+        build: str | None = None,
+        health: str | None = None,
+        concurrency: int | None = None,
         threads: int = 64,
+        grace_period: Duration | str | None = None,
+        reconnect_window: Duration | str | None = None,
+        stall_timeout: Duration | None = None,
         **settings: object,
     ) -> None:
-        Session.__init__(self, "worker", {"join": addresses(join), "queue": queue} | settings, definitions, threads)
+        named = {"join": addresses(join), "queue": queue, "build": build, "health": health, "concurrency": concurrency}
+        for name, length in ("grace_period", grace_period), ("reconnect_window", reconnect_window):
+            named[name] = length if isinstance(length, str) else duration(length)
+        Session.__init__(self, "worker", named | settings, definitions, threads, stallTimeout=duration(stall_timeout))

@@ -181,9 +181,9 @@ class Run(Generic[Out]):
         """Continues a failed run, and redoes the steps that caused its failure."""
         await self._control("retry", None)
 
-    async def fork(self, step: str, *, id: str | None = None) -> "Run[Out]":
-        """Starts a new run with this run's records from before a step."""
-        body = present(id=id) | {"from": step}
+    async def fork(self, step: str, *, id: str | None = None, version: int | None = None) -> "Run[Out]":
+        """Starts a new run with this run's records from before a step, on its version or on `version`."""
+        body = present(id=id, version=version) | {"from": step}
         forked = await self._session.request("POST", self._path("fork"), body)
         return Run(self._session, forked["id"], self._decode)
 

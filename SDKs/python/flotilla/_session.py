@@ -15,6 +15,7 @@ from ._execution import running
 from ._host import Definition, Host
 from ._objects import Object
 from ._services import Service
+from ._termination import termination
 from ._workflows import Workflow
 from .errors import AlreadyRunning, InvalidInput, Stopped, Unavailable, UndecodableResult
 
@@ -105,7 +106,7 @@ class Session:
             else:
                 # An annotation that cannot decode fails now, and not in the first run.
                 _ = each._input.annotation.decode
-                lists["workflows"].append(entry | present(strict=each.strict or None))
+                lists["workflows"].append(entry | present(strict=each.strict or None, pinned=each.pinned or None))
         return encode({"logLevel": level} | self._hello | lists)
 
     def _prepare(self, host: Host) -> None:
@@ -141,6 +142,24 @@ class Session:
         await host.closed.wait()
         if host.has_crashed and host.failure is not None:
             raise host.failure
+
+    async def serve(self) -> None:
+        """Waits for SIGTERM or SIGINT, and then closes. Like `wait_closed`, it also ends with any other close.
+
+        It needs the main thread. The first signal restores the earlier handlers, so a second one goes to them.
+        """
+        with termination(asyncio.get_running_loop()) as signalled:
+            await self._serve_until(signalled)
+
+    async def _serve_until(self, signalled: asyncio.Event) -> None:
+        waits = [asyncio.create_task(event.wait()) for event in (signalled, self._opened().closed)]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for wait in waits:
+                wait.cancel()
+        await self.close()
+        await self.wait_closed()
 
     async def __aenter__(self) -> Self:
         return await self.open()

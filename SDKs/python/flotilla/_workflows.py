@@ -56,7 +56,12 @@ class Workflow(Generic[In, Out]):
     """A workflow function with its name and version. Calling it runs the function as part of the caller."""
 
     def __init__(
-        self, function: Callable[..., Coroutine[Any, Any, Out]], name: str | None, version: int, strict: bool = False
+        self,
+        function: Callable[..., Coroutine[Any, Any, Out]],
+        name: str | None,
+        version: int,
+        strict: bool = False,
+        pinned: bool = False,
     ) -> None:
         if not inspect.iscoroutinefunction(inspect.unwrap(function)) and not inspect.iscoroutinefunction(function):
             raise TypeError(f"a workflow must be an async def function, not {function!r}")
@@ -69,6 +74,8 @@ class Workflow(Generic[In, Out]):
         self.version = version
         #: Whether a likely bug or an unguarded new call pauses a run.
         self.strict = strict
+        #: Whether a run stays on the build of the worker that started it.
+        self.pinned = pinned
         self._input = Input(function)
         self._output = Annotation(function, "return")
         self._input.annotation.warn()
@@ -114,6 +121,7 @@ def workflow(
     name: str | None = None,
     version: int = 1,
     strict: bool = False,
+    pinned: bool = False,
 ) -> Workflow[In, Out]: ...
 @overload
 def workflow(
@@ -123,18 +131,25 @@ def workflow(
     name: str | None = None,
     version: int = 1,
     strict: bool = False,
+    pinned: bool = False,
 ) -> Workflow[None, Out]: ...
 @overload
-def workflow(*, name: str | None = None, version: int = 1, strict: bool = False) -> _Decorator: ...
-def workflow(function: Any = None, /, *, name: str | None = None, version: int = 1, strict: bool = False) -> Any:
+def workflow(
+    *, name: str | None = None, version: int = 1, strict: bool = False, pinned: bool = False
+) -> _Decorator: ...
+def workflow(
+    function: Any = None, /, *, name: str | None = None, version: int = 1, strict: bool = False, pinned: bool = False
+) -> Any:
     """Declares a workflow: an async function with at most one input, which is replayed after a failure.
 
     With `strict`, a run pauses for a call that is new before the end of its history, for a refusal of I/O that the code
     catches, and for errors that are nearly always bugs, such as `NameError`.
+
+    With `pinned`, a run stays on the `build` of the worker that started it, so a deploy cannot change it.
     """
     if function is None:
-        return lambda function: Workflow(function, name, version, strict)
-    return Workflow(function, name, version, strict)
+        return lambda function: Workflow(function, name, version, strict, pinned)
+    return Workflow(function, name, version, strict, pinned)
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -18,6 +19,8 @@ T = TypeVar("T")
 SDK = Path(__file__).parent.parent
 REPOSITORY = SDK.parent.parent
 ENVIRONMENT = os.environ | {"PYTHONPATH": str(Path(flotilla.__file__).parent.parent), "PYTHONUNBUFFERED": "1"}
+LIBRARY = Path(os.environ.get("FLOTILLA_LIBRARY") or Path(flotilla.__file__).parent / "_native/libflotilla.so")
+COMMAND = LIBRARY.with_name("flotilla")
 
 
 @contextlib.asynccontextmanager
@@ -97,6 +100,17 @@ def started(code: str, directory: Path, *arguments: str) -> Iterator[subprocess.
     with subprocess.Popen(command, cwd=directory, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield process
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
+def stock_node() -> Iterator[str]:
+    """Runs `flotilla dev`, and yields its HTTP address."""
+    command = [COMMAND, "dev", "--memory", "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield next(found[1] for line in process.stdout if (found := re.search(r"http://(.+)/", line)))
         finally:
             process.kill()
 

@@ -278,7 +278,7 @@ async def test_a_client_a_workflow_worker_and_a_task_worker_serve_one_run() -> N
     async def remote(value: int) -> int:
         return await flotilla.task("square", await echo(value), returns=int, queue="math")
 
-    async with node_with(remote, http="127.0.0.1:0", workflows_on="code") as node:
+    async with node_with(http="127.0.0.1:0") as node:
         assert node.http_address
         tasks = flotilla.Worker([f"http://{node.http_address}"], queue="math")
         tasks.task("square")(lambda value: value * value)

@@ -1,6 +1,7 @@
 """The examples and the code in the documentation run."""
 
 import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -8,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import flotilla
-from support import ENVIRONMENT, REPOSITORY, SDK, python
+from support import COMMAND, ENVIRONMENT, REPOSITORY, SDK, eventually, python, started, stock_node
 
 OUTPUTS = {
     "agent_loop": "approving: refund order-17\nThe refund was made. \nresult: The refund was made.\n",
@@ -41,6 +42,8 @@ def test_the_code_of_a_page_runs(page: str, tmp_path: Path) -> None:
     for block in blocks(REPOSITORY / "docs/python" / f"{page}.md"):
         name = block.partition("\n")[0].removeprefix("# ")
         files[name] = files.get(name, "") + block
+    # It serves until a signal, and has a test of its own.
+    files.pop("worker.py", None)
     assert files
     for name, code in files.items():
         (tmp_path / name).write_text(code)
@@ -52,6 +55,19 @@ def test_the_code_of_a_page_runs(page: str, tmp_path: Path) -> None:
         assert finished.returncode == 0, finished.stdout + finished.stderr
         for line in re.findall(r"print\(.*\)  # (.*)", code):
             assert line in finished.stdout.splitlines()
+
+
+@pytest.mark.parametrize(("wait", "status"), [("serve", 0), ("wait_closed", -signal.SIGTERM)])
+def test_the_tutorials_worker_serves_a_start_from_the_command_line(wait: str, status: int, tmp_path: Path) -> None:
+    (code,) = (block for block in blocks(REPOSITORY / "docs/python/tutorial.md") if block.startswith("# worker.py"))
+    code = code.replace("serve", wait)
+    with stock_node() as address, started(code.replace("127.0.0.1:8001", address), tmp_path) as worker:
+        start = [COMMAND, "workflow", "start", "order", "--input", '"kettle"', "--wait", "--http", address]
+        # The start fails until the worker has registered.
+        output = eventually(lambda: subprocess.run(start, capture_output=True, text=True, timeout=30).stdout)
+        assert output == '"shipped kettle"\n'
+        worker.terminate()
+        assert worker.wait(30) == status
 
 
 def test_the_reference_mentions_every_public_name() -> None:

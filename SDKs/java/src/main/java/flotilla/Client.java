@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
@@ -173,6 +174,31 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
                 return Json.of(new String(response, UTF_8));
             }
         });
+    }
+
+    /**
+     * Waits for SIGTERM, SIGINT or an interrupt, restores the earlier signal handlers, and closes. The signal does not
+     * end the JVM, so the caller can then close what its steps have used. It also returns after any other close.
+     *
+     * @throws FlotillaException if Flotilla has stopped by itself, or this JVM cannot handle signals
+     */
+    public void serve() {
+        var stop = new CountDownLatch(1);
+        var failure = whenClosed().handle((none, error) -> {
+            stop.countDown();
+            return error;
+        });
+        try {
+            Termination.await(stop);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        } catch (ReflectiveOperationException e) {
+            throw new FlotillaException(ErrorCode.INVALID_CONFIGURATION,
+                    "serve() needs the module jdk.unsupported and a JVM without -Xrs; use whenClosed() instead", e);
+        } finally {
+            close();
+        }
+        if (failure.join() instanceof FlotillaException error) throw error;
     }
 
     /** Returns a future that completes after {@link #close}, and fails if Flotilla stops for another reason. */

@@ -16,10 +16,10 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
     Json hello = Json.EMPTY;
     Json settings = Json.EMPTY;
     JsonCodec codec;
-    int maxThreads = 2_000;
     boolean usesVirtualThreads = true;
     boolean closesOnExit = true;
-    Duration closeTimeout = Duration.ofSeconds(30);
+    private Integer maxThreads;
+    private Duration closeTimeout;
 
     ClientBuilder() {}
 
@@ -31,6 +31,23 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
     B option(String name, Object value) {
         hello = hello.with(name, value);
         return self();
+    }
+
+    int threadLimit() {
+        if (maxThreads != null) return maxThreads;
+        // The library reports a value that is no number.
+        String concurrency = String.valueOf(settings.get("concurrency").asText());
+        return Math.max(2_000, concurrency.matches("\\d{1,6}") ? Integer.parseInt(concurrency) : 0);
+    }
+
+    Duration closeLimit() {
+        if (closeTimeout != null) return closeTimeout;
+        // The runs are handed over after the grace period.
+        return Duration.ofSeconds(Math.max(30, DurationText.parse(gracePeriodText()).toSeconds() + 10));
+    }
+
+    String gracePeriodText() {
+        return Objects.toString(settings.get("step-grace-period").asText(), "");
     }
 
     /** Adds workflows, objects, services and exception types. */
@@ -60,7 +77,10 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
         return self();
     }
 
-    /** Sets the number of platform threads in branches at which further runs wait. The default is 2,000. */
+    /**
+     * Sets the number of platform threads in branches at which further runs wait. The default is 2,000, or a worker's
+     * concurrency if that is higher.
+     */
     public B maxThreads(int count) {
         maxThreads = Check.atLeast(1, count, "maxThreads");
         return self();
@@ -85,7 +105,10 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
         return self();
     }
 
-    /** Limits how long {@link Client#close} waits for steps and services. The default is 30 seconds. */
+    /**
+     * Limits how long {@link Client#close} waits for steps and services. The default is 10 seconds more than their
+     * grace period, and at least 30 seconds.
+     */
     public B closeTimeout(Duration timeout) {
         closeTimeout = Objects.requireNonNull(timeout, "timeout");
         return self();

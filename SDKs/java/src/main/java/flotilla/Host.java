@@ -51,9 +51,9 @@ final class Host implements Link.Listener {
         registry = new Registry(builder.definitions);
         isReplayer = role.equals("replay") || builder instanceof DeployCheck.Builder;
         // Virtual time stands still while a turn is open, so a simulated run must never wait for a thread.
-        int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.maxThreads;
+        int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.threadLimit();
         threads = new Threads(builder.usesVirtualThreads, limit);
-        closeTimeout = builder.closeTimeout;
+        closeTimeout = builder.closeLimit();
         subprocesses = role.equals("simulation") ? null : new Subprocesses();
         Json hello = builder.hello.with("protocol", 1).with("role", role).with("logLevel", Log.threshold())
                 .with("verbatim", true).with("settings", builder.settings);
@@ -107,6 +107,10 @@ final class Host implements Link.Listener {
         } catch (IllegalStateException e) {
             return awaitStop(closeTimeout);
         }
+    }
+
+    boolean isClosing() {
+        return stopSent.isDone();
     }
 
     private boolean awaitStop(Duration limit) {

@@ -44,8 +44,8 @@ final class Registry {
     }
 
     private static Json describe(Workflow<?, ?> workflow) {
-        return Json.object(
-                "name", workflow.name(), "version", workflow.version(), "strict", workflow.isStrict ? true : null);
+        return Json.object("name", workflow.name(), "version", workflow.version(),
+                "strict", workflow.isStrict ? true : null, "pinned", workflow.isPinned ? true : null);
     }
 
     private static List<Json> describe(Set<Key> keys) {

@@ -163,8 +163,17 @@ public final class Run<O> {
 
     /** Starts a new run with this one's records from before a step. */
     public CompletableFuture<Run<O>> fork(String fromStep, String newId) {
+        return fork(Json.object("from", fromStep), newId);
+    }
+
+    /** Forks this run onto another version of its workflow. */
+    public CompletableFuture<Run<O>> fork(String fromStep, String newId, int version) {
+        return fork(Json.object("from", fromStep, "version", version), newId);
+    }
+
+    private CompletableFuture<Run<O>> fork(Json body, String newId) {
         var fork = new Run<>(host, newId, output);
-        return to("POST", "/fork").body(Json.object("from", fromStep, "id", newId)).send(json -> fork);
+        return to("POST", "/fork").body(body.with("id", newId)).send(json -> fork);
     }
 
     /** Deletes a finished run, and frees its ID. */

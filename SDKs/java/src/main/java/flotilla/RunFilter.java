@@ -26,6 +26,16 @@ public final class RunFilter {
         return new RunFilter(json.with("type", name));
     }
 
+    /** Matches the runs of a workflow version. */
+    public RunFilter version(int version) {
+        return new RunFilter(json.with("version", version));
+    }
+
+    /** Matches runs that are pinned to a build. */
+    public RunFilter build(String name) {
+        return new RunFilter(json.with("build", name));
+    }
+
     /** Matches IDs that begin with a prefix. */
     public RunFilter idPrefix(String prefix) {
         return new RunFilter(json.with("idPrefix", prefix));

@@ -26,6 +26,11 @@ public record RunInfo(String id, String type, int version, RunStatus status, Ins
                 json.get("attributes").strings(), json);
     }
 
+    /** Returns the build that the run is pinned to. */
+    public Optional<String> build() {
+        return Optional.ofNullable(json.get("build").asText());
+    }
+
     /** Returns why the run is paused or parked, or why it was cancelled or terminated. */
     public Optional<String> reason() {
         return Stream.of("reason", "parkedReason").map(name -> json.get(name).asText()).filter(Objects::nonNull)

@@ -69,6 +69,11 @@ public final class StepContext extends RunContext {
         return work.isAborted;
     }
 
+    /** Returns whether the node or worker is closing. The step has the grace period left, and reruns if it throws. */
+    public boolean isClosing() {
+        return work.host.isClosing();
+    }
+
     /** Reports that the attempt is alive. Throws a {@code CancellationException} if it was aborted. */
     public void heartbeat() {
         beat(Frame.EMPTY);

@@ -26,17 +26,19 @@ public final class Workflow<I, O> implements Definition {
     final TypeRef<O> output;
     final Code<I, O> function;
     final boolean isStrict;
+    final boolean isPinned;
     private final String name;
     private final int version;
 
-    private Workflow(
-            String name, int version, TypeRef<I> input, TypeRef<O> output, Code<I, O> function, boolean isStrict) {
+    private Workflow(String name, int version, TypeRef<I> input, TypeRef<O> output, Code<I, O> function,
+            boolean isStrict, boolean isPinned) {
         this.name = Objects.requireNonNull(name, "name");
         this.version = Check.atLeast(1, version, "a version");
         this.input = Objects.requireNonNull(input, "input");
         this.output = Objects.requireNonNull(output, "output");
         this.function = function;
         this.isStrict = isStrict;
+        this.isPinned = isPinned;
     }
 
     /** Defines a workflow. Versions start at 1, and a run keeps the version that it started with. */
@@ -48,7 +50,7 @@ public final class Workflow<I, O> implements Definition {
     /** Defines a workflow with generic types. */
     public static <I, O> Workflow<I, O> of(
             String name, int version, TypeRef<I> input, TypeRef<O> output, Code<I, O> function) {
-        return new Workflow<>(name, version, input, output, Objects.requireNonNull(function, "function"), false);
+        return new Workflow<>(name, version, input, output, Objects.requireNonNull(function, "function"), false, false);
     }
 
     /** Declares a workflow that other processes run, in any language. You can start it, also as a child. */
@@ -58,7 +60,7 @@ public final class Workflow<I, O> implements Definition {
 
     /** Declares a workflow with generic types that other processes run. */
     public static <I, O> Workflow<I, O> remote(String name, int version, TypeRef<I> input, TypeRef<O> output) {
-        return new Workflow<>(name, version, input, output, null, false);
+        return new Workflow<>(name, version, input, output, null, false, false);
     }
 
     /**
@@ -72,7 +74,15 @@ public final class Workflow<I, O> implements Definition {
      * </ul>
      */
     public Workflow<I, O> strict() {
-        return new Workflow<>(name, version, input, output, function, true);
+        return new Workflow<>(name, version, input, output, function, true, isPinned);
+    }
+
+    /**
+     * Returns a copy whose runs stay on the {@linkplain WorkflowWorker.Builder#build build} of the worker that started
+     * them, so that a deploy cannot change them.
+     */
+    public Workflow<I, O> pinned() {
+        return new Workflow<>(name, version, input, output, function, isStrict, true);
     }
 
     @Override

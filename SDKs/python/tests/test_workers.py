@@ -1,0 +1,265 @@
+"""Workflow workers on a stock node, which has none of their code."""
+
+import asyncio
+import contextlib
+import http.client
+import logging
+import re
+import signal
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import flotilla
+from support import COMMAND, echo, eventually, node_with, python, started, stock_node, until, until_waiting
+
+pytestmark = pytest.mark.flotilla
+
+#: Its first step lasts until the worker closes. The input says how it ends.
+FIRST_WORKER = """
+    import asyncio, sys
+    import flotilla
+
+    @flotilla.step
+    async def where(ending: str) -> str:
+        print("in the step")
+        while not flotilla.current_step().is_closing:
+            await asyncio.sleep(0.01)
+        print("closing")
+        if ending == "raise":
+            raise RuntimeError("closing")
+        if ending == "hang":
+            await asyncio.Event().wait()
+        return "first"
+
+    @flotilla.workflow
+    async def trip(ending: str) -> list[str]:
+        return [await where(ending), await where(ending)]
+
+    async def main():
+        async with flotilla.WorkflowWorker([trip], join=sys.argv[1], queue="shop") as worker:
+            print("open")
+            await worker.serve()
+
+    asyncio.run(main())
+"""
+
+go = flotilla.Signal("go", bool)
+
+
+@flotilla.step
+async def where(ending: str) -> str:
+    return "second"
+
+
+@flotilla.workflow
+async def trip(ending: str) -> list[str]:
+    return [await where(ending), await where(ending)]
+
+
+@pytest.fixture
+def address() -> Iterator[str]:
+    with stock_node() as address:
+        yield address
+
+
+@contextlib.asynccontextmanager
+async def worker_with(address: str, *definitions: Any, **settings: Any) -> AsyncIterator[flotilla.WorkflowWorker]:
+    worker = flotilla.WorkflowWorker(definitions, join=address, queue="shop", **settings)
+    async with asyncio.timeout(20), worker:
+        yield worker
+
+
+@contextlib.asynccontextmanager
+async def first_worker_in_a_step(address: str, directory: Path, ending: str) -> AsyncIterator[subprocess.Popen[str]]:
+    with started(FIRST_WORKER, directory, address) as process:
+        assert process.stdout.readline() == "open\n"
+        async with flotilla.Client(address) as client:
+            await client.start("trip", ending, id="trip")
+        assert process.stdout.readline() == "in the step\n"
+        yield process
+
+
+def pinned_on(build: str, version: int = 1) -> flotilla.Workflow[bool, str]:
+    @flotilla.workflow(version=version, pinned=True)
+    async def pinned(waits: bool) -> str:
+        await echo(None)
+        if waits:
+            await go.receive()
+        return build
+
+    return pinned
+
+
+def probe(log: pytest.LogCaptureFixture, path: str) -> tuple[int, str]:
+    address = re.search(r"probes and metrics.* address=(\S+)", log.text)[1]
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=20)) as connection:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+async def test_a_worker_brings_its_workflows_and_objects_and_no_other_queue_can_take_them(address: str) -> None:
+    counter = flotilla.Object("counter", initial=0)
+
+    @counter.method
+    def add(count: flotilla.State[int], amount: int) -> int:
+        count.value += amount
+        return count.value
+
+    async with worker_with(address, trip, counter), flotilla.Client(address) as client:
+        assert await (await client.start("trip", "")).result() == ["second", "second"]
+        assert [await client.call(add, "key", 2) for _ in range(2)] == [2, 4]
+        assert await client.state(counter, "key") == 4
+        with pytest.raises(flotilla.Conflict, match=r"trip.*shop"):
+            await flotilla.WorkflowWorker([trip], join=address, queue="other").open()
+
+
+async def test_a_pinned_run_waits_for_its_build(address: str) -> None:
+    async with worker_with(address, pinned_on("a"), build="a") as old:
+        await until_waiting(await old.start("pinned", True, id="old"))
+    async with worker_with(address, pinned_on("b"), build="b") as new:
+        run = new.get_run("old")
+        await run.signal(go, True)
+        assert await (await new.start("pinned", False)).result() == "b"
+        async with worker_with(address, pinned_on("a"), build="a"):
+            assert await run.result() == (await run.describe())["build"] == "a"
+
+
+async def test_a_fork_takes_a_version_and_filters_take_a_version_and_a_build(address: str) -> None:
+    async with worker_with(address, pinned_on("one"), pinned_on("two", 2), build="a") as worker:
+        run = await worker.start("pinned", False, version=1)
+        assert await run.result() == "one"
+        assert await (await run.fork("echo", id="fork", version=2)).result() == "two"
+        assert [each["id"] async for each in worker.list_runs(workflow="pinned", version=2)] == ["fork"]
+        assert [await worker.count_runs(build=build) for build in "ab"] == [2, 0]
+
+
+@pytest.mark.parametrize(
+    ("number", "ending", "place"), [(signal.SIGTERM, "return", "first"), (signal.SIGINT, "raise", "second")]
+)
+async def test_a_signal_hands_a_run_over_and_only_a_step_that_raises_is_repeated(
+    address: str, tmp_path: Path, number: int, ending: str, place: str
+) -> None:
+    async with first_worker_in_a_step(address, tmp_path, ending) as first, worker_with(address, trip) as second:
+        first.send_signal(number)
+        assert await second.get_run("trip").result() == [place, "second"]
+        assert (first.wait(20), first.stdout.read()) == (0, "closing\n")
+
+
+async def test_a_second_signal_ends_a_closing_worker(address: str, tmp_path: Path) -> None:
+    async with first_worker_in_a_step(address, tmp_path, "hang") as first:
+        first.terminate()
+        assert first.stdout.readline() == "closing\n"
+        first.terminate()
+        assert first.wait(20) == -signal.SIGTERM
+
+
+async def test_the_run_of_a_killed_worker_moves_before_its_lease_expires(address: str, tmp_path: Path) -> None:
+    async with first_worker_in_a_step(address, tmp_path, "hang") as first, worker_with(address, trip) as second:
+        first.kill()
+        assert await second.get_run("trip").result(timeout=8) == ["second", "second"]
+
+
+async def test_a_step_that_outlasts_the_grace_period_runs_again(address: str) -> None:
+    began = asyncio.Event()
+
+    @flotilla.step
+    async def slow() -> None:
+        if not began.is_set():
+            began.set()
+            await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def lasting() -> None:
+        await slow()
+
+    async with worker_with(address, lasting, grace_period=0.1) as worker:
+        await worker.start(lasting, id="one")
+        await began.wait()
+    async with worker_with(address, lasting, grace_period="1m") as worker:
+        await worker.get_run("one").result()
+
+
+async def test_a_worker_serves_its_health_and_metrics(address: str, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "flotilla.node")
+    async with worker_with(address, trip, health="127.0.0.1:0", concurrency=100_000, reconnect_window=2):
+        assert probe(caplog, "/health/live")[0] == probe(caplog, "/health/ready")[0] == 200
+        assert 'flotilla_worker_concurrency{queue="shop"} 100000' in probe(caplog, "/metrics")[1]
+
+
+async def test_a_stalled_worker_loses_its_runs_and_recovers(
+    address: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    began = asyncio.Event()
+
+    @flotilla.step(name="where")
+    async def stuck(ending: str) -> None:
+        began.set()
+        await asyncio.Event().wait()
+
+    @flotilla.workflow(name="trip")
+    async def stalling(ending: str) -> None:
+        await stuck(ending)
+
+    caplog.set_level(logging.INFO, "flotilla.node")
+    async with worker_with(address, stalling, health="127.0.0.1:0", stall_timeout=0.5) as worker:
+        await worker.start("trip", "hang")
+        await began.wait()
+        # These calls block the loop. A stall counts from the first work that the program ignores.
+        subprocess.run([COMMAND, "workflow", "start", "trip", "--input", '"hang"', "--http", address], check=True)
+        eventually(lambda: probe(caplog, "/health/live")[0] == 503)
+        with started(FIRST_WORKER, tmp_path, address) as other:
+            assert sorted(other.stdout.readline() for _ in range(3)) == ["in the step\n", "in the step\n", "open\n"]
+            await until(lambda: asyncio.sleep(0, probe(caplog, "/health/ready")[0] == 200))
+            await worker.close()
+
+
+async def test_a_worker_with_the_wrong_ca_says_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    for folder, *words in ("ours", "create-ca"), ("ours", "create-node", "1", "127.0.0.1"), ("theirs", "create-ca"):
+        subprocess.run([COMMAND, "certs", *words, "--certs", tmp_path / folder], check=True)
+    async with (
+        node_with(http="127.0.0.1:0", certs=tmp_path / "ours") as node,
+        worker_with(node.http_address, trip, certs=tmp_path / "theirs"),
+    ):
+        await until(lambda: asyncio.sleep(0, "issuer certificate" in caplog.text))
+
+
+def test_serving_closes_a_node_and_restores_the_earlier_handlers(tmp_path: Path) -> None:
+    code = """
+        import asyncio, os, signal
+        import flotilla
+
+        def own(*_):
+            print("own handler")
+
+        @flotilla.step
+        async def terminate() -> None:
+            while signal.getsignal(signal.SIGTERM) is own:
+                await asyncio.sleep(0.01)
+            os.kill(os.getpid(), signal.SIGTERM)
+            while not flotilla.current_step().is_closing:
+                await asyncio.sleep(0.01)
+            print("closing")
+
+        @flotilla.workflow
+        async def ending() -> None:
+            await terminate()
+
+        signal.signal(signal.SIGTERM, own)
+        node = flotilla.BlockingNode([ending], memory=True)
+        node.start(ending)
+        node.serve()
+        signal.raise_signal(signal.SIGTERM)
+    """
+    assert python(code, tmp_path).stdout == "closing\nown handler\n"
+
+
+async def test_serving_ends_with_any_other_close() -> None:
+    earlier = signal.getsignal(signal.SIGTERM)
+    async with node_with() as node:
+        await asyncio.gather(node.serve(), node.close())
+    assert signal.getsignal(signal.SIGTERM) is earlier
