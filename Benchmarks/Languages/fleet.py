@@ -65,18 +65,23 @@ class Node:
 class Fleet:
     """Nodes that form one cluster. `leader` leads it, and has the ID `leader_id`."""
 
-    def __init__(self, nodes: list[Node]) -> None:
-        self._nodes = nodes
+    def __init__(self, nodes: list[Node], workflow: str | None) -> None:
+        self._nodes, self._workflow = nodes, workflow
+        self._ids = list(range(1, len(nodes) + 1))
+        self.addresses = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
         wait_for("the nodes to be ready", lambda: all(node.request("/health/ready")[0] == 200 for node in nodes))
         self.leader_id = wait_for("a cluster of all nodes", self._settled_leader)
         self.leader = nodes[self.leader_id - 1]
 
+    def is_everywhere(self, workflow: str) -> bool:
+        versions = self._nodes[0].call("/v1/workflow-versions")["versions"]
+        return [version["nodes"] for version in versions if version["type"] == workflow] == [self._ids]
+
     def _settled_leader(self) -> int | None:
         clusters = self._nodes[0].call("/v1/clusters")["clusters"]
-        versions = self._nodes[0].call("/v1/workflow-versions")["versions"]
-        executors = [version["nodes"] for version in versions if version["type"] == "benchmark_steps"]
-        everyone = list(range(1, len(self._nodes) + 1))
-        if len(clusters) != 1 or sorted(clusters[0]["voters"]) != everyone or executors != [everyone]:
+        if len(clusters) != 1 or sorted(clusters[0]["voters"]) != self._ids:
+            return None
+        if self._workflow and not self.is_everywhere(self._workflow):
             return None
         return int(clusters[0].get("leader") or 0)
 
@@ -126,8 +131,14 @@ class Fleet:
 
 
 @contextlib.contextmanager
-def fleet_of(program: Sequence[str], size: int, folder: Path, settings: Sequence[str] = ()) -> Iterator[Fleet]:
-    """Starts nodes with new data in `folder`, and kills them when the block ends."""
+def fleet_of(
+    program: Sequence[str],
+    size: int,
+    folder: Path,
+    settings: Sequence[str] = (),
+    workflow: str | None = "benchmark_steps",
+) -> Iterator[Fleet]:
+    """Starts nodes with new data in `folder`, waits until all have `workflow`, and kills them when the block ends."""
     ports = free_ports(2 * size)
     with contextlib.ExitStack() as stack:
         nodes = []
@@ -136,4 +147,4 @@ def fleet_of(program: Sequence[str], size: int, folder: Path, settings: Sequence
             words += [f"--data={folder}/{number}", "--bootstrap" if number == 1 else f"--join=127.0.0.1:{ports[0]}"]
             process = stack.enter_context(running([*program, "node", "run", *words], folder / f"node-{number}.log"))
             nodes.append(stack.enter_context(contextlib.closing(Node(api, process.pid))))
-        yield Fleet(nodes)
+        yield Fleet(nodes, workflow)

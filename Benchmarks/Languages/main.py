@@ -13,8 +13,9 @@ from pathlib import Path
 
 import memory
 import speed
+import workers
 from processes import BenchmarkError
-from speed import BUILT, COLUMNS, HERE, Timing
+from speed import BUILT, HERE, Timing
 
 LABELS = {
     "swift": "Swift",
@@ -24,6 +25,13 @@ LABELS = {
     "java": "Java",
     "dbos": "DBOS, PostgreSQL with a quorum",
     "temporal": "Temporal's development server, one process on SQLite",
+    "workers": "Python workers beside stock nodes",
+    "embedded": "Python, embedded",
+}
+CONTESTANTS = {
+    "speed": ["swift", "c", "python", "go", "java", "dbos", "temporal"],
+    "memory": ["swift", "c", "python", "go", "java"],
+    "workers": ["workers", "embedded", "dbos"],
 }
 
 Rounds = dict[str, list[dict[str, float]]]
@@ -33,26 +41,33 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         "measure", description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
     )
-    parser.add_argument("mode", nargs="?", choices=["speed", "memory"], default="speed", help="what to measure")
-    parser.add_argument("--only", nargs="+", choices=LABELS, help="without it: all for speed, and Python for memory")
+    parser.add_argument("mode", nargs="?", choices=CONTESTANTS, default="speed", help="what to measure")
+    parser.add_argument("--only", nargs="+", choices=LABELS, help="without it: all of the mode, or Python for memory")
     parser.add_argument("--rounds", type=int, default=5, help="turns of each contestant")
-    parser.add_argument("--seconds", type=float, default=1.5, help="length of a measurement")
+    parser.add_argument("--seconds", type=float, help="length of a measurement; without it: 1.5, or 4 for workers")
     parser.add_argument("--warmup", type=float, default=1.5, help="seconds of load before it; six times that for Java")
     parser.add_argument("--steps", type=int, default=1_000_000, help="for memory: steps of long runs")
     parser.add_argument("--runs", type=int, default=100_000, help="for memory: runs of one step")
     parser.add_argument("--keep", type=int, default=100_000, help="for memory: finished runs that the node retains")
+    parser.add_argument("--concurrent", type=int, default=10_000, help="for workers: steps at once on one worker")
+    parser.add_argument("--hold", type=float, default=12, help="for workers: seconds for which all of those run")
     parser.add_argument("--swift", default=".build/release/flotilla", help="the Swift executable")
     parser.add_argument("--library", default=".build/library", help="the result of scripts/library")
-    parser.add_argument("--out", default=".build/languages/speed.json", help="the file for the figures of each round")
+    parser.add_argument("--out", help="the file for each round's figures; without it: .build/languages/MODE.json")
     options = parser.parse_args()
-    options.only = list(dict.fromkeys(options.only or (LABELS if options.mode == "speed" else ["python"])))
-    if min(options.rounds, options.seconds, options.warmup, options.steps, options.runs, options.keep) <= 0:
+    contestants = CONTESTANTS[options.mode]
+    options.only = list(dict.fromkeys(options.only or (["python"] if options.mode == "memory" else contestants)))
+    options.out = options.out or BUILT / f"{options.mode}.json"
+    if options.seconds is None:
+        options.seconds = 4 if options.mode == "workers" else 1.5
+    counts = [options.rounds, options.steps, options.runs, options.keep, options.concurrent]
+    if min(*counts, options.seconds, options.warmup, options.hold) <= 0:
         parser.error("counts and times must be positive")
-    if options.mode == "memory" and {"dbos", "temporal"} & set(options.only):
-        parser.error("memory is only measured for Flotilla")
+    if set(options.only) - set(contestants):
+        parser.error(f"the contestants for {options.mode} are: {', '.join(contestants)}")
     if "swift" in options.only and not Path(options.swift).is_file():
         parser.error(f"there is no {options.swift}; build it with: scripts/build-release flotilla")
-    if {"c", "python", "go", "java"} & set(options.only) and not Path(options.library, "libflotilla.so").is_file():
+    if set(options.only) - {"swift", "dbos", "temporal"} and not Path(options.library, "libflotilla.so").is_file():
         parser.error(f"there is no library in {options.library}; build it with: scripts/library")
     return options
 
@@ -63,8 +78,13 @@ def program(name: str, options: argparse.Namespace) -> list[str]:
 
 def turn(name: str, options: argparse.Namespace, folder: Path) -> dict[str, float]:
     timing = Timing(options.warmup, options.seconds)
+    if name == "workers":
+        crowd = workers.Crowd(options.concurrent, options.hold)
+        return workers.on_workers(f"{options.library}/flotilla", timing, crowd, folder)
+    if name == "embedded":
+        return workers.embedded(timing, folder)
     if name == "dbos":
-        return speed.dbos(timing, folder)
+        return workers.dbos(timing, folder) if options.mode == "workers" else speed.dbos(timing, folder)
     if name == "temporal":
         return speed.temporal(timing, folder)
     if name == "java":
@@ -73,14 +93,17 @@ def turn(name: str, options: argparse.Namespace, folder: Path) -> dict[str, floa
 
 
 def number(value: float) -> str:
+    if isinstance(value, int):
+        return f"{value:,}"
     return f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
 
-def show(title: str, rounds: Rounds) -> None:
-    print(f"\n{title}\n\n| | {' | '.join(COLUMNS)} |\n| --- |{' ---: |' * len(COLUMNS)}")
+def show(title: str, rounds: Rounds, columns: list[str]) -> None:
+    columns = [column for column in columns if any(column in turns[0] for turns in rounds.values())]
+    print(f"\n{title}\n\n| | {' | '.join(columns)} |\n| --- |{' ---: |' * len(columns)}")
     for name, turns in rounds.items():
         cells = []
-        for column in COLUMNS:
+        for column in columns:
             values = sorted(figures[column] for figures in turns if column in figures)
             spread = f" ({number(values[0])}–{number(values[-1])})" if len(values) > 1 else ""
             cells.append(number(statistics.median(values)) + spread if values else "")
@@ -99,7 +122,8 @@ def ratios(rounds: Rounds, base: str) -> Rounds:
     }
 
 
-def measure_speed(options: argparse.Namespace) -> None:
+def measure_in_turns(options: argparse.Namespace) -> None:
+    columns = workers.COLUMNS if options.mode == "workers" else speed.COLUMNS
     rounds: Rounds = {name: [] for name in options.only}
     for index in range(options.rounds):
         # Back and forth, so that drift favors nobody.
@@ -109,13 +133,13 @@ def measure_speed(options: argparse.Namespace) -> None:
             # So that the next contestant does not pay for this one's writes.
             os.sync()
             rounds[name].append(figures)
-            summary = "; ".join(f"{column}: {number(figures[column])}" for column in COLUMNS if column in figures)
+            summary = "; ".join(f"{column}: {number(figures[column])}" for column in columns if column in figures)
             print(f"round {index + 1}/{options.rounds}, {name}: {summary}", file=sys.stderr)
             Path(options.out).write_text(json.dumps(rounds, indent=1) + "\n")
-    show(f"Median (minimum–maximum) of {options.rounds} rounds, on {os.cpu_count()} cores", rounds)
-    for base in "swift", "dbos":
+    show(f"Median (minimum–maximum) of {options.rounds} rounds, on {os.cpu_count()} cores", rounds, columns)
+    for base in "swift", "embedded", "dbos":
         if base in rounds and len(rounds) > 1:
-            show(f"Divided by the same round's figure of: {LABELS[base]}", ratios(rounds, base))
+            show(f"Divided by the same round's figure of: {LABELS[base]}", ratios(rounds, base), columns)
 
 
 def main() -> None:
@@ -128,8 +152,8 @@ def main() -> None:
     # The conformance program otherwise limits the JIT compiler, to start sooner.
     os.environ["FLOTILLA_JAVA_OPTIONS"] = ""
     subprocess.run([HERE / "setup", library, *options.only], check=True, stdout=sys.stderr)
-    if options.mode == "speed":
-        measure_speed(options)
+    if options.mode != "memory":
+        measure_in_turns(options)
         return
     for name in options.only:
         print(f"\n{LABELS[name]}\n")

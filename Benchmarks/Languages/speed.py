@@ -52,15 +52,21 @@ def flotilla(program: Sequence[str], timing: Timing, folder: Path) -> dict[str, 
     return figures
 
 
-def run_peer(command: Sequence[object], folder: Path) -> dict[str, float]:
-    """Runs a program that writes one line of JSON for each of 1, 16 and 64 workflows."""
+def peer_samples(command: Sequence[object], folder: Path) -> list[dict[str, float]]:
+    """Runs a program that writes one line of JSON for each measurement."""
     log = folder / "load.log"
     with running([str(word) for word in command], log) as process:
         if process.wait() != 0:
             raise BenchmarkError("the load program has failed")
-    alone, *loaded = [json.loads(line) for line in log.read_text().splitlines() if line.startswith('{"operations"')]
-    if any(sample["operations"] == 0 for sample in [alone, *loaded]):
+    samples = [json.loads(line) for line in log.read_text().splitlines() if line.startswith('{"operations"')]
+    if any(sample["operations"] == 0 for sample in samples):
         raise BenchmarkError("no step has ended within a measurement; try more --seconds")
+    return samples
+
+
+def run_peer(command: Sequence[object], folder: Path) -> dict[str, float]:
+    """Runs a program that writes one line of JSON for each of 1, 16 and 64 workflows."""
+    alone, *loaded = peer_samples(command, folder)
     rates = [sample["operations"] / sample["seconds"] for sample in loaded]
     return {LATENCY: alone["p50"] / 1000, **dict(zip(THROUGHPUT.values(), rates, strict=True))}
 
