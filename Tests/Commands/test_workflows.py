@@ -36,6 +36,13 @@ class Workflows(FleetTest):
             versions = {version["type"]: version for version in node.json("workflow", "versions")["versions"]}
             self.assert_has(versions["sample_words"], version=1, nodes=IDS)
 
+    def test_a_move_to_the_same_version_changes_nothing(self):
+        self.cli.start("moved", ["signal"])
+        self.assert_has(self.cli.json("workflow", "move", "moved", "--to-version", 1), version=1)
+        selection = ["--type", "sample_words", "--version", 1, "--id-prefix", "moved"]
+        operation = self.cli.json("workflow", "move", "--all", "--yes", "--to-version", 1, *selection)
+        self.assert_has(operation, action="move", toVersion=1, done=0, skipped=1)
+
     def test_a_run_takes_a_signal_and_an_update_and_answers_a_query(self):
         self.cli.start("talk", ["signal", "update"])
         self.cli.run("workflow", "signal", "talk", "word", "--value", '"hello"')

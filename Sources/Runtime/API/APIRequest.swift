@@ -66,6 +66,7 @@ extension HTTPRequest {
     package static let filterParameters: [String: Schema] = [
         "status?": .text, "type?": .text, "attribute?": .list(.text), "idPrefix?": .text, "startedFrom?": .moment,
         "startedBefore?": .moment, "since?": .duration, "until?": .duration, "internal?": .bit,
+        "version?": .count(Int(UInt32.max)), "build?": .text,
     ]
 
     /// Which workflows are meant: "attribute" may stand there more than once.
@@ -84,6 +85,7 @@ extension HTTPRequest {
         (filter.since, filter.until) = (try age("since"), try age("until"))
         if text("internal") != nil { filter.excludesInternal = try !flag("internal") }
         filter.idPrefix = text("idPrefix")
+        (filter.version, filter.build) = (try number("version", in: 1...UInt32.max), text("build"))
         filter.attributes = try attributes()
         filter.startedFrom = try moment("startedFrom")
         filter.startedBefore = try moment("startedBefore")

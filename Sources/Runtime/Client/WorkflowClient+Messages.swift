@@ -40,9 +40,9 @@ extension WorkflowClient {
 
     /// Sends a read-only query to an open or finished run, and returns the answer.
     ///
-    /// The answer reflects everything that was acknowledged before the call. The node that serves the query must have
-    /// the workflow's code. That is the node that you ask, if it belongs to the run's cluster.
-    /// - Throws: `WorkflowError` with `notFound`, `unknownQuery`, `unknownWorkflow` if the serving node does not have
+    /// The answer reflects everything that was acknowledged before the call. You can ask any node. A worker, or a node of
+    /// the run's cluster, must have the workflow's code.
+    /// - Throws: `WorkflowError` with `notFound`, `unknownQuery`, `unknownWorkflow` if none of them has
     ///   the code, or `rejected` if the query handler threw.
     public func query<Input, Output>(
         _ id: String, _ query: WorkflowQuery<Input, Output>, _ input: Input

@@ -142,6 +142,33 @@ extension WorkflowClient {
         try await perform(Requests.Fork(id: id, step: step, occurrence: occurrence, newID: newID))
     }
 
+    /// Forks a run as `fork(_:from:occurrence:id:)` does, to another version of its workflow.
+    /// - Throws: also `WorkflowError` with `unknownWorkflow`.
+    @discardableResult
+    public func fork(_ id: String, from step: String, occurrence: UInt64 = 0, id newID: String? = nil, version: UInt32)
+        async throws -> StartedRun
+    {
+        try await perform(Requests.Fork(id: id, step: step, occurrence: occurrence, newID: newID, version: version))
+    }
+
+    /// Gives an open or failed run to another version or build.
+    ///
+    /// Running steps get their grace period. The new code then replays the history, and the run is paused if they differ.
+    /// - Throws: `WorkflowError` with `notFound`, `wrongState`, `conflict`, or `unknownWorkflow` for an unknown target.
+    @discardableResult
+    public func move(_ id: String, to target: WorkflowTarget) async throws -> WorkflowInfo {
+        try await perform(Requests.Move(id: id, target: target))
+    }
+
+    /// Removes a workflow that workers have registered, so that it can no longer be started.
+    /// - Parameters:
+    ///   - version: nil removes all versions.
+    ///   - force: removes it although runs or schedules need it. The runs are then parked.
+    /// - Throws: `WorkflowError` with `notFound`, or with `conflict` if it is needed or a live worker has it.
+    public func unregisterWorkflow(_ name: String, version: UInt32? = nil, force: Bool = false) async throws {
+        _ = try await perform(Requests.Unregister(name: name, version: version, force: force))
+    }
+
     /// Deletes a finished run and its history. Its workflow ID can then be reused.
     ///
     /// If retention has already removed the run, this frees the remembered ID.
@@ -189,10 +216,12 @@ extension WorkflowClient {
     }
 
     /// Returns every workflow version that was ever registered, with the live nodes that have it and the number of runs
-    /// that need it.
+    /// and schedules that need it, and the same for builds and patches. It reads all open runs.
     public func workflowVersions() async throws -> WorkflowVersions {
         let reply = try await perform(Requests.Versions())
-        return WorkflowVersions(versions: reply.versions, unavailable: reply.unavailable)
+        var known = WorkflowVersions(versions: reply.versions, unavailable: reply.unavailable)
+        (known.builds, known.patches) = (reply.builds ?? [], reply.patches ?? [])
+        return known
     }
 
     func handle<Output>(of started: StartedRun) -> WorkflowRun<Output> {

@@ -11,7 +11,7 @@ enum ClientCommands {
             start, describe, result,
         ]
         + ListCommands.all + ControlCommands.all + HistoryCommands.all + MessageCommands.all
-        + FleetCommands.all + Feature.all.flatMap(\.commands) + [VersionCommands.versions]
+        + FleetCommands.all + Feature.all.flatMap(\.commands) + VersionCommands.all
 
     // MARK: Workflows
 

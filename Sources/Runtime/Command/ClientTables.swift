@@ -87,7 +87,7 @@ enum ClientTables {
         var facts = TextTable(["", ""])
         for (label, name) in [
             ("id", "id"), ("run", "run"), ("execution", "execution"), ("parent", "parent"), ("type", "type"),
-            ("version", "version"), ("status", "status"),
+            ("version", "version"), ("build", "build"), ("status", "status"),
             ("reason", "reason"), ("cancel requested", "cancelRequestedAt"),
             ("owner", "owner"), ("running on worker", "worker"), ("owner epoch", "epoch"),
             ("started", "startedAt"),

@@ -15,11 +15,13 @@ enum ControlCommands {
             options: [
                 .value("from", "STEP", "the first step to run again: NAME, or NAME#N (required)"),
                 .value("id", "NEW", "ID of the new workflow (default: generated)"),
+                .value("version", "N", "version of the new workflow (default: that of the source)"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in
         guard let step = options.string("from") else { throw options.fail("--from is missing: the name of a step") }
         var body: [String: JSONValue] = ["from": .string(step)]
+        body["version"] = try options.number("version", in: 1...Int64(UInt32.max)).map(JSONValue.integer)
         for name in ["id", "namespace"] { body[name] = options.string(name).map(JSONValue.string) }
         let id = options.arguments[0]
         let answer = try APIClient(options).send(

@@ -1,35 +1,53 @@
 import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
+import FlotillaRuns
 import FlotillaValues
 
-/// `flotilla workflow versions`.
+/// `flotilla workflow versions`, `move` and `unregister`.
 enum VersionCommands {
-    static let versions = Subcommand(
+    static let all = [versions, move.withAll(nil), unregister]
+
+    private static let versions = Subcommand(
         description: CommandDescription(
             "flotilla workflow versions",
-            summary: "Lists workflow versions, their nodes and their open runs.",
+            summary: "Shows which versions, builds and patches are still needed.",
             options: [APIClient.option, SharedOptions.json])
     ) { options in
         let value = try APIClient(options).get("/v1/workflow-versions")
-        if options.has("json") { Terminal.writeJSON(value) } else { Terminal.write(table(value)) }
+        if options.has("json") { Terminal.writeJSON(value) } else { Terminal.write(VersionTables(answer: value).text) }
         try CommandError.requireComplete(value.unavailableParts)
     }
 
-    private static func table(_ answer: JSONValue) -> String {
-        let versions = answer["versions"]?.elements ?? []
-        // A proxy lists each version once per shard, because node IDs are per shard.
-        let hasShards = versions.contains { $0["shard"] != nil }
-        var table = TextTable(
-            ["TYPE", "VERSION", "NODES", "RUNNING", "PARKED", "PAUSED"] + (hasShards ? ["SHARD"] : []),
-            rightAligned: [1, 3, 4, 5])
-        for version in versions {
-            let nodes = version["nodes"]?.elements.map(\.cell).joined(separator: ",") ?? ""
-            let rest = ["running", "parked", "paused"] + (hasShards ? ["shard"] : [])
-            table.add(
-                [version["type"]?.cell ?? "", version["version"]?.cell ?? "", nodes.isEmpty ? "none" : nodes]
-                    + rest.map { version[$0]?.cell ?? "" })
-        }
-        return table.text
+    private static let move = Subcommand(
+        description: CommandDescription(
+            "flotilla workflow move", summary: "Moves a workflow to another version or build.", arguments: ["ID"],
+            options: WorkflowTarget.options + [SharedOptions.namespace, APIClient.option, SharedOptions.json])
+    ) { options in
+        var body = try WorkflowTarget.body(options)
+        body["namespace"] = options.string("namespace").map(JSONValue.string)
+        let id = options.arguments[0]
+        let answer = try APIClient(options).send(
+            "POST", ClientCommands.path(id) + "/move", body: JSONText(.object(body)))
+        let info = try APIClient.parse(answer.body)
+        if options.has("json") { return Terminal.writeJSON(info) }
+        let build = info["build"].map { ", build \($0.cell)" } ?? ""
+        Terminal.writeLine("\(id) is on version \(info["version"]?.cell ?? "")\(build).")
+    }
+
+    private static let unregister = Subcommand(
+        description: CommandDescription(
+            "flotilla workflow unregister", summary: "Removes a workflow that workers have registered.",
+            arguments: ["NAME"],
+            options: [
+                .value("version", "N", "only this version (default: all)"),
+                .flag("force", "even if runs or schedules need it; the runs are parked"), APIClient.option,
+            ])
+    ) { options in
+        let (name, version) = (options.arguments[0], try options.number("version", in: 1...UInt32.max))
+        _ = try APIClient(options).send(
+            "DELETE", "/v1/workflow-versions/" + PercentEncoding.encode(name),
+            query: [("version", version.map { "\($0)" }), ("force", options.has("force") ? "1" : nil)])
+        Terminal.writeLine("Unregistered \(version.map { "version \($0) of " } ?? "")\(name).")
     }
 }

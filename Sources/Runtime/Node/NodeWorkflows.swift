@@ -61,10 +61,10 @@ extension Node: NodeOperations {
     }
 
     func forkWorkflow(
-        _ id: String, namespace: String, from step: String, occurrence: UInt64, newID: String?
+        _ id: String, namespace: String, from step: String, occurrence: UInt64, newID: String?, version: UInt32?
     ) async throws -> (info: WorkflowInfo, isNew: Bool) {
         try Self.checkNamespace(namespace)
-        let started = try await fork(id, from: step, occurrence: occurrence, id: newID)
+        let started = try await router.fork(id, from: step, occurrence: occurrence, as: newID, version: version)
         let info = try await describe(started.workflowID).info
         return (info, !started.existed)
     }
@@ -75,6 +75,11 @@ extension Node: NodeOperations {
         try Self.checkNamespace(namespace)
         let request = ReadStream(id: id, stream: stream, after: after, limit: limit, timeout: wait)
         return try await nilIfNotFound { try await self.router.perform(request, on: id) }
+    }
+
+    func moveWorkflow(_ id: String, namespace: String, to target: WorkflowTarget) async throws -> WorkflowInfo {
+        try Self.checkNamespace(namespace)
+        return try await move(id, to: target)
     }
 
     func pruneWorkflow(_ id: String, namespace: String) async throws {

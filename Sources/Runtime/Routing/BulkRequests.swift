@@ -29,6 +29,10 @@ package struct ActOnRun: RunRequest {
         case .notSelected: return .notSelected
         case .due: break
         }
+        if let target = order.target {
+            _ = try await engine.move(id, to: target)
+            return .changed
+        }
         switch order.action {
         case .cancel: try await engine.control(id, .cancel, reason: order.reason)
         case .terminate: try await engine.control(id, .terminate, reason: order.reason)

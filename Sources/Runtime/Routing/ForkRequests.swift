@@ -8,11 +8,17 @@ package import FlotillaWorkflows
 extension WorkflowRouter {
     /// The new run begins where the old one is.
     /// - Parameter newID: nil makes one.
-    package func fork(_ id: String, from step: String, occurrence: UInt64, as newID: String?) async throws -> StartedRun
+    package func fork(_ id: String, from step: String, occurrence: UInt64, as newID: String?, version: UInt32? = nil)
+        async throws -> StartedRun
     {
         if let newID { try WorkflowLimits.checkID(newID) }
         try await directory.untilHeard(on: core.loop, patience: Self.patience)
         var request = ForkRunRequest(id: id, step: step, occurrence: occurrence, newID: newID, runID: newRunID())
+        if let version {
+            guard version > 0 else { throw WorkflowError(.invalidInput, "versions start at 1") }
+            try await requireRelease4(for: "forking to another version")
+            request.version = version
+        }
         guard directory.read({ $0.mode }) != .single else {
             // The source may move while the fleet grows, and its new group is not the home of every ID.
             request.group = GroupID.common

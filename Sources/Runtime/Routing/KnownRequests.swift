@@ -38,6 +38,8 @@ package struct KnownRequests: Sendable {
         known.add(FreeID.self)
         known.add(ReadStream.self)
         known.add(ListVersions.self)
+        known.add(CountCodeUsage.self)
+        known.add(MoveRunRequest.self)
         known.add(SendSignal.self)
         known.add(SendUpdate.self)
         known.add(AskQuery.self)

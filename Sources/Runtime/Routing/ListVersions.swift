@@ -12,6 +12,22 @@ package struct ListVersions: RunRequest {
     package func perform(on engine: WorkflowEngine) async throws -> [WorkflowVersion] { try await engine.versions() }
 }
 
+/// Scans a group's open runs. From `FeatureLevel.release4` on.
+package struct CountCodeUsage: RunRequest {
+    package typealias Reply = [String: CodeUsage]
+    package static let name = "codeUsage"
+
+    package init() {}
+
+    package var subject: String? { nil }
+    package func perform(on engine: WorkflowEngine) async throws -> [String: CodeUsage] {
+        let state = try await engine.namingErrors { try await engine.environment.readMachine { $0.state } }
+        return state.codeUsage(patchPrefix: StepKey.patchPrefix) {
+            try? JSONCoding.decode(Bool.self, from: engine.environment.codec.decode($0))
+        }
+    }
+}
+
 extension WorkflowRouter {
     package func versions() async throws -> WorkflowVersions {
         let groups = try await workflowGroups()

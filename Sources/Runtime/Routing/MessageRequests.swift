@@ -152,7 +152,33 @@ extension WorkflowRouter {
     }
 
     package func query(_ id: String, name: String, input: [UInt8]) async throws -> [UInt8] {
-        try await perform(AskQuery(id: id, query: name, input: input), on: id).output
+        let request = AskQuery(id: id, query: name, input: input)
+        do {
+            return try await perform(request, on: id).output
+        } catch let error as WorkflowError where error.code == .unknownWorkflow {
+            return try await askOtherMembers(request).output
+        }
+    }
+
+    /// Passes a query to the members of its run's cluster until one has the code.
+    private func askOtherMembers(_ request: AskQuery) async throws -> AskQuery.Reply {
+        let group = try await perform(LocateRun(id: request.id), on: request.id).group
+        var obstacle: String?
+        for node in directory.members(of: group, draw: random) where node != core.node {
+            switch try await ask(request, node, group: group) {
+            case .value(let reply): return AskQuery.typed(reply)
+            case .failed(let error): if (error as? WorkflowError)?.code != .unknownWorkflow { throw error }
+            case .elsewhere: obstacle = "it is moving to another cluster"
+            case .unknown(let reason), .refused(_, let reason), .notHere(let reason), .unknownOutcome(let reason):
+                obstacle = reason
+            }
+        }
+        if let obstacle {
+            throw WorkflowError(.unavailable, "no node that responds has the code of '\(request.id)': \(obstacle)")
+        }
+        throw WorkflowError(
+            .unknownWorkflow,
+            "no node of its cluster has the code of '\(request.id)'; start a node or a worker that has it")
     }
 
     package func complete(_ token: String, value: [UInt8]?, reason: String = "", type: String? = nil) async throws {

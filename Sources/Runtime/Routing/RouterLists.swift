@@ -134,6 +134,9 @@ extension WorkflowRouter {
 
     private func workflowGroups(for filter: WorkflowFilter) async throws -> [GroupID] {
         let groups = try await workflowGroups()
+        if filter.version != nil || filter.build != nil {
+            try await requireRelease4(for: "filtering by version or build")
+        }
         // An older node would ignore the prefix and answer with all of its runs.
         guard filter.idPrefix == nil || core.featureLevel.agreed >= FeatureLevel.release3 else {
             throw WorkflowError(.unavailable, "filtering by ID prefix works once all nodes are upgraded")

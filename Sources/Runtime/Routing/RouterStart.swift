@@ -49,7 +49,7 @@ extension WorkflowRouter {
         return route.versions.contains(start.version ?? route.currentVersion)
     }
 
-    func newestVersion(of type: String) -> UInt32? {
+    package func newestVersion(of type: String) -> UInt32? {
         engines.context.route(of: type)?.currentVersion ?? directory.newestVersion(of: type)
     }
 
@@ -70,12 +70,13 @@ extension WorkflowRouter {
         guard let newest = start.version ?? newestVersion(of: start.type) else {
             throw WorkflowError(
                 .unknownWorkflow,
-                "no node ever registered a workflow '\(start.type)'; check the name, or start a node that has it")
+                "no node ever registered a workflow '\(start.type)'; check the name, or start a node or a worker that has it"
+            )
         }
         guard try await hasNode(having: start.type, version: newest) else {
             let unknown = WorkflowError(
                 .unknownWorkflow,
-                "no node has version \(newest) of workflow '\(start.type)'; check the number, or start a node that has it"
+                "no node has version \(newest) of workflow '\(start.type)'; check the number, or start a node or a worker that has it"
             )
             guard let id, try await exists(id) else { throw unknown }
             // It may be what an earlier request has begun.

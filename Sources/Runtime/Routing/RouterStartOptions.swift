@@ -25,7 +25,7 @@ extension WorkflowRouter {
         guard let version, !directory.nodes(having: start.type, version: version).isEmpty else {
             throw WorkflowError(
                 .unknownWorkflow,
-                "no node has the workflow '\(start.type)'; check the name, or start a node that has it")
+                "no node has the workflow '\(start.type)'; check the name, or start a node or a worker that has it")
         }
         var search = Search(deadline: core.loop.now.advanced(by: Self.patience))
         while true {

@@ -180,7 +180,7 @@ package struct WorkflowRouter: Sendable {
         }
     }
 
-    private func ask(
+    func ask(
         _ request: any RemoteRequest, _ node: NodeID, group: GroupID?
     ) async throws -> RunAttempt<AnyReply> {
         let envelope = RequestEnvelope(

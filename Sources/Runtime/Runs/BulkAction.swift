@@ -62,6 +62,8 @@ package struct BulkOrder: Codable, Sendable {
     package var signal: Signal?
     /// Whether `resume` accepts differences, from `FeatureLevel.release4` on.
     package var accepts: Bool?
+    /// Makes it a move, whatever `action` says. From `FeatureLevel.release4` on.
+    package var target: WorkflowTarget?
     /// The same for the whole operation, so that a run drops a repeated signal.
     package var sender = ""
 
@@ -81,7 +83,7 @@ package struct BulkOrder: Codable, Sendable {
             case .signal: run.messages?.senders[Mailbox(.signal, signal?.name ?? "").sender(sender)] != nil
             case .prune: false
             }
-        if isDone { return .alreadyDone }
+        if target?.isReached(by: run) ?? isDone { return .alreadyDone }
         return filter.includes(run, key, status: run.status) ? .due : .notSelected
     }
 }

@@ -85,6 +85,7 @@ extension Run {
         if let successor { writer.message(112) { successor.write(to: &$0) } }
         if let lease { writer.message(113) { lease.write(to: &$0) } }
         if let build { writer.stringAlways(114, build) }
+        writer.bool(115, hasOutdatedExecution)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -286,6 +287,7 @@ private struct RunHeader {
             successor = try Successor(from: &inner)
         case 113: dispatch.lease = try WorkerLease(from: &reader)
         case 114: dispatch.build = try reader.string()
+        case 115: dispatch.isOutdated = try reader.bool()
         default: throw reader.unknownField(in: "a run")
         }
     }

@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaValues
 
 /// A worker's right to execute a run. It outlives the run's owner, so that the next one continues with that execution.
 ///
@@ -34,11 +35,12 @@ package struct WorkerLease: Hashable, Sendable {
 }
 
 extension Run {
-    /// The fields that only runs on workers have, behind one pointer.
+    /// The fields that only runs on workers and moved runs have, behind one pointer.
     struct Dispatch: Hashable, Sendable {
         var worker: String?
         var lease: WorkerLease?
         var build: String?
+        var isOutdated = false
 
         var unlessEmpty: Dispatch? { self == Dispatch() ? nil : self }
     }
@@ -46,18 +48,32 @@ extension Run {
     /// The name of the worker that executes the run.
     package var worker: String? {
         get { dispatch?.worker }
-        set { dispatch = Dispatch(worker: newValue, lease: lease, build: build).unlessEmpty }
+        set { changeDispatch { $0.worker = newValue } }
     }
 
     package var lease: WorkerLease? {
         get { dispatch?.lease }
-        set { dispatch = Dispatch(worker: worker, lease: newValue, build: build).unlessEmpty }
+        set { changeDispatch { $0.lease = newValue } }
     }
 
     /// The build that the run is pinned to.
     package var build: String? {
         get { dispatch?.build }
-        set { dispatch = Dispatch(worker: worker, lease: lease, build: newValue).unlessEmpty }
+        set { changeDispatch { $0.build = newValue } }
+    }
+
+    func isPinned(to name: String) -> Bool { build?.utf8.elementsEqual(name.utf8) == true }
+
+    /// The run was moved, and an execution may still have its former code. That one only finishes its running steps.
+    package var hasOutdatedExecution: Bool {
+        get { dispatch?.isOutdated == true }
+        set { changeDispatch { $0.isOutdated = newValue } }
+    }
+
+    private mutating func changeDispatch(_ change: (inout Dispatch) -> Void) {
+        var next = dispatch ?? Dispatch()
+        change(&next)
+        dispatch = next.unlessEmpty
     }
 
     mutating func endLease() { dispatch = Dispatch(build: build).unlessEmpty }
@@ -67,7 +83,7 @@ extension Run {
         guard dispatch != nil else { return }
         let isKept =
             lease == nil
-            ? status == .running && epoch == old
+            ? (status == .running || hasOutdatedExecution && pausedOwner != nil) && epoch == old
             : status == .running && !isDormant && !isQueued || status == .parked || pausedOwner != nil
         if !isKept { endLease() }
     }

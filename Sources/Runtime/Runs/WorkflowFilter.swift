@@ -9,6 +9,10 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     public var statuses: [WorkflowStatus]?
     /// Only runs of workflows of this name; nil for all.
     public var type: String?
+    /// Only runs of this version; nil for all.
+    public var version: UInt32?
+    /// Only runs that are pinned to this build; nil for all.
+    public var build: String?
     /// Only runs whose workflow ID starts with this text; nil for all.
     public var idPrefix: String?
     /// The values that attributes must have.
@@ -69,6 +73,7 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     /// - Parameter status: the run's status as users see it.
     func includes(_ run: borrowing Run, _ key: RunKey, status: WorkflowStatus) -> Bool {
         includes(status) && includes(type: run.type.name) && (createdBefore.map { run.existed(before: $0) } ?? true)
+            && version ?? run.type.version == run.type.version && (build.map { run.isPinned(to: $0) } ?? true)
             && (idPrefix.map { key.workflowID.text.utf8.starts(with: $0.utf8) } ?? true)
             && (startedFrom.map { $0 <= run.startedAt } ?? true) && (startedBefore.map { $0 > run.startedAt } ?? true)
             && attributes.allSatisfy { run.attribute(ByteText($0.key)) == ByteText($0.value) }
@@ -125,13 +130,14 @@ public struct WorkflowCount: Hashable, Sendable {
 }
 
 extension WorkflowState {
-    /// How many runs there are, without a look at them; nil for a filter that names more than status and type.
+    /// How many runs there are, without a look at them; nil for a filter that names more than status, type and version.
     package func knownCount(_ filter: WorkflowFilter) -> [WorkflowStatus: Int]? {
         guard filter.attributes.isEmpty, filter.idPrefix == nil, filter.startedFrom == nil, filter.startedBefore == nil,
-            filter.createdBefore == nil
+            filter.createdBefore == nil, filter.build == nil
         else { return nil }
         var counts: [WorkflowStatus: Int] = [:]
-        for (type, byStatus) in visibleCounts where filter.includes(type: type.name) {
+        for (type, byStatus) in visibleCounts
+        where filter.includes(type: type.name) && filter.version ?? type.version == type.version {
             for (status, count) in byStatus where count > 0 && filter.includes(status) {
                 counts[status, default: 0] += count
             }

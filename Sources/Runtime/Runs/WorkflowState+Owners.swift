@@ -5,7 +5,7 @@ import FlotillaValues
 
 extension WorkflowState {
     /// Changes the run that the command's owner owns. A stale owner cannot get past here.
-    /// - Parameter whilePaused: whether the operation is also accepted during the grace period of a pause.
+    /// - Parameter whilePaused: whether the operation is also accepted during the grace period of a pause or a move.
     mutating func withOwnedRun(
         _ address: RunAddress, _ context: ApplyContext, whilePaused: Bool = true,
         _ body: (inout Run) throws(Refused) -> OperationResult
@@ -15,7 +15,7 @@ extension WorkflowState {
             guard run.runID == address.runID else { return nil }
             if whilePaused, run.pausedOwner != nil, run.epoch == context.ownerEpoch { return try body(&run) }
             guard run.epoch == context.ownerEpoch, run.status != .parked, run.status != .paused, !run.isDormant,
-                !run.isQueued
+                !run.isQueued, whilePaused || !run.hasOutdatedExecution
             else {
                 throw Refused(
                     .staleOwner,

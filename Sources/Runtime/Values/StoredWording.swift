@@ -26,6 +26,7 @@ package struct StoredWording: Sendable {
         "something else under that id": "a different message with that ID",
         "have not ended, and there may be": "are unfinished, and the limit is",
         "try again when some have": "try again when some have finished",
+        "start a node that has it": "start a node or a worker that has it",
     ])
 
     /// `RunTraps.reason`, which a run that was paused for crashing keeps.

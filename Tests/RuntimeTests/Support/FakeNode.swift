@@ -187,11 +187,17 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
     func objectState(_ object: String, _ key: String) async throws -> JSONText? { nil }
 
     func forkWorkflow(
-        _ id: String, namespace: String, from step: String, occurrence: UInt64, newID: String?
+        _ id: String, namespace: String, from step: String, occurrence: UInt64, newID: String?, version: UInt32?
     ) async throws -> (info: WorkflowInfo, isNew: Bool) {
         calls.withLock { $0.forks.append("\(id) \(step) \(occurrence) \(newID ?? "-")") }
         return (Self.run(status: .running).info, try answers.start.get())
     }
+
+    func moveWorkflow(_ id: String, namespace: String, to target: WorkflowTarget) async throws -> WorkflowInfo {
+        Self.run(status: .running).info
+    }
+
+    func unregisterWorkflow(_ name: String, version: UInt32?, force: Bool) async throws {}
 
     func pruneWorkflow(_ id: String, namespace: String) async throws {
         calls.withLock { $0.pruned.append(id) }

@@ -9,6 +9,8 @@ package enum FilterOptions {
             "only workflows with one of these statuses: "
                 + WorkflowStatus.allCases.map(\.description).joined(separator: ", ")),
         .value("type", "TYPE", "only workflows of this type"),
+        .value("version", "N", "only workflows of this version"),
+        .value("build", "BUILD", "only workflows that are pinned to this build"),
         .value("id-prefix", "TEXT", "only workflows whose ID starts with this text"),
         SharedOptions.attributes("only those with all of these attributes"),
         .value("since", "DURATION", "only workflows started at most this long ago, such as 1h"),
@@ -20,7 +22,8 @@ package enum FilterOptions {
     package static func query(_ options: ParsedOptions) throws -> [(String, String?)] {
         let names = [
             ("status", "status"), ("type", "type"), ("idPrefix", "id-prefix"), ("since", "since"), ("until", "until"),
-            ("startedFrom", "started-from"), ("startedBefore", "started-before"),
+            ("startedFrom", "started-from"), ("startedBefore", "started-before"), ("version", "version"),
+            ("build", "build"),
         ]
         return names.map { ($0, options.string($1)) }
             + (try SharedOptions.attributes(options).map { ("attribute", "\($0.name)=\($0.value)") })

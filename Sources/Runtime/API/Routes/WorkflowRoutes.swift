@@ -7,7 +7,7 @@ import FlotillaWorkflows
 
 /// Starting, inspecting and controlling runs.
 enum WorkflowRoutes {
-    static let all = lists + runs + controls
+    static let all = lists + runs + controls + VersionRoutes.all
 
     /// How many runs one request deletes.
     private static let pruneLimit = 10_000
@@ -73,29 +73,6 @@ enum WorkflowRoutes {
             return .json(.object(["pruned": .integer(Int64(count)), "hasMore": .bool(hasMore)]))
         },
         Route(
-            "GET /v1/workflow-versions", .reader, "listVersions",
-            "Lists workflow versions, the live nodes that have them, and how many runs need them.",
-            shard: .all(isPaged: false),
-            returns: [
-                "versions": .list([
-                    "type": .text, "version": .whole, "nodes": .list(.whole), "running": .whole, "parked": .whole,
-                    "paused": .whole,
-                ]), "unavailable": .list(.text),
-            ]
-        ) { call in
-            let known = try await call.node.workflowVersions()
-            let versions = known.versions.map { version -> JSONValue in
-                .object([
-                    "type": .string(version.type), "version": .integer(Int64(version.version)),
-                    "nodes": .array(version.nodes.map { JSONValue.whole($0.rawValue) }),
-                    "running": .integer(Int64(version.running)), "parked": .integer(Int64(version.parked)),
-                    "paused": .integer(Int64(version.paused)),
-                ])
-            }
-            return .json(
-                .object(["versions": .array(versions), "unavailable": .array(known.unavailable.map(JSONValue.string))]))
-        },
-        Route(
             "GET /v1/workflow-count", .reader, "countRuns", "Counts runs by status.", shard: .all(isPaged: false),
             query: filter,
             returns: ["count": .whole, "byStatus": .map(.whole), "asOf": .moment, "unavailable?": .list(.text)]
@@ -155,7 +132,8 @@ enum WorkflowRoutes {
         Route(
             "POST /v1/workflows/{id}/fork", .operator, "forkRun",
             "Forks a run: starts a new run from this one's history before a step.", shard: .run, resend: .withID,
-            body: ["from": .text, "id?": .newRunID, "namespace?": .text], answers: [200: .json(.run), 201: .json(.run)]
+            body: ["from": .text, "version?": .count(Int(UInt32.max)), "id?": .newRunID, "namespace?": .text],
+            answers: [200: .json(.run), 201: .json(.run)]
         ) { call in
             guard let text = try call.body.string("from"), let step = StepText(text) else {
                 throw Problem.badRequest("from is missing: the name of a step, or NAME#N for a later use of the name")
@@ -163,7 +141,7 @@ enum WorkflowRoutes {
             return .started(
                 try await call.node.forkWorkflow(
                     call[0], namespace: call.namespace, from: step.name, occurrence: step.occurrence,
-                    newID: call.body.string("id")))
+                    newID: call.body.string("id"), version: call.body.version("version")))
         },
     ]
 

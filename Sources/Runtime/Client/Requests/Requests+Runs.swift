@@ -1,3 +1,4 @@
+import FlotillaFeatures
 import FlotillaRouting
 import FlotillaRuns
 import FlotillaValues
@@ -130,6 +131,7 @@ extension Requests {
         var step: String
         var occurrence: UInt64
         var newID: String?
+        var version: UInt32?
 
         var subject: String? { id }
         var isRepeatable: Bool { newID != nil }
@@ -138,7 +140,7 @@ extension Requests {
         func validate() throws { if let newID { try InternalID.checkNew(newID) } }
 
         func perform(on node: some ServingNode) async throws -> StartedRun {
-            try await node.router.fork(id, from: step, occurrence: occurrence, as: newID)
+            try await node.router.fork(id, from: step, occurrence: occurrence, as: newID, version: version)
         }
     }
 
@@ -221,11 +223,38 @@ extension Requests {
         }
     }
 
+    struct Move: WorkflowRequest {
+        static let routes = ["moveRun"]
+        var id: String
+        var target: WorkflowTarget
+
+        var subject: String? { id }
+        func perform(on node: some ServingNode) async throws -> WorkflowInfo {
+            try await node.router.move(id, to: target)
+        }
+    }
+
+    struct Unregister: WorkflowRequest {
+        static let routes = ["unregisterWorkflow"]
+        var name: String
+        var version: UInt32?
+        var force: Bool
+
+        var subject: String? { name }
+        func perform(on node: some ServingNode) async throws -> Nothing {
+            try await node.router.unregister(name, version: version, force: force)
+            return Nothing()
+        }
+    }
+
     struct Versions: WorkflowRequest {
         static let routes = ["listVersions"]
 
         struct Reply: Codable, Sendable {
             var versions: [WorkflowVersion]
+            /// Nil from older nodes, like `patches`.
+            var builds: [WorkflowBuild]?
+            var patches: [WorkflowPatch]?
             var unavailable: [String]
         }
 
@@ -233,8 +262,9 @@ extension Requests {
         var isRepeatable: Bool { true }
 
         func perform(on node: some ServingNode) async throws -> Reply {
-            let known = try await node.router.versions()
-            return Reply(versions: known.versions, unavailable: known.unavailable)
+            let known = try await node.router.versionUsage()
+            return Reply(
+                versions: known.versions, builds: known.builds, patches: known.patches, unavailable: known.unavailable)
         }
     }
 }

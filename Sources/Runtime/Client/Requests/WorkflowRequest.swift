@@ -43,7 +43,7 @@ package protocol ServingNode: Sendable {
 package enum Requests {
     private static let all: [any WorkflowRequest.Type] = [
         Start.self, Failure.self, Describe.self, Checkpoints.self, History.self, Control.self, Fork.self, Prune.self,
-        PruneFinished.self, List.self, Count.self, Versions.self,
+        PruneFinished.self, List.self, Count.self, Versions.self, Move.self, Unregister.self,
         Signal.self, Update.self, Query.self, Complete.self, Heartbeat.self, Stream.self,
         CreateSchedule.self, DescribeSchedule.self, ListSchedules.self, ChangeSchedule.self, DeleteSchedule.self,
         CallObject.self, ReadObject.self,

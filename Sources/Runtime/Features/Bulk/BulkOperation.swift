@@ -13,8 +13,10 @@ public struct BulkOperation: Hashable, Codable, Sendable {
 
     /// The operation's ID.
     public var id: String
-    /// What it does to each run.
+    /// What it does to each run. It is `resume` for a move, which has a `target`.
     public var action: BulkAction
+    /// Where a move takes the runs; nil for other operations.
+    public var target: WorkflowTarget?
     /// What it acts on: "workflows" or "jobs".
     public var subject: String
     /// The filter as text, shortened to 256 bytes.
@@ -45,6 +47,8 @@ public struct BulkOperation: Hashable, Codable, Sendable {
         func count(_ name: String) -> Int { info.attributes["bulk.\(name)"].flatMap { Int($0) } ?? 0 }
         id = String(info.workflowID.trimmingPrefix(InternalID.bulkPrefix))
         action = info.attributes["bulk.action"].flatMap(BulkAction.init(rawValue:)) ?? .cancel
+        let (version, build) = (info.attributes["bulk.version"].flatMap { UInt32($0) }, info.attributes["bulk.build"])
+        target = version == nil && build == nil ? nil : WorkflowTarget(version: version, build: build)
         subject = info.attributes["bulk.subject"] ?? ""
         selection = info.attributes["bulk.selection"] ?? ""
         principal = info.attributes["bulk.principal"]

@@ -43,11 +43,26 @@ public struct BulkRequest: Codable, Sendable {
     }
     /// Optional, because older nodes and clients do not send it.
     private var accepts: Bool?
+    /// Where a move takes the runs; nil for other operations.
+    public package(set) var target: WorkflowTarget?
     package var signal: BulkOrder.Signal?
     package var subject = Subject.workflows
 
     /// Creates a request for any action other than a signal.
     public init(_ action: BulkAction, _ filter: WorkflowFilter) { (self.action, self.filter) = (action, filter) }
+
+    /// Creates a request that moves open and failed runs to another version or build.
+    ///
+    /// Its `action` is `resume`, because `BulkAction` has no case for a move. Paused runs stay paused.
+    public init(moveTo target: WorkflowTarget, _ filter: WorkflowFilter) {
+        self.init(.resume, filter)
+        self.target = target
+    }
+
+    /// The name of a move in routes and in output.
+    package static let moveVerb = "move"
+    var verb: String { target == nil ? action.rawValue : Self.moveVerb }
+    private var allowedStatuses: [WorkflowStatus] { target == nil ? action.statuses : WorkflowTarget.statuses }
 
     /// Creates a request that sends a signal to each open run.
     /// - Throws: `WorkflowError` with `unencodable`.
@@ -59,12 +74,12 @@ public struct BulkRequest: Codable, Sendable {
     /// - Throws: `WorkflowError` with `invalidInput`.
     func order(at now: Int64) throws -> BulkOrder {
         if let problem = selectionProblem { throw WorkflowError(.invalidInput, problem) }
-        let statuses = action.statuses.filter { self.filter.includes($0) }
+        let statuses = allowedStatuses.filter { self.filter.includes($0) }
         guard !statuses.isEmpty else {
-            let known = action.statuses.map(\.description).joined(separator: ", ")
+            let known = allowedStatuses.map(\.description).joined(separator: ", ")
             throw WorkflowError(
                 .invalidInput,
-                "'\(action)' does not apply to that status" + (subject == .jobs ? "" : "; it applies to: \(known)"))
+                "'\(verb)' does not apply to that status" + (subject == .jobs ? "" : "; it applies to: \(known)"))
         }
         var filter = filter.resolved(at: asOf ?? now)
         (filter.status, filter.statuses, filter.createdBefore) = (nil, statuses, asOf)
@@ -72,7 +87,7 @@ public struct BulkRequest: Codable, Sendable {
         // Lists know cancelled jobs as terminated runs.
         let change = subject == .jobs && action == .cancel ? .terminate : action
         var order = BulkOrder(action: change, filter: filter, reason: reason, signal: signal)
-        order.accepts = accepts
+        (order.accepts, order.target) = (accepts, target)
         return order
     }
 
@@ -84,9 +99,10 @@ public struct BulkRequest: Codable, Sendable {
     }
 
     private var selectionProblem: String? {
-        guard subject.actions.contains(action) else { return "'\(action)' does not apply to \(subject)" }
+        guard subject.actions.contains(action) else { return "'\(verb)' does not apply to \(subject)" }
         // An empty value is usually an unset variable.
         if filter.type == "" { return "the type is empty" }
+        if filter.build == "" { return "the build is empty" }
         if filter.idPrefix == "" { return "the ID prefix is empty" }
         if let name = filter.attributes.filter(\.value.isEmpty).keys.min() { return "the attribute \(name) is empty" }
         if let ids, !(1...Self.idsMax).contains(ids.count) || ids.contains("") {
@@ -101,9 +117,16 @@ public struct BulkRequest: Codable, Sendable {
         guard reason.utf8.count <= WorkflowLimits.reasonBytesMax else {
             return "a reason must not exceed \(WorkflowLimits.reasonBytesMax) bytes"
         }
-        if acceptsDifferences, action != .resume { return "only 'resume' accepts differences" }
+        if let target {
+            guard action == .resume else { return "'\(action)' takes no version or build" }
+            if let problem = target.problem { return problem }
+            if target.version != nil, filter.type == nil, ids == nil {
+                return "a move to a version needs a type in its filter"
+            }
+        }
+        if acceptsDifferences, action != .resume || target != nil { return "only 'resume' accepts differences" }
         guard let signal else { return action == .signal ? "the signal's name is missing" : nil }
-        guard action == .signal else { return "'\(action)' sends no signal" }
+        guard action == .signal else { return "'\(verb)' sends no signal" }
         guard (1...WorkflowLimits.nameBytesMax).contains(signal.name.utf8.count), !signal.name.hasPrefix("$") else {
             return "a signal's name must have 1 to \(WorkflowLimits.nameBytesMax) bytes, and not begin with '$'"
         }
@@ -115,13 +138,14 @@ public struct BulkRequest: Codable, Sendable {
     var selectionText: String {
         var parts = ids.map { ["\($0.count) selected"] } ?? []
         if subject == .workflows || filter.status != nil {
-            let statuses = action.statuses.filter { filter.includes($0) }
-            if statuses != action.statuses {
+            let statuses = allowedStatuses.filter { filter.includes($0) }
+            if statuses != allowedStatuses {
                 parts.append("status=" + statuses.map(\.description).joined(separator: ","))
             }
         }
         let members = [
             ("type", subject == .jobs ? nil : filter.type), ("idPrefix", filter.idPrefix),
+            ("version", filter.version.map { "\($0)" }), ("build", filter.build),
             ("since", filter.since.map(DurationText.text)), ("until", filter.until.map(DurationText.text)),
             ("startedFrom", filter.startedFrom.map { WallTime(nanoseconds: $0).rfc3339 }),
             ("startedBefore", filter.startedBefore.map { WallTime(nanoseconds: $0).rfc3339 }),

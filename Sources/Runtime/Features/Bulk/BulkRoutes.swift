@@ -19,8 +19,14 @@ package enum BulkRoutes {
         select: @escaping @Sendable (BulkAction, HTTPRequest) throws -> BulkRequest
     ) -> [Route] {
         let request = { @Sendable (call: Call) throws -> BulkRequest in
+            let others = subject == .workflows ? [BulkRequest.moveVerb] : []
+            if others.contains(call[0]) {
+                var request = try select(.resume, call.request)
+                request.target = WorkflowTarget()
+                return request
+            }
             guard let action = BulkAction(rawValue: call[0]), subject.actions.contains(action) else {
-                let known = subject.actions.map(\.rawValue).joined(separator: ", ")
+                let known = (subject.actions.map(\.rawValue) + others).joined(separator: ", ")
                 throw Problem.badRequest("'\(call[0])' is not a bulk action for \(subject); use one of \(known)")
             }
             return try select(action, call.request)
@@ -30,7 +36,9 @@ package enum BulkRoutes {
             "id?": .text, "ids?": .list(.text), "all?": .flag, "reason?": .text, "rate?": .count(BulkRequest.rateMax),
             "asOf?": .moment,
         ]
-        if subject == .workflows { body = body + ["signal?": .text, "value?": .any, "accept?": .flag] }
+        if subject == .workflows {
+            body = body + ["signal?": .text, "value?": .any, "accept?": .flag] + WorkflowTarget.members
+        }
         return [
             Route(
                 "GET /v1/bulk/\(subject)/{action}", .reader, "countBulk\(name)",
@@ -52,6 +60,12 @@ package enum BulkRoutes {
         let hasFilter = call.request.query.contains { $0.name != "internal" }
         guard hasFilter || request.ids != nil || body["all"] == .bool(true) else {
             throw Problem.badRequest(#"nothing is selected: give a filter in the query, or "ids", or "all": true"#)
+        }
+        let target = try WorkflowTarget(body)
+        if request.target != nil {
+            request.target = target
+        } else if target != WorkflowTarget() {
+            throw Problem.badRequest("only a move takes a version or a build in its body; a filter goes in the query")
         }
         request.reason = try body.string("reason") ?? ""
         request.acceptsDifferences = try body.flag("accept")
@@ -92,10 +106,12 @@ package enum BulkRoutes {
     private static let schema = Schema.named(
         "BulkOperation",
         [
-            "id": .text, "action": .choice(BulkAction.allCases.map(\.rawValue)), "subject": .text, "selection": .text,
+            "id": .text, "action": .choice(BulkAction.allCases.map(\.rawValue) + [BulkRequest.moveVerb]),
+            "subject": .text, "selection": .text,
             "status": .choice(WorkflowStatus.allCases.map(\.description)), "startedAt": .moment, "finishedAt?": .moment,
             "total": .whole, "done": .whole, "skipped": .whole, "failed": .whole, "problem?": .text,
-            "principal?": .text, "failures?": .list(["id": .text, "message": .text]),
+            "toVersion?": .whole, "toBuild?": .text, "principal?": .text,
+            "failures?": .list(["id": .text, "message": .text]),
         ])
 
     private static func value(_ operation: BulkOperation) -> JSONValue {
@@ -107,6 +123,11 @@ package enum BulkRoutes {
             "total": .integer(Int64(operation.total)), "done": .integer(Int64(operation.done)),
             "skipped": .integer(Int64(operation.skipped)), "failed": .integer(Int64(operation.failed)),
         ]
+        if let target = operation.target {
+            members["action"] = .string(BulkRequest.moveVerb)
+            members["toVersion"] = target.version.map { .integer(Int64($0)) }
+            members["toBuild"] = target.build.map(JSONValue.string)
+        }
         members["finishedAt"] = operation.finishedAt.map(time)
         members["problem"] = operation.problem.map(JSONValue.string)
         members["principal"] = operation.principal.map(JSONValue.string)

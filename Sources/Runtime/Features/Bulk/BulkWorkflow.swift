@@ -224,7 +224,7 @@ private struct BulkRunner {
 extension WorkflowRouter {
     /// A text that changes whenever a run moves between clusters.
     /// - Throws: `WorkflowError` with `unavailable` while a run is moving, or a cluster does not respond.
-    fileprivate func departures() async throws -> String {
+    func departures() async throws -> String {
         let replies = await inPortions(try await workflowGroups()) {
             try? await self.perform(CountDepartures(), in: $0)
         }

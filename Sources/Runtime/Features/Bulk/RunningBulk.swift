@@ -31,7 +31,10 @@ struct RunningBulk: RunningFeature, BulkCalls {
         let order = try request.order(at: router.core.loop.wallNow.nanoseconds)
         // The level is known once the node has heard of the fleet.
         _ = try await router.workflowGroups()
-        let level = request.acceptsDifferences ? FeatureLevel.release4 : FeatureLevel.release3
+        let needsRelease4 =
+            request.acceptsDifferences || request.target != nil || order.filter.version != nil
+            || order.filter.build != nil
+        let level = needsRelease4 ? FeatureLevel.release4 : FeatureLevel.release3
         guard router.core.featureLevel.agreed >= level else {
             throw WorkflowError(.unavailable, "this bulk operation works once all nodes are upgraded")
         }
@@ -53,6 +56,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
                 "an operation's ID must have 1 to 200 letters, digits, '-', '_' and '.', and not begin with '.'")
         }
         let (order, ids) = (try await order(for: request), request.workflowIDs)
+        if let target = request.target { try await router.checkKnown(target, type: order.filter.type) }
         let total = if let ids { ids.count } else { try await router.count(order.filter).total }
         let principal = CommandPrincipal.current
         var attributes = [
@@ -60,6 +64,8 @@ struct RunningBulk: RunningFeature, BulkCalls {
             "bulk.selection": Self.shortened(request.selectionText), "bulk.total": "\(total)",
             "bulk.request": request.fingerprint,
         ]
+        attributes["bulk.version"] = request.target?.version.map { "\($0)" }
+        attributes["bulk.build"] = request.target?.build.map(Self.shortened)
         if !principal.isEmpty { attributes["bulk.principal"] = Self.shortened(principal) }
         let state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
         var isNew = false
@@ -130,6 +136,7 @@ extension BulkRequest {
             hash.add(UInt8(0))
         }
         if acceptsDifferences { hash.add("accept") }
+        if let target { hash.add("move \(target.version ?? 0) \(target.build ?? "")") }
         return String(hash.value, radix: 16)
     }
 }

@@ -5,7 +5,8 @@ import FlotillaValues
 
 extension Subcommand {
     /// Lets a command about one workflow take `--all` and a filter instead of the ID.
-    package func withAll(_ action: BulkAction) -> Subcommand {
+    /// - Parameter action: nil for a move.
+    package func withAll(_ action: BulkAction?) -> Subcommand {
         let flag = CommandDescription.Option.flag("internal", "also the runs of jobs, schedules and bulk operations")
         return withAll(action, of: .workflows, filter: FilterOptions.all + [flag]) {
             try FilterOptions.query($0) + [("internal", $0.has("internal") ? "1" : nil)]
@@ -14,14 +15,16 @@ extension Subcommand {
 
     /// - Parameter query: turns the options of `filter` into the request's parameters.
     package func withAll(
-        _ action: BulkAction, of subject: BulkRequest.Subject, filter: [CommandDescription.Option],
+        _ action: BulkAction?, of subject: BulkRequest.Subject, filter: [CommandDescription.Option],
         query: @escaping @Sendable (ParsedOptions) throws -> [(String, String?)]
     ) -> Subcommand {
         let noun = subject == .jobs && action == .prune ? "finished jobs" : subject.rawValue
         let all = CommandDescription.Option.flag("all", "instead of an ID: all \(noun) that match the filter")
         let own = description.options.map(\.name)
         let added = ([all] + filter + BulkCommands.options + [SharedOptions.json]).filter { !own.contains($0.name) }
-        let shared = ["all", "reason", "accept", "value", "json", APIClient.option.name] + filter.map(\.name)
+        let shared =
+            ["all", "reason", "accept", "value", "to-version", "to-build", "json", APIClient.option.name]
+            + filter.map(\.name)
         let arguments = description.arguments
         var command = self
         command.description.arguments[0] = "[ID]"
@@ -56,14 +59,17 @@ extension Subcommand {
 
 /// Counts, asks, starts an operation and follows it.
 private struct BulkStart {
-    let action: BulkAction
+    /// Nil for a move.
+    let action: BulkAction?
     let subject: BulkRequest.Subject
     let query: [(String, String?)]
     let options: ParsedOptions
 
     func run() throws {
-        let (client, path) = (APIClient(options), "/v1/bulk/\(subject)/\(action)")
-        var body: [String: JSONValue] = ["all": true]
+        let name = action?.rawValue ?? BulkRequest.moveVerb
+        let (client, path) = (APIClient(options), "/v1/bulk/\(subject)/\(name)")
+        var body = action == nil ? try WorkflowTarget.body(options) : [:]
+        body["all"] = true
         body["reason"] = options.string("reason").map(JSONValue.string)
         if action == .resume, subject == .workflows, options.has("accept") { body["accept"] = true }
         body["rate"] = try options.number("rate", in: 1...Int64(BulkRequest.rateMax)).map(JSONValue.integer)
@@ -72,7 +78,7 @@ private struct BulkStart {
 
         let count = try client.get(path, query: query)
         let number = count["count"]?.cell ?? "0"
-        let verb = action == .prune ? "delete" : action.rawValue
+        let verb = action == .prune ? "delete" : name
         let what = "\(verb) \(number) \(number == "1" ? String(subject.rawValue.dropLast()) : subject.rawValue)"
         let unavailable = count.unavailableParts
         if options.has("dry-run") || number == "0" {

@@ -130,7 +130,8 @@ extension WorkflowRouter {
         }
         throw WorkflowError(
             .unknownWorkflow,
-            "no node ever registered a workflow '\(schedule.workflow)'; check the name, or start a node that has it")
+            "no node ever registered a workflow '\(schedule.workflow)'; check the name, or start a node or a worker that has it"
+        )
     }
 
     private func naming<Result>(_ name: String, _ body: (_ id: String) async throws -> Result) async throws -> Result {

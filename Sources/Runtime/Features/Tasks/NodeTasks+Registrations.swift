@@ -21,7 +21,11 @@ extension NodeTasks {
         let routes = current.sorted { $0.key < $1.key }.map { _, known in
             (
                 known.name,
-                WorkerRoute(queue: known.queue, versions: known.versions, currentVersion: known.currentVersion)
+                WorkerRoute(
+                    queue: known.queue, versions: known.versions, currentVersion: known.currentVersion,
+                    builds: Dictionary(grouping: known.offers.filter { !$0.build.isEmpty }, by: \.version).mapValues {
+                        $0.map(\.build)
+                    })
             )
         }
         router.engines.setRoutes(Dictionary(routes) { first, _ in first })

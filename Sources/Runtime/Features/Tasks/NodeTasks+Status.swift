@@ -1,5 +1,6 @@
 package import FlotillaAPI
 import FlotillaActors
+package import FlotillaFeatures
 package import FlotillaFleet
 import FlotillaIO
 package import FlotillaRaft
@@ -69,5 +70,15 @@ extension NodeTasks {
             tasks[index].isKnown = queued.task.map { served[queued.queue]?.contains($0) == true }
         }
         return tasks
+    }
+}
+
+extension NodeTasks: LiveWorkerSource {
+    package func workflowWorkers() async -> (workers: [LiveWorker], unreachable: [NodeID]) {
+        let queues = await taskQueues()
+        let workers = queues.workers.filter { $0.isLive && $0.worker.runsWorkflows }.map(\.worker).map {
+            LiveWorker(name: $0.name, queue: $0.queue, build: $0.build, workflows: $0.workflows)
+        }
+        return (workers, queues.unreachableNodes)
     }
 }

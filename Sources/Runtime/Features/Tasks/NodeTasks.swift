@@ -63,6 +63,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         peers = WorkerPeers(node: node, relay: relay, logger: logger, random: router.random)
         router.engines.tools.add(self)
         router.engines.tools.add(self as any WorkflowDispatcher)
+        router.engines.tools.add(self as any LiveWorkerSource)
     }
 
     var node: NodeID { router.core.node }

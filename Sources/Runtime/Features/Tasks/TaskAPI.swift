@@ -60,7 +60,8 @@ enum TaskRoutes {
                 "workers": .list([
                     "id": .text, "name": .text, "queue": .text, "tasks": .list(.text), "running": .whole,
                     "free": .whole,
-                    "labels": .map(.text), "resources": .map(.whole), "status": .choice(["active", "suspect"]),
+                    "build": .orNull(.text), "labels": .map(.text), "resources": .map(.whole),
+                    "status": .choice(["active", "suspect"]),
                 ]), "queues": .list(["name": .text, "waiting": .whole, "concurrency?": .whole, "rate?": .number]),
                 "unreachableNodes?": .list(.whole),
             ], handler: list),
@@ -300,6 +301,7 @@ enum TaskJSON {
             "tasks": .array(worker.tasks.map(JSONValue.string)), "running": .integer(Int64(worker.running)),
             "free": .integer(Int64(worker.slots)), "labels": .object(worker.labels.mapValues(JSONValue.string)),
             "resources": .object(worker.resources.mapValues { .integer(Int64($0)) }),
+            "build": worker.build.map(JSONValue.string) ?? .null,
             // A question for tasks may wait for a minute.
             "status": .string(silence < .seconds(30) || worker.running == 0 ? "active" : "suspect"),
         ])

@@ -19,13 +19,17 @@ enum WorkerCommands {
     }
 
     private static func writeTables(_ value: JSONValue) {
-        var workers = TextTable(["NAME", "QUEUE", "TASKS", "RUNNING", "FREE", "STATUS"], rightAligned: [3, 4])
+        let hasBuilds = value["workers"]?.elements.contains { $0["build"]?.text != nil } == true
+        var workers = TextTable(
+            ["NAME", "QUEUE", "TASKS", "RUNNING", "FREE", "STATUS"] + (hasBuilds ? ["BUILD"] : []),
+            rightAligned: [3, 4])
         for worker in value["workers"]?.elements ?? [] {
-            workers.add([
+            let cells: [String] = [
                 worker["name"]?.cell ?? "", worker["queue"]?.cell ?? "",
                 (worker["tasks"]?.elements ?? []).map(\.cell).joined(separator: ","), worker["running"]?.cell ?? "",
                 worker["free"]?.cell ?? "", worker["status"]?.cell ?? "",
-            ])
+            ]
+            workers.add(cells + (hasBuilds ? [worker["build"]?.text ?? ""] : []))
         }
         Terminal.write(workers.text)
         let queues = value["queues"]?.elements ?? []

@@ -128,6 +128,6 @@ extension WorkflowState {
     private func mayContinue(_ run: Run, on owner: Run.PausedOwner) -> Bool {
         guard let executor = executors[owner.node] else { return false }
         return executor.isAlive && executor.registration == owner.registration
-            && executor.capabilities.contains(run.type)
+            && (run.hasOutdatedExecution ? !executor.capabilities.isEmpty : executor.capabilities.contains(run.type))
     }
 }

@@ -21,6 +21,8 @@ package struct ForkRun: Hashable, Sendable {
     package var start: WorkflowOperation.StartRun
     /// Nil where the source has no steps in the history.
     package var archive: ForkArchive?
+    /// Replaces the version of the source, from `FeatureLevel.release4` on.
+    package var version: UInt32?
 
     package init(origin: Origin, start: WorkflowOperation.StartRun, archive: ForkArchive? = nil) {
         self.origin = origin
@@ -37,14 +39,20 @@ extension ForkRun: ReplicatedOperation {
         origin.write(to: &writer)
         writer.message(5) { start.write(to: &$0) }
         if let archive { writer.message(6) { archive.write(to: &$0) } }
+        if let version { writer.varintAlways(7, UInt64(version)) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var origin = OriginFields()
         var start: WorkflowOperation.StartRun?
+        var version: UInt32?
         var archive: ForkArchive?
         while let field = try reader.next() {
             if try origin.read(field, from: &reader) { continue }
+            if field == 7 {
+                version = try reader.uint32()
+                continue
+            }
             guard field == 5 || field == 6 else { throw reader.unknownField(in: "forkRun") }
             var inner = try reader.message()
             if field == 5 {
@@ -55,12 +63,13 @@ extension ForkRun: ReplicatedOperation {
         }
         guard let start else { throw WireError(.invalidValue, "a fork without its start") }
         self.init(origin: try origin.origin(), start: start, archive: archive)
+        self.version = version
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, start.workflowID)
         if let run = state.runs[key] {
-            guard run.fork == origin else {
+            guard run.fork == origin, version ?? run.type.version == run.type.version else {
                 throw Refused(
                     .conflict, "workflow id '\(key.workflowID)' belongs to run \(run.runID); choose another id")
             }
@@ -74,6 +83,7 @@ extension ForkRun: ReplicatedOperation {
         }
         var start = start
         (start.type, start.contentType) = (source.type, source.contentType)
+        if let version { start.type = WorkflowType(source.type.name, version: version) }
         if source.content?.inputBytes == nil {
             start.input = source.input
         } else if start.input.isEmpty {
@@ -194,7 +204,7 @@ extension Run {
         before moment: Int64, with start: WorkflowOperation.StartRun, sequence: UInt64, at time: Int64
     ) -> Run {
         var fork = Run(
-            sequence: sequence, runID: start.runID, type: type, contentType: contentType, input: start.input,
+            sequence: sequence, runID: start.runID, type: start.type, contentType: contentType, input: start.input,
             startedAt: time, status: .parked)
         (fork.execution, fork.attributes, fork.trace) = (execution, attributes, trace)
         (fork.lastPlace, fork.semantics) = (lastPlace, semantics)

@@ -75,8 +75,14 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         var sequence: UInt64 = 0
-        let result = try state.withOwnedRun(address, context, whilePaused: false) { run in
-            run.dispatch = Run.Dispatch(worker: worker, lease: lease, build: run.build ?? build).unlessEmpty
+        // A moved run gives no lease to a worker that was chosen before the move, but its lease can be adopted.
+        let isRunning = state.runs.read(RunKey(context.namespace, address.workflowID)) { $0.status == .running } == true
+        let result = try state.withOwnedRun(address, context, whilePaused: isRunning && (reassigns || worker == nil)) {
+            run in
+            run.dispatch =
+                Run.Dispatch(
+                    worker: worker, lease: lease, build: run.build ?? build, isOutdated: run.hasOutdatedExecution
+                ).unlessEmpty
             sequence = run.sequence
             return OperationResult()
         }

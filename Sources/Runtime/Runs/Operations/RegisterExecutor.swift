@@ -85,8 +85,12 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         state.knownTypes.formUnion(types)
         let open = state.unfinishedByType
         for type in known.capabilities.subtracting(types)
-        where open[type] ?? 0 == 0 && !state.executors.contains(where: { $0.value.canRun(type) }) {
-            state.knownTypes.remove(type)
+        where !state.executors.contains(where: { $0.value.canRun(type) }) {
+            // The objects of a version that was rolled back must still be able to continue as new.
+            let isRolledBack =
+                type.name.utf8.starts(with: ObjectNames.typePrefix.utf8)
+                && types.contains { ByteText($0.name) == ByteText(type.name) }
+            if !isRolledBack || open[type] ?? 0 == 0 { state.knownTypes.remove(type) }
         }
         state.changes.executors = true
         state.assignWaiting(limit: WorkflowState.inlineAssignmentsMax, wakingUntil: nil, at: context.time)

@@ -30,6 +30,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case recordLastProgress(RecordLastProgress)
     case advanceQueues(AdvanceQueues)
     case setQueue(SetQueue)
+    case moveRun(MoveRun)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -73,6 +74,7 @@ enum OperationNumber: UInt32 {
     case recordLastProgress
     case advanceQueues = 110
     case setQueue
+    case moveRun = 115
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -137,6 +139,7 @@ extension WorkflowOperation {
         case .recordLastProgress: .recordLastProgress(try RecordLastProgress(from: &reader))
         case .advanceQueues: .advanceQueues(try AdvanceQueues(from: &reader))
         case .setQueue: .setQueue(try SetQueue(from: &reader))
+        case .moveRun: .moveRun(try MoveRun(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -202,6 +205,7 @@ extension WorkflowOperation {
         case .recordLastProgress(let operation): operation.encoded
         case .advanceQueues(let operation): operation.encoded
         case .setQueue(let operation): operation.encoded
+        case .moveRun(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -251,6 +255,7 @@ extension WorkflowOperation {
         case .recordLastProgress(let operation): operation.subject
         case .advanceQueues(let operation): operation.subject
         case .setQueue(let operation): operation.subject
+        case .moveRun(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -292,6 +297,7 @@ extension WorkflowState {
         case .recordLastProgress(let operation): try operation.apply(to: &self, context)
         case .advanceQueues(let operation): try operation.apply(to: &self, context)
         case .setQueue(let operation): try operation.apply(to: &self, context)
+        case .moveRun(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

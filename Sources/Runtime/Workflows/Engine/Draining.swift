@@ -3,7 +3,7 @@ import FlotillaIO
 package import FlotillaRuns
 import FlotillaValues
 
-// The grace period of running steps. An execution whose run is paused, or whose node stops, starts nothing more. It
+// The grace period of running steps. An execution whose run is paused or moved, or whose node stops, starts nothing more. It
 // stops when its running steps are recorded, or when the grace period is over.
 
 extension RunListener {
@@ -96,6 +96,12 @@ extension RunExecution {
         else { return }
         // A refusal means that the run has ended or has another owner already.
         _ = try? await environment.proposeUntilAnswered(release, ownerEpoch: epoch)
+    }
+
+    /// Gives up a run that was moved before this execution began.
+    func releaseUnstarted() async {
+        _ = try? await environment.proposeUntilAnswered(
+            .releaseRun(address, interruptedAt: recorded.interruptedAt), ownerEpoch: epoch)
     }
 
     /// The operation that gives up the run.

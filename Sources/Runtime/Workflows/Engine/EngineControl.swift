@@ -23,9 +23,30 @@ extension WorkflowEngine {
                 .invalidInput,
                 "a reason must not exceed \(WorkflowLimits.reasonBytesMax) bytes, got \(reason.utf8.count)")
         }
-        let key = RunKey(defaultNamespace, id)
         let operation = WorkflowOperation.controlRun(
             .init(workflowID: id, action: action, reason: reason, accepts: accepts))
+        return try await apply(operation, to: id)
+    }
+
+    package func move(_ id: String, to target: WorkflowTarget) async throws -> WorkflowInfo {
+        let run = try await recordedRun(RunKey(defaultNamespace, id))
+        guard !run.type.name.hasPrefix("$") else {
+            throw WorkflowError(.wrongState, "'\(id)' is an internal workflow and cannot be moved")
+        }
+        let version = target.version ?? run.type.version
+        let builds = environment.context.route(of: run.type.name)?.builds[version] ?? []
+        if let build = target.build, !builds.contains(build) {
+            throw WorkflowError(
+                .unknownWorkflow,
+                "no worker of build '\(build)' has version \(version) of '\(run.type.name)'; see 'flotilla workflow versions'"
+            )
+        }
+        let address = RunAddress(workflowID: id, runID: run.runID)
+        return try await apply(.moveRun(address, from: run.type, to: target, builds: builds), to: id)
+    }
+
+    private func apply(_ operation: WorkflowOperation, to id: String) async throws -> WorkflowInfo {
+        let key = RunKey(defaultNamespace, id)
         let info = try await namingErrors { [environment] in
             _ = try environment.result(
                 of: try await environment.client.propose([operation.encoded], ownerEpoch: 0))

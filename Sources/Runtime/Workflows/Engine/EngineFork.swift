@@ -28,6 +28,7 @@ extension WorkflowEngine {
             origin: ForkRun.Origin(
                 source: RunAddress(workflowID: request.id, runID: source.runID),
                 step: StepKey(request.step, request.occurrence)), start: start)
+        fork.version = request.version
         let result = try await admitting(0) {
             try await bring(source, into: &fork, request.id)
             var result: OperationResult
@@ -43,7 +44,9 @@ extension WorkflowEngine {
             return result
         }
         return StartedRun(
-            workflowID: id, runID: result.runID ?? request.runID, type: source.type, existed: result.wasDone)
+            workflowID: id, runID: result.runID ?? request.runID,
+            type: WorkflowType(source.type.name, version: request.version ?? source.type.version),
+            existed: result.wasDone)
     }
 
     private func propose(_ fork: ForkRun) async throws -> OperationResult {

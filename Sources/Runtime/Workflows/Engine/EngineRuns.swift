@@ -13,7 +13,7 @@ extension WorkflowEngine: WorkflowObserver {
         let isRegistered = executor.map { $0.isAlive && $0.boot == boot } ?? false
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
-        var paused: [any RunListener] = []
+        var draining: [any RunListener] = []
         var endings: [(Promise<Ending>, Ending)] = []
         let moved = Set(changes.moved)
         var hasPutOff = false
@@ -42,9 +42,14 @@ extension WorkflowEngine: WorkflowObserver {
                         isPunctual: changes.punctual.contains(key))
                     state.listener(of: key)?.execution.touch()
                     state.keepFirstRecord(run, of: key)
+                    if run.value.hasOutdatedExecution, let listener = state.listener(of: key),
+                        listener.execution.epoch == assignment.epoch
+                    {
+                        draining.append(listener)
+                    }
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
                 } else if let run, isRegistered, let listener = state.listener(ofPaused: run.value, key, on: node) {
-                    paused.append(listener)
+                    draining.append(listener)
                 } else {
                     if let here = state.running[key], !(run.map { here.hasEndedItself($0.value) } ?? false) {
                         let wasEnded = run.map { $0.value.status == .terminated } ?? !moved.contains(key)
@@ -68,7 +73,7 @@ extension WorkflowEngine: WorkflowObserver {
         }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
-        for listener in paused { listener.drain() }
+        for listener in draining { listener.drain() }
         for here in cancels {
             here.cancel.make()
             here.listener?.didRequestCancellation()
@@ -171,6 +176,10 @@ extension WorkflowEngine: WorkflowObserver {
     ) async {
         guard let listener = await read(assignment, stop: stop, cancel: cancel) else { return }
         let (execution, remote) = (listener.execution, (listener as? RemoteListener)?.remote)
+        if execution.recorded.hasOutdatedExecution {
+            guard execution.recorded.lease != nil else { return await execution.releaseUnstarted() }
+            listener.drain()
+        }
         let definition = definitions[execution.recorded.type]
         guard definition != nil || remote != nil else { return await giveBack(execution) }
         if let beginsAt = definition?.beginsAt, let input = try? await execution.input(),

@@ -10,8 +10,11 @@ package struct WorkerRoute: Hashable, Sendable {
     package var versions: [UInt32]
     /// The version that a start by name takes.
     package var currentVersion: UInt32
+    /// The builds of the live workers, or of the last ones, by version.
+    package var builds: [UInt32: [String]]
 
-    package init(queue: String, versions: [UInt32], currentVersion: UInt32) {
+    package init(queue: String, versions: [UInt32], currentVersion: UInt32, builds: [UInt32: [String]]) {
+        self.builds = builds
         (self.queue, self.versions, self.currentVersion) = (queue, versions, currentVersion)
     }
 }

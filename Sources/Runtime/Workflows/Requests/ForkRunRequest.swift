@@ -14,6 +14,8 @@ package struct ForkRunRequest: RunRequest {
     package var placement = StartRunRequest.Placement.alone
     /// The only group that may take the new ID, if there is one.
     package var group: GroupID?
+    /// Nil keeps the version of the source.
+    package var version: UInt32?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> StartedRun { try await engine.fork(self) }

@@ -23,7 +23,7 @@ extension LinkBytes {
         // Older workers refuse these fields, and no worker needs them.
         (run.tenure, run.wakeAt) = (0, 0)
         (run.gate, run.successor) = (nil, nil)
-        (run.lease, run.build) = (nil, nil)
+        (run.lease, run.build, run.hasOutdatedExecution) = (nil, nil, false)
         self.init(TransferredRun(key: key, run: run).encoded)
     }
 

@@ -31,6 +31,7 @@ export default {
         ["Queue", queueName(run)],
         ["Node", run.owner && `${run.owner}`],
         ["Worker", run.worker],
+        ["Build", run.build],
         ["Started", moment(run.startedAt)],
         [run.finishedAt ? "Duration" : "Running for", runTime(run)],
         ["Owners so far", run.epoch > 1 && `${run.epoch}`],

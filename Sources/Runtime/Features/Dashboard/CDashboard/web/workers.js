@@ -11,10 +11,10 @@ export default {
 
   draw: ({ workers, queues }) => [
     h("h1", null, "Workers"),
-    table("Workers", ["Worker", "State", "Queue", "Tasks", "Running", "Free", "Labels and resources"], workers.map((worker) => ({
+    table("Workers", ["Worker", "State", "Queue", "Build", "Tasks", "Running", "Free", "Labels and resources"], workers.map((worker) => ({
       key: worker.id,
       cells: [worker.name, worker.status === "active" ? badge("completed", "active") : badge("warning", "unreachable"), worker.queue,
-        worker.tasks.join(", "), worker.running, worker.free, attributes({ ...worker.labels, ...worker.resources })],
+        worker.build ?? "", worker.tasks.join(", "), worker.running, worker.free, attributes({ ...worker.labels, ...worker.resources })],
     })), "No workers. Start one with 'flotilla worker run'."),
     section("Queues", table("Queues", ["Queue", "Waiting", "Workers"], queues.map((queue) => ({
       key: queue.name,
