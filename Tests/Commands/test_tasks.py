@@ -3,7 +3,7 @@
 import json
 
 from fleet import FleetTest, ids, serve
-from processes import run
+from processes import eventually, run
 
 GRAPH = {
     "tasks": {
@@ -19,6 +19,15 @@ class Tasks(FleetTest):
     def start_worker(self, node, queue):
         words = ["--join", node.http, "--name", f"{queue}-{node.id}", "--queue", queue, "--concurrency", 2]
         return serve(self.addCleanup, "worker", "run", *words, "split=cat", "double=echo $(($(cat) * 2))")
+
+    def test_a_workflow_is_unregistered_once_its_worker_has_stopped(self):
+        words = ["--join", self.cli.http, "--queue", "shop", "--workflows", "--build", "b1"]
+        worker = serve(self.addCleanup, "worker", "run", *words)
+        eventually(lambda: self.assertRegex(self.cli.text("workflow", "versions"), r"sample_words +b1 +0 +1 +yes"))
+        self.assertRegex(self.cli.text("worker", "list"), r"active +b1")
+        self.assertIn("still has", self.cli.run("workflow", "unregister", "sample_words", status=1).errors)
+        worker.stop()
+        eventually(lambda: self.cli.run("workflow", "unregister", "sample_words", "--version", 1))
 
     def test_a_graph_keeps_each_result_with_its_task_and_element(self):
         path = self.fleet.directory / "graph.json"

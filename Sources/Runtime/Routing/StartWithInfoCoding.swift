@@ -121,6 +121,7 @@ extension WorkflowInfo {
             if let reason = queue.reason { writer.stringAlways(15, reason) }
         }
         if let timeoutAt { writer.varintAlways(16, UInt64(bitPattern: timeoutAt)) }
+        if let build { writer.stringAlways(17, build) }
     }
 
     fileprivate init(of run: StartedRun, from reader: inout ProtobufReader) throws(WireError) {
@@ -150,6 +151,7 @@ extension WorkflowInfo {
             case 14: queue?.key = try reader.string()
             case 15: queue?.reason = try reader.string()
             case 16: timeoutAt = Int64(bitPattern: try reader.varint())
+            case 17: build = try reader.string()
             default: try reader.skip()
             }
         }

@@ -167,7 +167,8 @@ struct RouteTableTests {
                 request.query = [(name, "")]
                 let response = await respond(request)
                 let isBulk =
-                    (["retryJobs", "removeEndedRuns"].contains(route.name) || route.path.hasPrefix("/v1/bulk/"))
+                    (["retryJobs", "removeEndedRuns", "unregisterWorkflow"].contains(route.name)
+                        || route.path.hasPrefix("/v1/bulk/"))
                     && !["after", "namespace"].contains(name)
                 if isBulk || schema == .list(.text) {
                     #expect(response.status == 400 && response.detail.contains(name), "\(route.name) \(name)")

@@ -46,6 +46,7 @@ struct StartWithInfoTests {
         var full = plain
         (full.execution, full.finishedAt, full.owner, full.cancelRequestedAt) = (3, 0, NodeID(4), 8)
         (full.worker, full.parkedReason, full.reason, full.parent) = ("worker", "parked", "", "parent")
+        full.build = "build"
         full.attributes = ["a": "b"]
         (full.queue, full.timeoutAt) = (WorkflowInfo.Queue(name: "q", key: "k", priority: -1, reason: "full"), 9)
         #expect(unsetFields(of: full) == [])
