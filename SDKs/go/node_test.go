@@ -113,6 +113,14 @@ func TestASecondNodeOnOneDirectoryIsAClientUntilTheFirstEnds(t *testing.T) {
 	eventually(t, "it has taken over", func() bool { return other.Info().IsNode })
 }
 
+func TestTheOnlyVoterLeavesAndTheOtherNodeContinues(t *testing.T) {
+	quick := simple(func(w *Context) (string, error) { return "ok", nil })
+	first := openNode(t, Config{Listen: "127.0.0.1:0"}, quick)
+	other := openNode(t, Config{ID: 2, Listen: "127.0.0.1:0", Join: []string{first.Info().Listen}}, quick)
+	must(t, first.Leave(limited(t)))
+	returns(t, "ok")(quick.Run(limited(t), other, "", none))
+}
+
 func TestAWorkerRunsTheFunctionsOfANode(t *testing.T) {
 	where := func(place string) *Workflow[None, string] {
 		return simple(func(w *Context) (string, error) { return Step(w, "where", constant(place)) })

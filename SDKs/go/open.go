@@ -133,6 +133,16 @@ func (n *Node) Info() NodeInfo {
 	return *n.session.info
 }
 
+// Leave drains the node, removes it from its fleet unless it is the last node, and then calls Shutdown. The node
+// cannot open on its data again. If it cannot leave, it still stops, and Leave returns the reason.
+func (n *Node) Leave(ctx context.Context) error {
+	_, err := n.session.request(ctx, wire.Frame{Kind: wire.Request, Name: "POST /host/leave"})
+	if stopErr := n.Shutdown(ctx); err == nil {
+		return stopErr
+	}
+	return err
+}
+
 // Connect returns a client of the nodes in Config.Join. It stores nothing and runs no workflows.
 func Connect(ctx context.Context, config Config) (*Client, error) {
 	return open(ctx, config, object{"role": "client", "settings": config.settings()}, nil)

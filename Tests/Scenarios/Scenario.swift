@@ -17,7 +17,7 @@ package struct Scenario: Sendable {
     /// Tens of nodes in two tiers, which take more time.
     package static let fleets: [Scenario] = [growth, shrinkage, rebalancing, tiers]
     package static let all: [Scenario] =
-        usual + [quickDisks, bursts, compositions, programs, deploys, backups, queues] + fleets
+        usual + [quickDisks, bursts, compositions, programs, deploys, backups, queues, replacements] + fleets
 
     package static func named(_ name: String) -> Scenario? { all.first { $0.name == name } }
 

@@ -102,7 +102,7 @@ class _LoopThread:
             # A step that ignores its cancellation must not block the caller.
             self._thread.join(5)
 
-    def close(self) -> None:
+    def close(self, **options: bool) -> None:
         if self._process != os.getpid():
             return
         self._check_caller()
@@ -112,7 +112,7 @@ class _LoopThread:
             return
         try:
             # Without the lock, because steps may use the node during their grace period.
-            self._wait(self._client.close(), loop)
+            self._wait(self._client.close(**options), loop)
         finally:
             with self._lock:
                 if self._loop is loop:
@@ -329,6 +329,10 @@ class BlockingNode(BlockingClient):
     def __init__(self, definitions: Iterable[Definition] = (), **settings: Any) -> None:
         self.aio: Node = Node(definitions, **settings)
         self._thread = _LoopThread(self.aio)
+
+    def close(self, *, leave: bool = False) -> None:
+        """See `Node.close`."""
+        self._thread.close(leave=leave)
 
     @property
     def listen_address(self) -> str | None:

@@ -1,5 +1,6 @@
 """The roles that run workflow code."""
 
+import asyncio
 import os
 from collections.abc import Iterable
 
@@ -55,6 +56,21 @@ class Node(Client):
             stallTimeout=duration(stall_timeout),
             replayAlways=replay_always,
         )
+
+    async def close(self, *, leave: bool = False) -> None:
+        """Gives running steps their grace period, hands runs over, and closes. Cancelling this closes at once.
+
+        With `leave`, the node is first drained and removed from its fleet, unless it is the last node. It cannot open
+        on its data again. If it cannot leave, it closes and raises the reason.
+        """
+        try:
+            if leave and self._host is not None and self._host.failure is None:
+                await self._send("POST /host/leave", b"")
+        except asyncio.CancelledError:
+            self._opened().close()
+            raise
+        finally:
+            await super().close()
 
     @property
     def is_node(self) -> bool:

@@ -10,6 +10,10 @@ public struct DesiredMembers: Hashable, Sendable {
     public var eligible: [NodeID]
     /// The maximum number of voters, which is odd.
     public var votersMax: Int
+    /// The members that have been unreachable for the member timeout.
+    package var lost: Set<NodeID> = []
+    /// Set if the leader chooses the voters among all members.
+    package var preferences: VoterPreferences?
 
     public static let defaultVotersMax = 5
 

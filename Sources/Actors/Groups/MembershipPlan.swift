@@ -45,7 +45,7 @@ struct MembershipPlan {
     private var voters: [ReplicaID] { configuration.voters }
 
     private var voterChange: Step? {
-        let next = nextVoters
+        let next = withoutRemoved(preferredVoters ?? nextVoters)
         guard !next.isEmpty, Set(next) != Set(voters) else { return nil }
         // Otherwise the joint configuration could not be left.
         let alive = next.count { $0 == leader || active.contains($0) }
@@ -64,6 +64,28 @@ struct MembershipPlan {
         let operations = leaving + joining
         if mutated(.changesVotersOneByOne) { return .change(ConfigurationChange([operations[0]])) }
         return operations.isEmpty ? nil : .change(ConfigurationChange(operations))
+    }
+
+    private var preferredVoters: [ReplicaID]? {
+        guard wanted.preferences != nil, !voters.count.isMultiple(of: 2) else { return nil }
+        func nodes(_ replicas: [ReplicaID]) -> [NodeID] { replicas.compactMap(configuration.node(of:)) }
+        return VoterChoice(
+            wanted, voters: nodes(voters), ready: nodes(configuration.learners.filter(caughtUp.contains)),
+            silent: Set(nodes(voters.filter { $0 != leader && !active.contains($0) })),
+            leader: configuration.node(of: leader)
+        ).next.compactMap(configuration.replica(on:))
+    }
+
+    /// A removed voter does not wait for a successor that is lost, or a wiped node could never rejoin. Any live member
+    /// takes its vote. Without one, the voters shrink as if the lost members had been removed too.
+    private func withoutRemoved(_ next: [ReplicaID]) -> [ReplicaID] {
+        guard !wanted.lost.isEmpty, !next.allSatisfy(isWanted) else { return next }
+        let spares = Set(wanted.nodes).subtracting(wanted.lost).subtracting(next.compactMap(configuration.node(of:)))
+        guard spares.isDisjoint(with: wanted.eligible) else { return next }
+        let ready = spares.compactMap(configuration.replica(on:)).filter(caughtUp.contains).sorted()
+        let left = (inOrder(next.filter(isWanted)) + ready).prefix(next.count)
+        guard left.count == next.count || ready.count == spares.count else { return next }
+        return Array(left.dropLast(left.count.isMultiple(of: 2) ? 1 : 0))
     }
 
     /// Who votes after the next step, an odd number; empty where nothing can be done.

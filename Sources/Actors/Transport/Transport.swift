@@ -48,6 +48,10 @@ public actor Transport: LoopConfined {
     var random: SeededGenerator
     /// Members by what the management group says: a node under a known id with another instance is an impostor.
     private(set) var registeredInstances: [NodeID: UInt64] = [:]
+    /// The instances of removed nodes that no group counts on any more.
+    var removedInstances: [NodeID: Set<UInt64>] = [:]
+    /// Fulfilled with the reason when a peer says that this node is one of them.
+    nonisolated let removal = Promise<String>()
     /// Takes a join request and the way to answer it.
     var joinHandler: (@Sendable (JoinRequest, @escaping @Sendable (JoinResponse) -> Void) -> Void)?
     /// What a seed answered this node's own join request.

@@ -91,6 +91,7 @@ extension Transport {
             case .answer(let answer): receive(answer, from: node)
             case .refusal(let refusal):
                 if refusal.code == .rolledBack { rollBack(refusal) }
+                if refusal.code == .removed { removal.fulfill(refusal.message) }
                 refused(id, refusal)
             case .hello, .joinRequest, .joinResponse: break
             }
@@ -130,7 +131,11 @@ extension Transport {
         if refusal.code.isWorthALine {
             metrics.connectionsRefused += 1
             // Said once, though it is tried again and again.
-            if lastRefusal != refusal.message { logger.error("a peer refused this node", ["reason": refusal.message]) }
+            if lastRefusal != refusal.message {
+                // A node that leaves expects to be removed.
+                logger.log(
+                    refusal.code == .removed ? .info : .error, "a peer refused this node", ["reason": refusal.message])
+            }
             lastRefusal = refusal.message
             // It has greeted already, so there is no backoff: it would be asked again at once, for ever.
             for node in peers.keys where peers[node]!.link == id || peers[node]!.dialing == id {
@@ -143,7 +148,7 @@ extension Transport {
         links[id]?.connection.close()
     }
 
-    private func refuse(_ id: LinkID, _ refusal: Refusal) {
+    func refuse(_ id: LinkID, _ refusal: Refusal) {
         metrics.connectionsRefused += 1
         if refusal.code.isWorthALine {
             logger.warning(
@@ -211,6 +216,7 @@ extension Transport {
             return Refusal(
                 code: .duplicateNode, message: "\(hello.node) is the ID of this node; give each node a unique ID")
         }
+        if let refusal = refusal(ifRemoved: hello.node, instance: hello.instance) { return refusal }
         guard isWelcome(hello.node) else {
             return Refusal(
                 code: .notMember,

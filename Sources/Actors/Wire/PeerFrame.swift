@@ -74,13 +74,15 @@ struct Refusal: Error, Hashable, Sendable, CustomStringConvertible {
         case olderBoot = 7
         case notMember = 8
         case rolledBack = 9
+        /// Final, unlike `notMember`, which a node with a stale view also says.
+        case removed = 10
 
         /// Whether an operator should hear of it; the others are part of finding each other.
         var isWorthALine: Bool {
             switch self {
             case .notReady, .replaced: false
             case .other, .wrongCluster, .duplicateNode, .protocolMismatch, .featureLevel, .olderBoot, .notMember,
-                .rolledBack:
+                .rolledBack, .removed:
                 true
             }
         }

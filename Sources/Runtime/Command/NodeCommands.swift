@@ -34,17 +34,17 @@ enum NodeCommands {
     }
 
     private static let drain = command(
-        "drain", "Moves a node's cluster memberships to other nodes. Use it before you remove the node.",
+        "drain",
+        "Moves a node's runs, votes and cluster memberships to other nodes. Use it before you remove the node.",
         arguments: ["ID"],
         options: [SharedOptions.json]
     ) { options, client in
         let id = try id(options.arguments[0], options)
         let answer = try APIClient.parse(try client.send("POST", "/v1/nodes/\(id)/drain").body)
         if options.has("json") { return Terminal.writeJSON(answer) }
-        let what = answer["nodes"]?.elements.first?["waitsFor"]?.elements.first?.cell ?? ""
+        let what = answer["nodes"]?.elements.first?["waitsFor"]?.elements.first?.cell ?? "drains"
         Terminal.writeLine(
-            "Node \(id) joins no more clusters" + (what.isEmpty ? "." : ": it \(what).")
-                + " 'flotilla node resume \(id)' cancels the drain.")
+            "Node \(id) \(what). 'flotilla node resume \(id)' cancels the drain.")
     }
 
     private static let resume = command(

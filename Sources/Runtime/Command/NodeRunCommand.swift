@@ -57,6 +57,10 @@ enum NodeRunCommand {
                 "role", "voter|learner",
                 "this node's role in the management group (default: chosen by the policy)"
             ).under("Fleet membership"),
+            .flag(
+                "leave-on-stop",
+                "drain this node and remove it from the fleet when it stops; it cannot restart on its data"
+            ).under("Fleet membership"),
             .value(
                 "workflows-on", "QUEUE", "run workflow code on the workers of this queue (default: on this node)"
             ).under("Execution"),
@@ -147,6 +151,7 @@ enum NodeRunCommand {
         try RetentionOptions.apply(options, to: &configuration)
         if let payloadFileLimit { configuration.payloadFileLimit = Int(payloadFileLimit) }
         configuration.advertise = options.string("advertise")
+        configuration.leavesOnStop = options.has("leave-on-stop")
         configuration.clients = options.string("clients")
         configuration.collector = try collector(options)
         if let text = options.string("executor-timeout") {

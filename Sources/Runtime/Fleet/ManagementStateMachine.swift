@@ -33,6 +33,10 @@ package final class ManagementStateMachine: StateMachine {
         /// `FleetGeneration.tokenOffset` of the fleet in which it registered. After a rescue, the abandoned nodes have
         /// another one than the fleet.
         package var tokenOffset: UInt64 = 0
+        /// It keeps its data in memory. From `FeatureLevel.release4` on.
+        package var isDiskless = false
+        /// A seed has registered it, so its role and its storage are not known yet. From `FeatureLevel.release4` on.
+        package var isJoining = false
 
         package init(
             node: NodeID, instance: UInt64, address: String, httpAddress: String, featureLevel: UInt32, joinedAt: Int64,

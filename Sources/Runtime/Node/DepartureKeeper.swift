@@ -3,6 +3,7 @@ import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
+import FlotillaRuns
 import FlotillaValues
 
 /// Tells management that a group holds no replica of a node any more, where this node leads the group. Until all groups
@@ -57,6 +58,13 @@ struct DepartureKeeper: Sendable {
         try await group.barrier()
         let membership = try await group.membership()
         guard !membership.isJoint else { return [] }
-        return departures.filter { !membership.members.values.contains($0.node) }
+        let completed = departures.filter { !membership.members.values.contains($0.node) }
+        // The commit index becomes durable only with the next entry. Without one, the members would restart in the joint
+        // configuration, and need the node that has left. In the management group, the confirmation is that entry.
+        if let node = completed.first?.node, group.identity.kind == .workflow {
+            // No registration has the number 0, so this changes nothing.
+            _ = try await group.propose([WorkflowOperations.loseExecutor(node, registration: 0)], ownerEpoch: 0)
+        }
+        return completed
     }
 }

@@ -9,6 +9,8 @@ struct FollowedClusters {
     private(set) var ordered: Set<GroupID> = []
     /// Which of them have a member on each node.
     private var sharers = GroupsByNode()
+    /// The nodes that have been unreachable from this one for the member timeout.
+    var lost: Set<NodeID> = []
     /// How often one was looked at.
     private(set) var looks: UInt64 = 0
 
@@ -31,7 +33,7 @@ struct FollowedClusters {
             // Also one that this node is to leave: it may lead it.
             let own = cluster.flatMap { $0.members[node] != nil || isHosted(group) ? $0 : nil }
             if let own { sharers.set(own.members.keys, of: group) } else { sharers.remove(group) }
-            desired.updateValue(own?.desiredMembers, forKey: group)
+            desired.updateValue(own.map { view.desiredMembers(of: $0, lost: lost) }, forKey: group)
         }
         return desired
     }

@@ -39,7 +39,7 @@ final class GroupMachines: Sendable {
     /// Rings when groups are to confirm that a node has left them.
     let departures = Bell()
 
-    /// Rings when `isHeld` may have changed.
+    /// Rings when `isHeld` or `isDraining` may have changed.
     let holdChanges = Bell()
 
     let checkpoints: CheckpointJournal
@@ -61,6 +61,12 @@ final class GroupMachines: Sendable {
 
     /// Whether the node must not run workflows. A new node does not know of a hold before it sees its own registration.
     var isHeld: Bool { !membership.withLock { $0.isRegistered } || directory.read { $0.isHeld } }
+
+    /// Whether this node gives its runs away, because it is draining or was removed.
+    var isDraining: Bool {
+        guard let me = membership.withLock({ $0.isRegistered ? $0.identity?.node : nil }) else { return false }
+        return directory.read { $0.healsMembership && $0.nodes[me]?.isDraining != false }
+    }
 
     var registry: StateMachineRegistry {
         var registry = StateMachineRegistry()
@@ -102,7 +108,8 @@ final class GroupMachines: Sendable {
             // The nodes that a rescue has abandoned are never dialed.
             core.setMembers(view.nodes.mapValues { ($0.instance, $0.tokenOffset == tokenOffset ? $0.address : "") })
         }
-        core.setDesired([ManagementState.group: view.desiredMembers])
+        core.setRemoved(view.departedInstances)
+        updateVoters(view, core)
         var groups = change.groups
         if change.isWhole { followed.withLock { $0.forget() } }
         // What was given up by force may have had what any of them waits for.
@@ -120,6 +127,25 @@ final class GroupMachines: Sendable {
         // What it has is hearsay to nobody until it is to move.
         if view.mode == .migrating { pendingReports.mark(GroupID.common) }
         if !view.departing.isEmpty { departures.ring() }
+    }
+
+    /// Tells the groups when members have been unreachable for the member timeout, or are back. With every tick.
+    func watchMembers(_ core: NodeCore) {
+        let (nodes, timeout) = directory.read { ($0.nodes, $0.policy.memberFailureTimeout) }
+        // Nodes that share no cluster exchange heartbeats only once a second.
+        let limit = max(timeout, FleetStatus.silenceLimit * 1.5)
+        let lost = Set(nodes.keys.lazy.filter { core.silence(of: $0) ?? .zero > limit })
+        if followed.withLock({ exchange(&$0.lost, with: lost) }) != lost { updateVoters(directory.state, core) }
+    }
+
+    /// The voters of the groups that span the fleet depend on the state of every node. On the loop.
+    private func updateVoters(_ view: ManagementState, _ core: NodeCore) {
+        let lost = followed.withLock { $0.lost }
+        var desired = [ManagementState.group: view.desiredMembers(lost: lost)]
+        if let common = view.cluster(of: .common), common.spansFleet {
+            desired[.common] = view.desiredMembers(of: common, lost: lost)
+        }
+        core.setDesired(desired)
     }
 
     /// Replicas of these groups have come to this node, or gone.

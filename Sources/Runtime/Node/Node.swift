@@ -71,7 +71,7 @@ public final class Node: Sendable {
     /// Running steps get `WorkflowLimits.stepGracePeriod` to finish. The node then hands leadership and workflows to
     /// other nodes, within `NodeConfiguration.handoverTimeLimit`. When this method returns, the node has no threads,
     /// file descriptors or tasks left. You can call it only once.
-    /// - Throws: `NodeError` if the node cannot start.
+    /// - Throws: `NodeError` if the node cannot start, or cannot leave with `NodeConfiguration.leavesOnStop`.
     public func run() async throws {
         let isFirst = phase.withLock { phase in
             guard case .new = phase else { return false }
@@ -161,6 +161,7 @@ public final class Node: Sendable {
     private func run(_ services: NodeServices, _ http: HTTPFront?) async throws {
         // Not a child of this task: the node has to work on meanwhile.
         let work = Task { try await services.run() }
+        let leaveFailure = Lock<(any Error)?>(nil)
         try await withTaskCancellationHandler {
             try await work.value
         } onCancel: {
@@ -171,9 +172,13 @@ public final class Node: Sendable {
                 await services.drain()
                 await announced
                 await http?.leave()
+                if configuration.leavesOnStop, !services.environment.isKilled() {
+                    do { try await services.leave() } catch { leaveFailure.withLock { $0 = error } }
+                }
                 work.cancel()
             }
         }
+        if let failure = leaveFailure.withLock({ $0 }) { throw failure }
     }
 
     /// Reloads the certificates and keys immediately.

@@ -106,7 +106,7 @@ extension Node {
         try await services.manage([.resumeCluster(try services.cluster(named: id).id)])
     }
 
-    /// Gives a node's places in clusters to others, before it leaves; or takes that back.
+    /// Starts to move a node's runs, votes and cluster memberships to other nodes, or cancels that. `fleet()` shows the progress.
     public func drainNode(_ node: NodeID, isDraining: Bool = true) async throws {
         try await running().manage([.drainNode(node, isDraining: isDraining)])
     }

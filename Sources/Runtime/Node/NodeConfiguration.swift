@@ -12,8 +12,8 @@ public struct NodeConfiguration: Sendable {
     public enum DataLocation: Hashable, Sendable {
         /// A dedicated directory, which is created if it is missing. No other process may use it while the node runs.
         case directory(String)
-        /// Nothing is written to disk. The node's data is lost when it stops, and the node cannot rejoin with the same
-        /// ID.
+        /// Nothing is written to disk. The node's data is lost when it stops, so it gives its votes to nodes with a
+        /// disk.
         case memory
         /// The directory `./flotilla_data/{node id}/`.
         case standard
@@ -55,7 +55,7 @@ public struct NodeConfiguration: Sendable {
     ///
     /// A node that asks to be a learner does not vote. A node that asks to be a voter is promoted before other nodes,
     /// as soon as it has caught up. The number of voters stays odd and within the policy's limit. You can change the
-    /// role between restarts.
+    /// role between restarts. A learner also gives its votes in execution clusters to other nodes that can take them.
     public var managementRole: NodeRole?
     /// The initial policy of a fleet that this node bootstraps, or nil for the default.
     ///
@@ -82,6 +82,8 @@ public struct NodeConfiguration: Sendable {
     public var executorFailureTimeout: Duration = .seconds(1)
     /// How long a stopping node tries to hand over leadership and workflows before it stops anyway.
     public var handoverTimeLimit: Duration = .seconds(3)
+    /// Whether a graceful shutdown also removes the node from its fleet. See `Node.leave()`.
+    public var leavesOnStop = false
     /// The size and time limits of workflows, such as the maximum result size (4 MiB).
     public var limits = WorkflowLimits()
     /// The admission control limits, above which this node rejects starts and messages.

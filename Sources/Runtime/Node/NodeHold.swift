@@ -54,12 +54,19 @@ extension NodeServices {
         throw NodeError(.refused, "\(what) needs feature level \(FeatureLevel.release3): upgrade all nodes first")
     }
 
-    /// Until the task is cancelled.
+    /// Stops and resumes the engines for a hold of the fleet or a drain of this node, until the task is cancelled.
     func followHold() async {
         var wasAnnounced = false
+        var drain = (isWanted: false, isSettled: true)
         machines.holdChanges.ring()
         for await _ in machines.holdChanges.rings {
-            engines.setHeld(machines.isHeld)
+            let isDraining = machines.isDraining
+            engines.setHeld(machines.isHeld || isDraining)
+            if drain != (isDraining, true) { drain = (isDraining, await engines.setDrained(isDraining)) }
+            if !drain.isSettled {
+                do { try await core.loop.sleep(for: Self.drainInterval) } catch { return }
+                machines.holdChanges.ring()
+            }
             let isHeld = directory.read { $0.isHeld }
             guard exchange(&wasAnnounced, with: isHeld) != isHeld else { continue }
             if isHeld {

@@ -30,13 +30,17 @@ extension Node {
         let view = services.directory.state
         let voters = ManagementVoters(
             state: view, observation: FleetObservation(now: 0), caughtUp: Set(view.nodes.keys), leader: nil)
-        guard view.nodes.count == count, voters.changes.isEmpty else { return false }
+        guard view.nodes.count == count, voters.changes.isEmpty, !view.nodes.values.contains(where: \.isJoining) else {
+            return false
+        }
         for group in services.core.hosted.all {
             guard let membership = try? await group.membership(), !membership.isJoint else { return false }
             if group.identity.kind == .management {
                 guard membership.voters == view.voters.sorted() else { return false }
             } else if let cluster = view.cluster(of: group.identity.group) {
-                guard membership.voters.count == cluster.desiredMembers.voterCount else { return false }
+                let next = FleetView(state: view, observation: voters.observation).nextVoters(of: cluster, membership)
+                let count = view.desiredMembers(of: cluster).voterCount
+                guard next.map({ $0 == membership.voters }) ?? (membership.voters.count == count) else { return false }
             }
         }
         return true

@@ -20,7 +20,7 @@ final class NodeServices: Sendable {
     let damagedWrites: Int
     /// What of the log was set aside because it is damaged.
     let damagedFiles: [String]
-    /// Where peers connect.
+    /// Where it listens for peers, with the port that was chosen.
     let address: String
     let machines: GroupMachines
     let workflows: [any RegisterableWorkflow]
@@ -49,6 +49,11 @@ final class NodeServices: Sendable {
 
     /// When this node was a member last, as far as it knows.
     private let lastMembership = Lock<MonotonicTime?>(nil)
+
+    /// Whether the fleet has confirmed this node as a member since it started.
+    let wasMember = Lock(false)
+    /// Succeeds when peers confirm that this node was removed.
+    let removal = Waitable<Void>()
 
     /// Join requests that may wait; the oldest are dropped, and their nodes ask again.
     static let joinInboxLimit = 64
@@ -87,7 +92,7 @@ final class NodeServices: Sendable {
                 directory.read({ $0.mode }) == .single ? nil : directory.newestVersion(of: type)
             },
             tokenOffset: identity.tokenOffset, didChange: machines.hostingDidChange)
-        engines.setHeld(machines.isHeld)
+        engines.setHeld(machines.isHeld || machines.isDraining)
         backupSource = BackupSource(core, machines.checkpoints, configuration, environment)
         retentionClock = RetentionClock(store.lineage, loop: environment.loop)
         backups = BackupDesk(loop: environment.loop)
@@ -130,6 +135,7 @@ final class NodeServices: Sendable {
             machines.duties.tick(core, members: members, retentionTime: isHeld ? nil : retentionTime)
             machines.checkpoints.retry(now: core.loop.now)
             noteMistake()
+            machines.watchMembers(core)
             access.hearing.tick(core)
             for feature in features { feature.tick() }
             backupSource.expire()
@@ -139,7 +145,8 @@ final class NodeServices: Sendable {
                 let reason = try? await self.machines.fatalError.wait()
                 if let reason { throw reason }
             }
-            group.addTask { await self.register() }
+            group.addTask { try await self.awaitRemoval() }
+            group.addTask { await self.keepRegistered() }
             group.addTask { await self.answerJoinRequests() }
             group.addTask { await self.engines.run() }
             group.addTask { await self.followHold() }
@@ -200,7 +207,7 @@ final class NodeServices: Sendable {
             isRemoved
             ? "\(identity.node) was removed from its fleet: stop it; it can rejoin with an empty data directory and "
                 + "--join" : call
-        directory.setMistake(mistake)
+        directory.setMistake(mistake ?? core.removal.value)
     }
 
     /// A node that starts may not have heard yet that it is a member.
@@ -251,10 +258,21 @@ final class NodeServices: Sendable {
 
     // MARK: Children
 
+    private func keepRegistered() async {
+        await register()
+        // Older members cannot read that a node is diskless, so it says that after the upgrade.
+        guard configuration.dataDirectory == nil else { return }
+        while directory.read({ $0.nodes[identity.node]?.isDiskless }) == false {
+            do { try await core.loop.sleep(for: Self.featureLevelInterval) } catch { return }
+            if directory.read({ $0.healsMembership }) { return await register() }
+        }
+    }
+
     /// Tells the management group where this node is, unless it knows.
     private func register() async {
+        let advertised = configuration.advertise.flatMap { $0.isEmpty || $0 == configuration.listen ? nil : $0 }
         var me = ManagementStateMachine.Node(
-            node: identity.node, instance: identity.instance, address: address,
+            node: identity.node, instance: identity.instance, address: advertised ?? address,
             httpAddress: httpAddress ?? "", featureLevel: machines.level.supported, joinedAt: 0,
             labels: configuration.nodeLabels)
         me.types = workflows.map(\.definition.type).sorted()
@@ -264,6 +282,10 @@ final class NodeServices: Sendable {
             let group = try await self.managementGroup
             try await group.barrier()
             let view = self.directory.state
+            var me = me
+            let level = view.nodes.isEmpty ? me.featureLevel : view.featureLevel
+            me.isDiskless = self.configuration.dataDirectory == nil && level >= FeatureLevel.release4
+            if view.nodes.isEmpty || view.nodes[me.node] != nil { self.wasMember.withLock { $0 = true } }
             let policy = self.configuration.executionClusterPolicy
             if let policy, !view.nodes.isEmpty, policy != view.policy {
                 self.logger.warning(
@@ -317,6 +339,7 @@ final class NodeServices: Sendable {
         }
         do {
             if let reason = try await reasonToWait(question) { return question.replyNotReady(reason) }
+            node.isJoining = directory.read { $0.healsMembership }
             let group = try await managementGroup
             let answer = try await group.propose([ManagementOperation.registerNode(node).encoded], ownerEpoch: 0)
             if ManagementStateMachine.Refusal(rawValue: answer.code) == .nodeDeparting {

@@ -31,7 +31,7 @@ actor Rebalancer {
     private func check() async throws {
         let state = services.directory.state
         var observation = await services.core.observe(state)
-        observation.caughtUp = await caughtUp(state, observation)
+        await askClusters(state, &observation)
         let scene = RebalanceScene(state, observation)
         let now = services.core.loop.now
         let isDue = plannedAt.map { $0.advanced(by: state.policy.rebalancePeriod) <= now } ?? true
@@ -81,37 +81,42 @@ actor Rebalancer {
         }
     }
 
-    /// Learners that can vote, by the word of their clusters' leaders.
-    private func caughtUp(
-        _ state: ManagementState, _ observation: FleetObservation
-    ) async -> [ClusterID: Set<NodeID>] {
-        let clusters = state.clusters.sorted().map(\.value).filter { !$0.learners.isEmpty }
-        var known: [ClusterID: Set<NodeID>] = [:]
-        await withTaskGroup(of: Keyed<ClusterID, Set<NodeID>>.self) { group in
+    /// Adds the learners that can vote and the draining members that still execute, by the word of their clusters' leaders.
+    private func askClusters(_ state: ManagementState, _ observation: inout FleetObservation) async {
+        let draining = Set(state.nodes.values.filter { $0.isDraining && state.healsMembership }.map(\.node))
+        let clusters = state.clusters.sorted().map(\.value)
+            .filter { !$0.learners.isEmpty || !draining.isDisjoint(with: $0.members.keys) }
+        var known: [ClusterID: GroupInspection] = [:]
+        await withTaskGroup(of: Keyed<ClusterID, GroupInspection?>.self) { [observation] group in
             for (position, cluster) in clusters.enumerated() {
-                if position >= Self.questionsMax, let nodes = await group.next() { known[nodes.key] = nodes.value }
+                if position >= Self.questionsMax, let answer = await group.next() { known[answer.key] = answer.value }
                 let voters = cluster.voters.filter { !observation.isLost($0, state.policy) }
-                group.addTask { Keyed(cluster.id, await self.caughtUp(in: cluster, asking: voters)) }
+                group.addTask { Keyed(cluster.id, await self.askLeader(of: cluster, among: voters)) }
             }
-            for await nodes in group { known[nodes.key] = nodes.value }
+            for await answer in group { known[answer.key] = answer.value }
         }
-        return known
+        for cluster in clusters {
+            observation.caughtUp[cluster.id] = Set(known[cluster.id]?.membership.caughtUp ?? [])
+            let executors =
+                known[cluster.id]?.holdings?.executors ?? cluster.members.keys.filter(observation.isReachable)
+            if !draining.isDisjoint(with: executors) { observation.finishingSteps.insert(cluster.id) }
+        }
     }
 
-    private nonisolated func caughtUp(in cluster: ExecutionCluster, asking voters: [NodeID]) async -> Set<NodeID> {
+    private nonisolated func askLeader(of cluster: ExecutionCluster, among voters: [NodeID]) async -> GroupInspection? {
         var left = voters
         var next = left.first { $0 == services.core.node } ?? left.first
         while let node = next {
             left.removeAll { $0 == node }
-            let answer = try? await services.ask(InspectGroups(groups: [cluster.group]), of: node).first?.membership
-            guard let answer, answer.incarnation == cluster.incarnation else {
+            let answer = try? await services.ask(InspectGroups(groups: [cluster.group]), of: node).first
+            guard let answer, answer.membership.incarnation == cluster.incarnation else {
                 next = left.first
                 continue
             }
-            if answer.isLeader { return Set(answer.caughtUp) }
-            next = left.first { $0 == answer.leader } ?? left.first
+            if answer.membership.isLeader { return answer }
+            next = left.first { $0 == answer.membership.leader } ?? left.first
         }
-        return []
+        return nil
     }
 }
 

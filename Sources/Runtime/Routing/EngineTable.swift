@@ -101,6 +101,15 @@ package final class EngineTable: Sendable {
         for engine in engines { if isHeld { engine.hold() } else { engine.resumeAfterHold() } }
     }
 
+    /// Gives this node's runs away for as long as an operator drains it, or takes runs again. Hold the engines first.
+    /// - Returns: whether all groups have followed. Repeat the call until then.
+    package func setDrained(_ isDrained: Bool) async -> Bool {
+        context.isDrained.withLock { $0 = isDrained }
+        var isDone = true
+        for engine in engines where await !engine.followDrain() { isDone = false }
+        return isDone
+    }
+
     /// Gives this node's runs to other nodes while its workflow code does not respond. Repeat the call meanwhile.
     package func setStalled(_ isStalled: Bool) {
         context.isStalled.withLock { $0 = isStalled }

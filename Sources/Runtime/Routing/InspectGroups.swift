@@ -41,6 +41,9 @@ extension WorkflowStateMachine {
             active: [WorkflowStatus.running, .parked, .paused].reduce(0) { $0 + count(of: $1) }, left: state.holdings,
             owned: Dictionary(
                 uniqueKeysWithValues: executors.filter { $0.ownedRuns > 0 }.map { ($0.node.rawValue, $0.ownedRuns) }),
-            held: held.filter { $0.parked + $0.paused > 0 }.sorted { $0.type < $1.type })
+            held: held.filter { $0.parked + $0.paused > 0 }.sorted { $0.type < $1.type },
+            executors: executors.filter {
+                $0.isAlive && ($0.ownedRuns > 0 || state.executors[$0.node]?.capabilities.isEmpty == false)
+            }.map(\.node))
     }
 }

@@ -50,7 +50,7 @@ extension Scenario {
 
 extension FaultRates {
     /// What a fleet meets while other things are looked at.
-    fileprivate static let occasional = FaultRates([
+    static let occasional = FaultRates([
         .cut: 2, .loss: 1, .delay: 1, .reset: 2, .kill: 3, .powerLoss: 2, .pause: 2, .transfer: 2,
     ])
     fileprivate static let frequent = FaultRates([

@@ -33,6 +33,8 @@ final class WorkflowNodes: FaultTarget, @unchecked Sendable {
     /// Ends a node for good.
     func retire(_ node: NodeID) {
         retired.insert(node)
+        // A removed node fails if a fault has restarted it.
+        _ = cluster.takeFailure(of: number(node))
         if isRunning(node) { cluster.crash(number(node)) }
     }
 

@@ -92,7 +92,7 @@ enum FleetRoutes {
         },
         Route(
             "POST /v1/nodes/{id}/drain", .operator, "drainNode",
-            "Drains a node: moves its cluster memberships to other nodes.", body: [:], returns: nodeList
+            "Drains a node: moves its runs, votes and cluster memberships to other nodes.", body: [:], returns: nodeList
         ) { try await drain($0, isDraining: true) },
         Route("POST /v1/nodes/{id}/resume", .operator, "resumeNode", "Cancels a drain.", body: [:], returns: nodeList) {
             try await drain($0, isDraining: false)

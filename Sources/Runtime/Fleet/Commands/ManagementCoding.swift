@@ -83,6 +83,8 @@ extension ManagementStateMachine.Node {
         for type in types { writer.message(10) { type.write(to: &$0) } }
         writer.varint(11, UInt64(wantedRole?.rawValue ?? 0))
         writer.varint(12, tokenOffset)
+        writer.bool(13, isDiskless)
+        writer.bool(14, isJoining)
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
@@ -103,6 +105,8 @@ extension ManagementStateMachine.Node {
                 types.append(try WorkflowType(from: &inner))
             case 11: wantedRole = try NodeRole(from: &reader)
             case 12: tokenOffset = try reader.varint()
+            case 13: isDiskless = try reader.bool()
+            case 14: isJoining = try reader.bool()
             default: throw reader.unknownField(in: "a node")
             }
         }

@@ -39,6 +39,12 @@ extension ManagementState: SnapshotView {
         for (id, check) in payloadKeys.sorted(by: { $0.key < $1.key }) {
             writer.message(16) { $0.write(payloadKey: id.text, check) }
         }
+        for node in removed {
+            writer.message(17) { writer in
+                writer.varint(1, node.node.rawValue)
+                writer.fixed64(2, node.instance)
+            }
+        }
         for (_, workflow) in registrations.sorted(by: { $0.key < $1.key }) {
             writer.message(60) { workflow.write(to: &$0) }
         }
@@ -91,6 +97,7 @@ extension ManagementState: SnapshotView {
                 var inner = try reader.message()
                 let (id, check) = try inner.payloadKey()
                 payloadKeys[ByteText(id)] = check
+            case 17: removed.append(try RemovedNode(from: &reader))
             case 60:
                 var inner = try reader.message()
                 let workflow = try WorkflowRegistration(from: &inner)
@@ -103,6 +110,20 @@ extension ManagementState: SnapshotView {
         }
         self.slots = slots
         if let violation { throw WireError(.invalidValue, violation) }
+    }
+}
+
+extension RemovedNode {
+    fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
+        var inner = try reader.message()
+        self.init(node: NodeID(0), instance: 0)
+        while let field = try inner.next() {
+            switch field {
+            case 1: node = NodeID(try inner.varint())
+            case 2: instance = try inner.fixed64()
+            default: throw inner.unknownField(in: "a removed node")
+            }
+        }
     }
 }
 

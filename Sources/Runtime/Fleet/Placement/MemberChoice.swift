@@ -39,6 +39,15 @@ package struct MemberChoice {
 
     package func places(of node: NodeID) -> Int { places[node] ?? 0 }
 
+    /// 1 for a node without a disk, which outweighs everything else. With a limit of runs it is 0, because such clusters
+    /// keep no learners, and the node would execute nothing.
+    func diskPenalty(of node: NodeID) -> Int { state.policy.followsNodes && state.isDiskless(node) ? 1 : 0 }
+
+    /// 1 for a node with the role `learner`. It only breaks ties, because most nodes of a large fleet may have that role.
+    func rolePenalty(of node: NodeID) -> Int {
+        state.healsMembership && state.nodes[node]?.wantedRole == .learner ? 1 : 0
+    }
+
     /// As many as the policy wants, or the largest odd number that there are.
     /// - Returns: nil if there are fewer than a cluster may begin with.
     package func founders(count: Int? = nil) -> [NodeID]? {
@@ -54,9 +63,12 @@ package struct MemberChoice {
     /// One more member beside those that there are.
     package func next(beside members: some Collection<NodeID>) -> NodeID? {
         let taken = members.compactMap { domains[$0] }
-        func weight(_ node: NodeID) -> (Int, Int, Int, NodeID) {
+        func weight(_ node: NodeID) -> (Int, Int, Int, Int, NodeID) {
             let neighbours = taken.count { $0 == domains[node] }
-            return (neighbours < domainLimit ? 0 : 1, places(of: node) + neighbours, places(of: node), node)
+            return (
+                diskPenalty(of: node), neighbours < domainLimit ? 0 : 1, places(of: node) + neighbours,
+                places(of: node), node
+            )
         }
         return candidates.subtracting(members).min { weight($0) < weight($1) }
     }
@@ -67,11 +79,14 @@ package struct MemberChoice {
         return counts.values.reduce(0) { $0 + max(0, $1 - domainLimit) }
     }
 
-    /// The member that should leave first: the one from a crowded domain, or else the one with the most memberships.
+    /// The member that should leave first: one without a disk, one from a crowded domain, or else the one with the most memberships.
     /// - Parameter leavers: the members that may leave.
     package func surplus(of members: [NodeID], among leavers: [NodeID]) -> NodeID? {
-        func weight(_ node: NodeID) -> (Int, Int, NodeID) {
-            (-crowding(of: members.filter { $0 != node }), places(of: node), node)
+        func weight(_ node: NodeID) -> (Int, Int, Int, Int, NodeID) {
+            (
+                diskPenalty(of: node), -crowding(of: members.filter { $0 != node }), places(of: node),
+                rolePenalty(of: node), node
+            )
         }
         return leavers.max { weight($0) < weight($1) }
     }

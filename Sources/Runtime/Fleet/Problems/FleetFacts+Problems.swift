@@ -40,10 +40,6 @@ extension FleetFacts {
 
     private var clusters: [ExecutionCluster] { view.state.clusters.sorted().map(\.value) }
 
-    private func name(of cluster: ExecutionCluster) -> String {
-        cluster.spansFleet ? "the execution cluster" : "cluster \(cluster.id.text)"
-    }
-
     private var lostQuorums: [FleetProblem] {
         let management = view.lostManagementQuorum.map {
             FleetProblem(.noQuorum, .critical, subject: Self.management, "the management group has no quorum: \($0)")
@@ -53,7 +49,7 @@ extension FleetFacts {
                 view.lostQuorum(of: cluster).map {
                     FleetProblem(
                         .noQuorum, .critical, subject: cluster.id.text,
-                        "\(name(of: cluster)) has no quorum, so its runs have stopped: \($0)")
+                        "\(cluster.name) has no quorum, so its runs have stopped: \($0)")
                 }
             }
     }
@@ -67,7 +63,7 @@ extension FleetFacts {
         for cluster in clusters where view.lostQuorum(of: cluster) == nil {
             guard let cause = view.status(of: cluster).problem else { continue }
             found.append(
-                FleetProblem(.clusterStuck, .critical, subject: cluster.id.text, "\(name(of: cluster)): \(cause)"))
+                FleetProblem(.clusterStuck, .critical, subject: cluster.id.text, "\(cluster.name): \(cause)"))
         }
         return found
     }

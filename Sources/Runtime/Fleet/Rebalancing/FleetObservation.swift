@@ -9,6 +9,8 @@ package struct FleetObservation: Sendable {
     package var silence: [NodeID: Int64] = [:]
     /// Learners of clusters whose log is close enough to their leader's that a vote of theirs costs no availability.
     package var caughtUp: [ClusterID: Set<NodeID>] = [:]
+    /// Clusters in which a draining member still executes runs.
+    package var finishingSteps: Set<ClusterID> = []
     /// The share of the fleet's capacity that is in use.
     package var load = 0.0
     /// The nodes that say that they lead. Nodes below `FeatureLevel.release3` do not say.

@@ -55,13 +55,21 @@ extension RebalancePlanner {
 
     /// The voter that `node` should replace, or nil if no swap improves the fleet.
     ///
-    /// A swap must reduce crowding, or keep it and even out the votes. The same rule starts a swap and ends it, so no swap is
-    /// undone.
+    /// In this order, a swap must move a vote to a disk, reduce crowding, even out the votes, or relieve a node with the role
+    /// `learner`. The same rule starts a swap and ends it, so no swap is undone.
     private func relieved(in cluster: ExecutionCluster, by node: NodeID, _ choice: MemberChoice) -> NodeID? {
+        guard draft.nodes[node].map({ !$0.isJoining && !$0.isDraining }) == true else { return nil }
         let (voters, all) = (cluster.voters, cluster.voters + [node])
         guard let voter = choice.surplus(of: all, among: voters) else { return nil }
-        let after = (choice.crowding(of: all.filter { $0 != voter }), choice.places(of: node) + 1)
-        return after < (choice.crowding(of: voters), choice.places(of: voter)) ? voter : nil
+        let after = (
+            choice.diskPenalty(of: node), choice.crowding(of: all.filter { $0 != voter }), choice.places(of: node) + 1,
+            choice.rolePenalty(of: node)
+        )
+        let before = (
+            choice.diskPenalty(of: voter), choice.crowding(of: voters), choice.places(of: voter),
+            choice.rolePenalty(of: voter)
+        )
+        return after < before ? voter : nil
     }
 
     private func isHealthy(_ cluster: ExecutionCluster, _ load: FleetLoad) -> Bool {
@@ -78,7 +86,9 @@ extension RebalancePlanner {
         for cluster in clusters where isHealthy(cluster, load) && cluster.members.count <= policy.membersMax {
             guard
                 choice.crowding(of: cluster.voters) > 0
-                    || cluster.voters.contains(where: { choice.places(of: $0) > 1 }),
+                    || cluster.voters.contains(where: {
+                        choice.places(of: $0) > 1 || choice.diskPenalty(of: $0) + choice.rolePenalty(of: $0) > 0
+                    }),
                 let node = nodes.first(where: {
                     cluster.members[$0] == nil && relieved(in: cluster, by: $0, choice) != nil
                 })
@@ -104,7 +114,7 @@ extension RebalancePlanner {
     private func secondMembership(
         _ clusters: [ExecutionCluster], _ load: FleetLoad, _ choice: MemberChoice
     ) -> [ManagementOperation]? {
-        for cluster in clusters {
+        for cluster in clusters where !observation.finishingSteps.contains(cluster.id) {
             for node in reserve(of: cluster, load, choice) where generalClusters(on: node) > 1 {
                 let others = Set(cluster.members.keys.filter { $0 != node }.flatMap(types(on:)))
                 let isNeeded = types(on: node).contains {

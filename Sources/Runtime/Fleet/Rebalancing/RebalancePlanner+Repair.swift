@@ -15,6 +15,8 @@ extension RebalancePlanner {
 
     private func repair(_ cluster: ExecutionCluster, _ load: FleetLoad) -> [ManagementOperation]? {
         guard load.hasQuorum(cluster) else { return nil }
+        // A member that leaves loses its running steps. Only a lost voter is more urgent.
+        if observation.finishingSteps.contains(cluster.id), load.lost.isDisjoint(with: cluster.voters) { return nil }
         if let gone = cluster.learners.first(where: { !load.isUsable($0) }) {
             return [.disassociateNode(cluster.id, gone)]
         }

@@ -25,6 +25,7 @@ package struct RebalanceScene: Hashable {
     /// Whether each node is to leave.
     private let nodes: [NodeID: Bool]
     private let lost: Set<NodeID>
+    private let finishingSteps: Set<ClusterID>
     private let clusters: [ClusterID: Cluster]
     private let slotVersion: UInt64
     private let policy: ExecutionClusterPolicy
@@ -34,6 +35,7 @@ package struct RebalanceScene: Hashable {
         let timeToLive = state.policy.idleTimeToLive.clampedNanoseconds
         nodes = state.nodes.mapValues(\.isDraining)
         lost = Set(state.nodes.keys.filter { observation.isLost($0, state.policy) })
+        finishingSteps = observation.finishingSteps
         slotVersion = state.slots.version
         var clusters: [ClusterID: Cluster] = [:]
         for (id, cluster) in state.clusters.members {

@@ -1,4 +1,4 @@
-package import FlotillaActors
+import FlotillaActors
 package import FlotillaRaft
 package import FlotillaValues
 
@@ -96,12 +96,8 @@ package struct ExecutionCluster: Sendable {
 
     /// The change that every founder begins its log with.
     package var foundingChange: ConfigurationChange { ConfigurationChange(founders.map { .addVoter($0) }) }
-    /// Whom its group should consist of. The common cluster has at most five voters, of all of its nodes.
-    package var desiredMembers: DesiredMembers {
-        DesiredMembers(
-            Array(members.keys), eligible: voters,
-            votersMax: spansFleet ? DesiredMembers.defaultVotersMax : max(1, voters.count))
-    }
+    /// As messages call it.
+    var name: String { spansFleet ? "the execution cluster" : id.description }
     package var activeCount: Int { activeWorkflows.values.reduce(0, +) }
     package var outgoingCount: Int { outgoing.values.reduce(0, +) }
     package var isActive: Bool { phase == .active }

@@ -1,4 +1,4 @@
-import FlotillaActors
+package import FlotillaActors
 package import FlotillaRaft
 import FlotillaValues
 
@@ -24,6 +24,26 @@ extension ManagementState {
     package var mode: FleetMode {
         guard let common = clusters[ExecutionCluster.common] else { return .twoTier }
         return common.spansFleet ? .single : .migrating
+    }
+
+    /// Whom a cluster's group should consist of. The common cluster's leader chooses up to five voters among all nodes.
+    package func desiredMembers(of cluster: ExecutionCluster, lost: Set<NodeID> = []) -> DesiredMembers {
+        let voters = cluster.voters
+        var desired = DesiredMembers(
+            Array(cluster.members.keys), eligible: voters,
+            votersMax: cluster.spansFleet ? DesiredMembers.defaultVotersMax : max(1, voters.count))
+        guard cluster.spansFleet, healsMembership else { return desired }
+        let reluctance = nodes.filter { !$0.value.isJoining }
+            .mapValues { ($0.isDiskless ? 2 : 0) + ($0.wantedRole == .learner ? 1 : 0) }
+        desired.lost = lost
+        desired.preferences = VoterPreferences(
+            declining: Set(nodes.values.filter { $0.isDraining || $0.isJoining }.map(\.node)), reluctance: reluctance)
+        // Three good voters are better than five that include reluctant ones.
+        let ranks = reluctance.filter { !lost.contains($0.key) }.values.sorted()
+        if ranks.count >= 3, reluctance.values.count(where: { $0 <= ranks[2] }) < 5, ranks.last != ranks[2] {
+            desired.votersMax = 3
+        }
+        return desired
     }
 
     /// Those that a node is a member of, by id.

@@ -12,9 +12,27 @@ package struct Departure: Hashable, Sendable {
     package var number: UInt64
 }
 
+struct RemovedNode: Sendable {
+    var node: NodeID
+    var instance: UInt64
+}
+
 extension ManagementState {
     /// The group that this state is of.
     package static let group = GroupID(1)
+
+    private static let removalsKept = 1_000
+
+    mutating func recordRemoval(of node: ManagementStateMachine.Node) {
+        guard healsMembership else { return }
+        removed = removed.suffix(Self.removalsKept - 1) + [RemovedNode(node: node.node, instance: node.instance)]
+    }
+
+    /// The instances of removed nodes that every group has let go. Until then, a group may need their votes.
+    package var departedInstances: [NodeID: Set<UInt64>] {
+        removed.filter { departing[$0.node] == nil || nodes[$0.node] != nil }
+            .reduce(into: [:]) { $0[$1.node, default: []].insert($1.instance) }
+    }
 
     /// Those that are not confirmed, of a group.
     package func departures(from group: GroupID) -> [Departure] {

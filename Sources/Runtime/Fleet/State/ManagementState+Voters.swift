@@ -1,5 +1,6 @@
 package import FlotillaActors
 package import FlotillaRaft
+import FlotillaValues
 
 // Who votes in the management group: an odd number of nodes, whatever comes and goes.
 
@@ -7,10 +8,17 @@ extension ManagementState {
     /// Ascending.
     package var voters: [NodeID] { nodes.values.filter { $0.role == .voter }.map(\.node).sorted() }
 
+    /// Whether votes leave lost, draining and diskless nodes, a drain moves runs, and removals are recorded.
+    package var healsMembership: Bool { featureLevel >= FeatureLevel.release4 }
+
     /// Whom the management group should consist of.
-    package var desiredMembers: DesiredMembers {
-        DesiredMembers(Array(nodes.keys), eligible: voters, votersMax: ExecutionClusterPolicy.votersMax)
+    package func desiredMembers(lost: Set<NodeID>) -> DesiredMembers {
+        var desired = DesiredMembers(Array(nodes.keys), eligible: voters, votersMax: ExecutionClusterPolicy.votersMax)
+        if healsMembership { desired.lost = lost }
+        return desired
     }
+
+    func isDiskless(_ node: NodeID) -> Bool { nodes[node]?.isDiskless == true }
 
     /// Those that the policy lets vote. A node that asks to be a learner does not, unless it is named.
     package var mayVote: Set<NodeID> {
@@ -26,9 +34,9 @@ extension ManagementState {
     package var leastVoters: Int { nodes.values.filter { !$0.isDraining }.count >= 3 ? 3 : 1 }
 
     /// Roles are changed by commands that leave an odd number of voters, and enough of them.
-    package func checkVoters() throws(ManagementRefused) {
+    package func checkVoters(formerCount: Int) throws(ManagementRefused) {
         let count = voters.count
-        guard !count.isMultiple(of: 2), count >= leastVoters else {
+        guard !count.isMultiple(of: 2), count >= leastVoters || healsMembership && count >= formerCount else {
             throw ManagementRefused(
                 .invalidVoters,
                 "\(count) of \(nodes.count) nodes would vote in the management group; change several at once so that "
@@ -41,9 +49,12 @@ extension ManagementState {
     package mutating func settleVoters() {
         let voters = voters
         guard voters.count.isMultiple(of: 2) else { return }
-        if let heir = mayVote.subtracting(voters).min() ?? (voters.isEmpty ? nodes.keys.min() : nil) {
+        let heirs = mayVote.subtracting(voters).sorted()
+        if let heir = heirs.first(where: { !isDiskless($0) }) ?? heirs.first
+            ?? (voters.isEmpty ? nodes.keys.min() : nil)
+        {
             nodes[heir]?.role = .voter
-        } else if let last = voters.last {
+        } else if let last = voters.last(where: isDiskless) ?? voters.last {
             nodes[last]?.role = .learner
         }
     }

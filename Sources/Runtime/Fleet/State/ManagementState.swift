@@ -20,6 +20,8 @@ package struct ManagementState: Sendable {
     /// Of nodes whose membership in a group has ended, by group: the number of that end, until the group's leader has
     /// confirmed that its own configuration holds no replica there.
     package var departing: [NodeID: [GroupID: UInt64]] = [:]
+    /// The latest removals, oldest first.
+    var removed: [RemovedNode] = []
     /// How often something was given up by force: a cluster destroyed with whatever it held, or founded anew with what
     /// was left. Until then each slot is held by somebody.
     package var forcedLosses: UInt64 = 0
@@ -56,7 +58,7 @@ package struct ManagementState: Sendable {
         var hasChanged = false
         for operation in operations { hasChanged = try next.apply(operation, time: time) || hasChanged }
         let changesRoles = operations.contains { if case .changeNodeRole = $0 { true } else { false } }
-        if changesRoles { try next.checkVoters() }
+        if changesRoles { try next.checkVoters(formerCount: voters.count) }
         self = next
         return hasChanged
     }
@@ -170,11 +172,14 @@ package struct ManagementState: Sendable {
                 "the cluster uses feature level \(featureLevel), \(node.node) supports \(node.featureLevel): upgrade it"
             )
         }
+        // A repeated request to join must not undo what the node has said of itself.
+        if node.isJoining, known?.isJoining == false { return false }
         node.joinedAt = known?.joinedAt ?? time
         node.role = known?.role ?? (nodes.isEmpty ? .voter : .learner)
         node.isDraining = known?.isDraining ?? false
         guard node != known else { return false }
         nodes[node.node] = node
+        removed.removeAll { $0.node == node.node && $0.instance == node.instance }
         services.beginGeneration(tokenOffset: node.tokenOffset)
         if clusters[ExecutionCluster.common]?.spansFleet == true { joinCommonCluster(node.node) }
         return true
@@ -202,6 +207,7 @@ package struct ManagementState: Sendable {
         memberships[node] = nil
         nodes[node] = nil
         services.offers[node] = nil
+        recordRemoval(of: known)
         settleVoters()
         return true
     }

@@ -1,4 +1,4 @@
-import FlotillaActors
+package import FlotillaActors
 package import FlotillaRaft
 import FlotillaValues
 
@@ -120,17 +120,27 @@ extension FleetView {
         return stopped.min { $0.0 < $1.0 }
     }
 
+    /// The voters that a cluster's leader chooses once all reachable learners have caught up. Nil if management chooses.
+    package func nextVoters(of cluster: ExecutionCluster, _ own: GroupMembership) -> [NodeID]? {
+        let lost = cluster.members.keys.filter { observation.isLost($0, state.policy) }
+        let desired = state.desiredMembers(of: cluster, lost: Set(lost))
+        guard desired.preferences != nil, !own.voters.isEmpty else { return nil }
+        return VoterChoice(
+            desired, voters: own.voters, ready: desired.nodes.filter { !own.voters.contains($0) && !isSilent($0) },
+            silent: Set(own.voters.filter(isSilent)), leader: own.leader
+        ).next.sorted()
+    }
+
     /// How what the cluster is differs from what management wants.
     private func membersToCome(_ cluster: ExecutionCluster, _ own: GroupMembership) -> [String] {
         var texts: [String] = []
-        let desired = cluster.desiredMembers
         let present = Set(own.voters + own.learners)
         let wanted = Set(cluster.members.keys)
         for node in wanted.subtracting(present).sorted() {
             texts.append("\(node) is joining" + (isSilent(node) ? "; \(whyAbsent(node))" : ""))
         }
-        let isShort = own.voters.count < desired.voterCount
-        for node in cluster.voters where own.learners.contains(node) && isShort {
+        let isShort = own.voters.count < state.desiredMembers(of: cluster).voterCount
+        for node in nextVoters(of: cluster, own) ?? (isShort ? cluster.voters : []) where own.learners.contains(node) {
             let why =
                 isSilent(node)
                 ? whyAbsent(node) : own.caughtUp.contains(node) ? "it has caught up" : "its log has to catch up first"

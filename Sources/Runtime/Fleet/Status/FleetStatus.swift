@@ -16,7 +16,7 @@ public struct FleetStatus: Codable, Hashable, Sendable {
         public var role: String
         /// The role that the node's configuration requests, or nil if it requests none.
         public var wantedRole: String?
-        /// Whether the node's cluster memberships are being moved to other nodes.
+        /// Whether the node's runs, votes and cluster memberships are being moved to other nodes.
         public var isDraining: Bool
         /// The node's labels. See `NodeConfiguration.labels`.
         public var labels: [String: String]
@@ -127,15 +127,7 @@ package struct FleetView: Sendable {
         if isSilent(node.node), let silence = observation.silence[node.node] {
             status.silentFor = Double(silence / 1_000_000) / 1_000
         }
-        let instances = state.services.instances(on: node.node).count
-        if node.isDraining, instances > 0 {
-            status.waitsFor.append("drains: it still runs \(instances) instances of services")
-        } else if node.isDraining {
-            status.waitsFor.append(
-                memberships > 0 && state.mode != .single
-                    ? "drains: it is still a member of \(memberships) clusters"
-                    : "is drained: remove it with flotilla node remove \(node.node.rawValue)")
-        }
+        if node.isDraining { status.waitsFor.append(drainStatus(of: node.node)) }
         return status
     }
 

@@ -45,8 +45,13 @@ package struct GroupHoldings: Codable, Hashable, Sendable {
     package var owned: [UInt64: Int]
     /// Nil from earlier versions.
     package var held: [Held]?
+    /// The nodes that own runs or can be given some. Nil from earlier versions.
+    package var executors: [NodeID]?
 
-    package init(active: Int, left: String? = nil, owned: [UInt64: Int], held: [Held]? = nil) {
+    package init(
+        active: Int, left: String? = nil, owned: [UInt64: Int], held: [Held]? = nil, executors: [NodeID]? = nil
+    ) {
+        self.executors = executors
         self.held = held
         self.active = active
         self.left = left

@@ -37,6 +37,13 @@ final class NodeRole: HostRole, RequestTarget {
 
     func respond(to request: HostRequest) async throws -> HTTPResponse {
         guard let target = current.withLock({ $0 }) else { throw NotSent(reason: "the node is not ready") }
+        if request.method == "POST", request.target == "/host/leave" {
+            guard let node = target as? Node else {
+                throw NodeError(.refused, "another process runs the node, and only that process can leave the fleet")
+            }
+            try await node.leave()
+            return .json(Array("{}".utf8))
+        }
         let response = try await target.respond(to: request)
         guard target is Forwarder, response.status >= 400, lacksOwnCode(request, response) else { return response }
         throw NotSent(

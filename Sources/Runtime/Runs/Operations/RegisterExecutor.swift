@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaRaft
 package import FlotillaValues
@@ -55,7 +56,8 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         if isUpdate { return update(&state, to: capabilities, context) }
         let known = state.executors[node]
         if let known {
-            guard boot >= known.boot else {
+            // A wiped node counts its boots anew. Client sessions already drop the commands of earlier processes.
+            guard boot >= known.boot || context.featureLevel >= FeatureLevel.release4 else {
                 throw Refused(
                     .staleExecutor, "\(node) has registered with boot \(known.boot), after boot \(boot)")
             }

@@ -98,6 +98,10 @@ package struct EngineRegistration {
     /// It is to register, or again.
     package private(set) var isWanted = false
     package private(set) var isUnderWay = false
+    /// Until the replica has caught up, an executor with this node's ID and boot may be the one from before a wipe.
+    var hasCaughtUp = false
+    /// A command that gives away the runs of a drained node is in flight.
+    var isResigning = false
     /// No new one: the node is about to stop.
     package private(set) var isOver = false
 

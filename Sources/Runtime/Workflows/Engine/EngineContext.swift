@@ -45,6 +45,8 @@ package final class EngineContext: Sendable {
     package let tokenOffset: UInt64
     /// Set while the fleet is on hold: no workflow function runs.
     package let isHeld = Lock(false)
+    /// Whether an operator has drained this node. It is then also held.
+    package let isDrained = Lock(false)
     /// Set while this node's workflow code does not respond: the node takes no runs that other nodes can execute.
     package let isStalled = Lock(false)
     /// What the tasks of runs that rest have left: some 20 KiB each.

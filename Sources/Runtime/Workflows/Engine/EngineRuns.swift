@@ -9,8 +9,7 @@ import FlotillaValues
 extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands.
     package func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine) {
-        let executor = machine.state.executors[node]
-        let isRegistered = executor.map { $0.isAlive && $0.boot == boot } ?? false
+        let isRegistered = isRegistered(in: machine.state)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
         var draining: [any RunListener] = []
@@ -131,7 +130,7 @@ extension WorkflowEngine: WorkflowObserver {
     /// Reads a portion of this node's runs from the state, and rings for the next portion.
     /// - Returns: those that begin now. The others are put off.
     private func takeOwnedRuns(after position: UInt64, of group: WorkflowState) -> [Assignment] {
-        guard group.executors[node].map({ $0.isAlive && $0.boot == boot }) ?? false else { return [] }
+        guard isRegistered(in: group) else { return [] }
         let portion = WorkflowStateMachine.assignmentPortion
         let sequences = group.runs(ownedBy: node).elements(after: position, limit: portion).map(\.key)
         let owned = sequences.compactMap { group.startOrder[$0] }.compactMap { key in

@@ -155,8 +155,10 @@ public final class WorkflowEngine: Sendable {
         do {
             try await reportTraps()
             try await waitUntilFit()
+            try await succeedFormerExecutor()
+            let isDrained = environment.context.isDrained.withLock { $0 }
             let operation = WorkflowOperation.registerExecutor(
-                node: node, boot: boot, capabilities: environment.context.capabilities.sorted())
+                node: node, boot: boot, capabilities: isDrained ? [] : environment.context.capabilities.sorted())
             let result = try await environment.context.registrations.run(on: environment.loop) {
                 try await environment.proposeUntilAnswered(operation, ownerEpoch: 0)
             }

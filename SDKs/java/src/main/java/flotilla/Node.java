@@ -91,6 +91,20 @@ public final class Node extends Client {
         return Optional.ofNullable(host.facts.get("http").asText());
     }
 
+    /**
+     * Drains this node, removes it from its fleet unless it is the last node, and closes it. The node cannot open on
+     * its data again.
+     *
+     * @throws FlotillaException if the node cannot leave; it is closed anyway
+     */
+    public void leave() {
+        try {
+            Request.await(to("POST", "/host/leave").done());
+        } finally {
+            close();
+        }
+    }
+
     /** Writes bytes to the payload store, so that a run's input can refer to them. */
     public CompletableFuture<StoredPayload> store(byte[] bytes) {
         return to("POST", "/host/payloads").body(bytes).idempotent().send(StoredPayload::of);

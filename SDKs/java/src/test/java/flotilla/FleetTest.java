@@ -58,6 +58,17 @@ class FleetTest {
     }
 
     @Test
+    void theOnlyVoterLeavesAndTheOtherNodeContinues() {
+        Workflow<Void, String> quick = workflow("quick", w -> "ok");
+        try (Node first = node(quick).listen("127.0.0.1:0").open();
+                Node second = node(quick).id(2).listen("127.0.0.1:0").join(first.listenAddress().orElseThrow())
+                        .open()) {
+            first.leave();
+            assertEquals("ok", result(second, quick));
+        }
+    }
+
+    @Test
     void aSecondNodeJoinsAndServesRuns() {
         Workflow<Void, String> quick = workflow("quick", w -> "ok");
         try (Node first = node(quick).listen("127.0.0.1:0").open();

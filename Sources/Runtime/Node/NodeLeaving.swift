@@ -1,0 +1,100 @@
+import FlotillaActors
+import FlotillaFleet
+import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaValues
+import FlotillaWorkflows
+
+extension Node {
+    /// Drains this node and removes it from its fleet. Stop the node afterwards; it cannot start on its data again.
+    ///
+    /// Running steps get `WorkflowLimits.stepGracePeriod`. When this method returns, no group needs the node's vote. The
+    /// last node of a fleet stays a member, because it has the only copy of the data.
+    /// - Throws: `NodeError` with `refused` if no other node can take the data, if the fleet has nodes of an earlier
+    ///   version, or if leaving takes 30 seconds longer than the grace period. After that timeout, it may still be draining.
+    public func leave() async throws { try await running().leave() }
+}
+
+extension NodeServices {
+    /// How often a draining node checks its progress.
+    static let drainInterval: Duration = .milliseconds(50)
+    /// How long leaving may take beyond the steps' grace period.
+    private static let leaveTimeLimit: Duration = .seconds(30)
+
+    /// A node that is removed while it runs stays up and refuses work, so that its program decides when to stop.
+    /// - Throws: `NodeError` if the node was removed before it started.
+    func awaitRemoval() async throws {
+        guard let reason = try? await core.removal.wait() else { return }
+        removal.succeed(())
+        if !wasMember.withLock({ $0 }) { throw NodeError(.joinRefused, reason) }
+    }
+
+    func leave() async throws {
+        let obstacle = Lock("the management group does not respond")
+        let limit = configuration.limits.stepGracePeriod + Self.leaveTimeLimit
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await self.drainAndRemove { reason in obstacle.withLock { $0 = reason } } }
+            // The node may be cut off before it hears the answer to its own removal.
+            group.addTask { try await self.removal.value() }
+            group.addTask {
+                try await self.core.loop.sleep(for: limit)
+                throw self.cannotLeave(
+                    "\(obstacle.withLock { $0 }). If it is still listed as draining, use 'flotilla node remove' or "
+                        + "'flotilla node resume'")
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
+
+    private func cannotLeave(_ reason: String) -> NodeError {
+        NodeError(.refused, "\(identity.node) could not leave its fleet: \(reason)")
+    }
+
+    /// Returns only if this is the last node. Otherwise the peers confirm the end.
+    private func drainAndRemove(note: (String) -> Void) async throws {
+        while true {
+            do {
+                guard let obstacle = try await stepTowardsLeaving() else { return }
+                note(obstacle)
+            } catch let error as GroupError {
+                // The node's own replica may have left the management group by now.
+                note(error.message)
+            }
+            try await core.loop.sleep(for: Self.drainInterval)
+        }
+    }
+
+    /// - Returns: what the node waits for, or nil if it stays as the last node.
+    private func stepTowardsLeaving() async throws -> String? {
+        let me = identity.node
+        wasMember.withLock { $0 = true }
+        try await managementGroup.barrier()
+        let state = directory.state
+        guard let own = state.nodes[me] else { return "it is removed, but a group still needs its vote" }
+        let others = state.nodes.values.filter { $0.node != me }
+        guard others.contains(where: { own.isDiskless || !$0.isDiskless }) else {
+            guard state.departing.isEmpty else { return "other nodes are still leaving" }
+            if own.isDraining { try await manage([.drainNode(me, isDraining: false)]) }
+            guard others.isEmpty else { throw cannotLeave("no other node has a disk") }
+            logger.warning("this is the last node of its fleet, so it stays a member")
+            return nil
+        }
+        guard state.healsMembership else { throw cannotLeave("upgrade all nodes first") }
+        let view = await view(state, asking: state.clusters(on: me))
+        let heirs = others.filter { !$0.isJoining && !view.isSilent($0.node) && (own.isDiskless || !$0.isDiskless) }
+        guard !heirs.isEmpty else { return "no node that can take its data is reachable" }
+        var operation = ManagementOperation.drainNode(me, isDraining: true)
+        if own.isDraining {
+            if let obstacle = view.drainObstacle(of: me) { return obstacle }
+            // If all nodes leave at once, the one with the lowest ID waits, and keeps the data.
+            guard heirs.contains(where: { !$0.isDraining || $0.node < me || own.isDiskless && !$0.isDiskless }) else {
+                return "all other nodes are draining"
+            }
+            operation = .removeNode(me, instance: identity.instance)
+        }
+        let answer = try await managementGroup.propose([operation.encoded], ownerEpoch: 0)
+        return answer.code == 0 ? "its groups have not followed yet" : answer.refusalText
+    }
+}

@@ -1,0 +1,185 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRaft
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Membership without an operator", .timeLimit(.minutes(5)))
+struct FleetMembershipTests {
+    private static let quick = Workflow<Int, Int>("quick", version: 1) { number, context in
+        try await context.step("step") { _ in number }
+    }
+
+    private func withFleet(
+        of nodes: Int, configure: @escaping @Sendable (inout NodeConfiguration) -> Void = { _ in },
+        _ body: @escaping @Sendable (SimulatedCluster) async throws -> Void
+    ) async throws {
+        for seed in Simulation.seeds(3) {
+            try await withSimulation(seed: seed, nodes: nodes, workflows: [Self.quick], configure: configure) {
+                try await $0.setPolicy(on: 1) { $0.memberFailureTimeout = .seconds(6) }
+                try await body($0)
+            }
+        }
+    }
+
+    @Test("three nodes are replaced one by one, and the dead members do not keep a wiped node from rejoining")
+    func rollingReplacement() async throws {
+        try await withFleet(of: 3) { simulation in
+            for old in 1...3 {
+                simulation.configure = { $0.join = ["sim-\(old + 2):7000"] }
+                try await simulation.untilReady(simulation.addNode(workflows: [Self.quick]))
+                simulation.crash(old)
+                try await simulation.untilAllGroups(haveVoters: [old + 1, old + 2, old + 3])
+            }
+            simulation.crash(6)
+            try simulation.disk(6).wipe()
+            simulation.restart(6)
+            try await simulation.untilReady(6)
+            try await simulation.untilAllGroups(haveVoters: [4, 5, 6])
+        }
+    }
+
+    @Test("a lost voter keeps its vote without a replacement, and two new nodes do not raise the quorum")
+    func joinBesideLostVoter() async throws {
+        try await withFleet(of: 3) { simulation in
+            simulation.crash(3)
+            await simulation.advance(by: .seconds(10))
+            try await simulation.untilAllGroups(haveVoters: [1, 2, 3])
+            for _ in 1...2 {
+                simulation.addNode(workflows: [Self.quick])
+                await simulation.advance(by: .seconds(3))
+            }
+            try await simulation.untilAllGroups(haveVoters: [1, 2, 4])
+        }
+    }
+
+    @Test("nodes without a disk and learners give their votes to nodes with a disk", arguments: [true, false])
+    func reluctantVoters(isDiskless: Bool) async throws {
+        try await withFleet(of: 3) {
+            guard $0.id.rawValue <= 3 else { return }
+            if isDiskless { $0.data = .memory } else { $0.managementRole = .learner }
+        } _: { simulation in
+            for _ in 1...3 { try await simulation.untilReady(simulation.addNode(workflows: [Self.quick])) }
+            try await simulation.untilAllGroups(haveVoters: [4, 5, 6])
+        }
+    }
+
+    @Test("nodes without a disk never take the majority from nodes with one", arguments: [1, 3])
+    func disklessMinority(disks: Int) async throws {
+        try await withFleet(of: disks + 2) {
+            if $0.id.rawValue > disks { $0.data = .memory }
+        } _: { simulation in
+            await simulation.advance(by: .seconds(3))
+            try await simulation.untilAllGroups(haveVoters: Array(1...disks))
+        }
+    }
+
+    @Test("in a large fleet, nodes without a disk vote in no cluster")
+    func disklessInClusters() async throws {
+        try await withFleet(of: 7) {
+            if $0.id.rawValue > 5 { $0.data = .memory }
+        } _: { simulation in
+            _ = try await simulation.createCluster(1, on: [3, 4, 5, 6, 7])
+            try await simulation.setPolicy(on: 1) { $0.singleClusterBelow = 7 }
+            try await simulation.wait(until: "only nodes with a disk vote") {
+                try await simulation.fleet(1).clusters.members.allSatisfy { $0.value.voters.last == NodeID(5) }
+            }
+        }
+    }
+
+    @Test("a wiped node that had been restarted executes runs again")
+    func wipedAfterRestart() async throws {
+        try await withFleet(of: 3) { simulation in
+            for isWiped in [false, true] {
+                simulation.crash(3)
+                if isWiped { try simulation.disk(3).wipe() }
+                simulation.restart(3)
+                try await simulation.untilFormed(within: .seconds(20))
+            }
+        }
+    }
+
+    @Test("a wiped node does not execute its predecessor's runs while it replays the log")
+    func wipedNodeReplays() async throws {
+        let starts = Lock(0)
+        // Large results spread the log over many messages.
+        let bulky = Workflow<Int, Int>("bulky", version: 1) { number, context in
+            for _ in 1...8 {
+                _ = try await context.step("step") { _ in
+                    starts.withLock { $0 += 1 }
+                    return String(repeating: "x", count: 100_000)
+                }
+            }
+            return number
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [bulky]) { simulation in
+            for number in 1...6 { _ = try await simulation.submit(bulky, id: "\(number)", input: number) }
+            try await simulation.runUntilComplete()
+            simulation.crash(3)
+            try simulation.disk(3).wipe()
+            simulation.restart(3)
+            try await simulation.untilFormed()
+        }
+        #expect(starts.withLock { $0 } == 48)
+    }
+
+    @Test("a removed node fails with the reason when it restarts", arguments: [true, false])
+    func removedNodeRestarts(wasRunning: Bool) async throws {
+        try await withFleet(of: 3) { simulation in
+            if !wasRunning { simulation.crash(3) }
+            try await simulation.node(1).removeNode(NodeID(3))
+            await simulation.advance(by: .seconds(5))
+            if wasRunning { simulation.crash(3) }
+            simulation.restart(3)
+            try await simulation.wait(until: "it exits", within: .seconds(10)) { simulation.runningNodes == [1, 2] }
+            #expect((simulation.takeFailure(of: 3) as? NodeError)?.message.contains("node 3 was removed") == true)
+        }
+    }
+
+    @Test("a node without a disk keeps its votes until the last node is upgraded")
+    func upgrade() async throws {
+        try await withFleet(of: 3) {
+            if $0.founds { $0.featureLevel = FeatureLevel.release3 }
+            if $0.id == NodeID(3) { $0.data = .memory }
+        } _: { simulation in
+            simulation.addNode(workflows: [Self.quick])
+            await simulation.advance(by: .seconds(5))
+            try await simulation.untilAllGroups(haveVoters: [1, 2, 3])
+            simulation.configure = nil
+            await simulation.stop(1)
+            simulation.restart(1)
+            try await simulation.untilAllGroups(haveVoters: [1, 2, 4])
+        }
+    }
+
+    @Test("the fleet records a node's advertised address")
+    func advertise() async throws {
+        try await withFleet(of: 1) {
+            $0.advertise = "outside:7000"
+        } _: { simulation in
+            let node = try await simulation.fleet(1).nodes[NodeID(1)]
+            #expect(node?.address == "outside:7000")
+        }
+    }
+}
+
+extension SimulatedCluster {
+    func untilReady(_ number: Int) async throws {
+        try await wait(until: "node \(number) is ready") { try await node(number).status().ready }
+    }
+
+    /// Asks the first of the voters.
+    func untilAllGroups(haveVoters voters: [Int], within limit: Duration = .seconds(15)) async throws {
+        try await wait(until: "the voters are \(voters)", within: limit) {
+            try await node(voters[0]).status().groups.allSatisfy {
+                $0.voters.sorted() == voters.map(UInt64.init) && $0.outgoingVoters.isEmpty
+            }
+        }
+    }
+}
