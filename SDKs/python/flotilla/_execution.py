@@ -252,6 +252,12 @@ class Execution(WorkflowLoop):
                 frames.pack(frames.MISMATCH, 0, 0, self.number, 0, name, options(compare=subject), both)
             )
 
+    def doubt(self, reason: str) -> None:
+        """Pauses the run, unless an operator has accepted its history."""
+        if self.is_in_turn and not self._is_silent:
+            frame = frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", options(acceptable=True), reason.encode())
+            self.host.output.append(frame)
+
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         if not self.is_replaying or self._is_silent:
             return None

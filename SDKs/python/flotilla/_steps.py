@@ -214,7 +214,7 @@ class Step(Generic[P, R]):
             result: R = await execution.decode(codec.decode, payload, what)
             if call.flags & frames.COMPARE:
                 if problem := mix_up(codec, result, payload):
-                    await execution.mismatch(what, problem)
+                    execution.doubt(f"{what} may have changed: {problem}")
                 execution.compare("step", self.name, payload, result)
             return result
         finally:

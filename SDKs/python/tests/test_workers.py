@@ -209,11 +209,10 @@ async def test_a_stalled_worker_loses_its_runs_and_recovers(
     async with worker_with(address, stalling, health="127.0.0.1:0", stall_timeout=0.5) as worker:
         await worker.start("trip", "hang")
         await began.wait()
-        # These calls block the loop. A stall counts from the first work that the program ignores.
-        subprocess.run([COMMAND, "workflow", "start", "trip", "--input", '"hang"', "--http", address], check=True)
+        # These calls block the loop.
         eventually(lambda: probe(caplog, "/health/live")[0] == 503)
         with started(FIRST_WORKER, tmp_path, address) as other:
-            assert sorted(other.stdout.readline() for _ in range(3)) == ["in the step\n", "in the step\n", "open\n"]
+            assert sorted(other.stdout.readline() for _ in range(2)) == ["in the step\n", "open\n"]
             await until(lambda: asyncio.sleep(0, probe(caplog, "/health/ready")[0] == 200))
             await worker.close()
 

@@ -61,7 +61,7 @@ extension NodeServices {
         machines.holdChanges.ring()
         for await _ in machines.holdChanges.rings {
             let isDraining = machines.isDraining
-            engines.setHeld(machines.isHeld || isDraining)
+            engines.setHeld(machines.isHeld || isDraining, keepsLeases: !machines.isHeld)
             if drain != (isDraining, true) { drain = (isDraining, await engines.setDrained(isDraining)) }
             if !drain.isSettled {
                 do { try await core.loop.sleep(for: Self.drainInterval) } catch { return }

@@ -96,9 +96,9 @@ package final class EngineTable: Sendable {
     }
 
     /// Puts all engines on hold, including those that come later, or resumes them. One call at a time.
-    package func setHeld(_ isHeld: Bool) {
+    package func setHeld(_ isHeld: Bool, keepsLeases: Bool = false) {
         guard context.isHeld.withLock({ exchange(&$0, with: isHeld) }) != isHeld else { return }
-        for engine in engines { if isHeld { engine.hold() } else { engine.resumeAfterHold() } }
+        for engine in engines { if isHeld { engine.hold(keepsLeases: keepsLeases) } else { engine.resumeAfterHold() } }
     }
 
     /// Gives this node's runs away for as long as an operator drains it, or takes runs again. Hold the engines first.

@@ -76,7 +76,14 @@ extension Run {
         dispatch = next.unlessEmpty
     }
 
-    mutating func endLease() { dispatch = Dispatch(build: build).unlessEmpty }
+    /// A run that its worker has not begun is unpinned, because that worker may have been the last of its build.
+    mutating func endLease() {
+        let hasBegun =
+            steps.count + attempts.count + timers.count + checkpoints.count + progress.count > 0
+            || messages?.asks.count ?? 0 > 0 || hasUndeliveredMessages
+        let isPinned = lease == nil || hasBegun || hasOutdatedExecution || status.isFinished
+        dispatch = Dispatch(build: isPinned ? build : nil).unlessEmpty
+    }
 
     /// Call this after a transition. A worker without a lease loses the run with the epoch.
     mutating func checkLease(sinceEpoch old: UInt64) {

@@ -29,7 +29,7 @@ package final class KeeperQueues: Sendable {
         var board = KeeperMatcher()
         /// Who waits for an answer, by the number of the question.
         var questions: [UInt64: Promise<[KeeperMatcher.Waiting]>] = [:]
-        var workers: [String: (worker: TaskWorker, heardAt: MonotonicTime)] = [:]
+        var workers: [WorkerWatches.Key: (worker: TaskWorker, heardAt: MonotonicTime)] = [:]
         var heardAt: [NodeID: MonotonicTime] = [:]
         /// Of queues whose tasks begin at a rate.
         var paces: [String: RateLimiter] = [:]
@@ -266,14 +266,14 @@ package final class KeeperQueues: Sendable {
     /// A worker says that it goes on.
     package func hear(of worker: TaskWorker) {
         let now = loop.now
-        state.withLock { $0.workers[worker.id] = (worker, now) }
+        state.withLock { $0.workers[.init(worker: worker.id, queue: worker.queue)] = (worker, now) }
     }
 
     /// Forgets a worker that is known to be gone.
     func forget(_ worker: String, of queue: String) {
         state.withLock { state in
             turnAway(worker, from: queue, &state)
-            if state.workers[worker]?.worker.queue == queue { state.workers[worker] = nil }
+            state.workers[.init(worker: worker, queue: queue)] = nil
         }
     }
 

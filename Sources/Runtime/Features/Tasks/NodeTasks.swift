@@ -118,6 +118,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             }
             group.addTask { for await _ in second.rings { await self.reconcile() } }
             group.addTask { await self.withdrawAbandonedPolls() }
+            group.addTask { await self.probeAvoidedNodes() }
             group.addTask { await self.serveStreams() }
             group.addTask { await self.keepRegistrations() }
             group.addTask { await self.rerouteWaitingRuns() }
@@ -131,6 +132,16 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
                         await self.offer(OfferTasks(node: self.node, withdrawn: gone.map(\.number)), to: keeper)
                     }
                 }
+            }
+        }
+    }
+
+    /// Keeps avoiding the nodes that are still down, so that their queues do not move back and forth.
+    private func probeAvoidedNodes() async {
+        while (try? await loop.sleep(for: Self.avoidance / 2)) != nil {
+            for other in avoided.withLock({ $0.filter { $0.value > loop.now }.keys.sorted() })
+            where router.directory.read({ $0.nodes[other] != nil }) {
+                await offer(OfferTasks(node: node), to: other)
             }
         }
     }

@@ -62,7 +62,9 @@ struct WorkerConnection: Sendable {
             var error = APIClient.problem((answer.status, answer.body))
             error.status = answer.status
             let isUnknown = answer.status == 404 && !isKnownToOldNodes
-            guard isUnknown || Self.transientStatuses.contains(answer.status) else { throw error }
+            // The end of a stream would interrupt all steps, so it outlasts any error of a server or a proxy.
+            let isOutage = answer.status >= 500 && request.url.hasSuffix("/stream")
+            guard isUnknown || isOutage || Self.transientStatuses.contains(answer.status) else { throw error }
             fail(
                 at: place, isUnknown ? "the route is unknown there; upgrade the nodes before their workers" : "\(error)"
             )

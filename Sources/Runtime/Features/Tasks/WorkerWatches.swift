@@ -70,7 +70,7 @@ extension NodeTasks {
         }
     }
 
-    private func liveNodes() async -> [NodeID] {
+    func liveNodes() async -> [NodeID] {
         let (nodes, core) = (router.directory.read { $0.nodes.keys.sorted() }, router.core)
         return await core.onLoop {
             nodes.filter { $0 == core.node || core.silence(of: $0).map { $0 < Self.downTime } ?? true }

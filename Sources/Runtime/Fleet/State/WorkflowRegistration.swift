@@ -28,8 +28,8 @@ package struct WorkflowRegistration: Hashable, Sendable {
     /// The builds in the order of their first appearance.
     package var builds: [String] = []
 
-    /// Every node holds all registrations, and every group all of their versions.
-    package static let versionsMax = 10_000
+    /// For each queue. Every node holds all registrations, and every group all of their versions.
+    package static let versionsMax = 2_000
     private static let buildsMax = 100
 
     package init(name: String, queue: String, offers: Set<Offer>) {
@@ -111,10 +111,15 @@ extension ManagementState {
         var next = known ?? WorkflowRegistration(name: workflow.name, queue: workflow.queue, offers: [])
         next.take(workflow.offers)
         registrations[ByteText(workflow.name)] = next
-        guard registrations.values.reduce(0, { $0 + $1.versions.count }) <= WorkflowRegistration.versionsMax else {
+        guard
+            next.versions == known?.versions
+                || registrations.values.reduce(
+                    0, { $0 + ($1.queue.utf8.elementsEqual(next.queue.utf8) ? $1.versions.count : 0) })
+                    <= WorkflowRegistration.versionsMax
+        else {
             throw ManagementRefused(
                 .invalidRegistration,
-                "workers may register \(WorkflowRegistration.versionsMax) workflow versions; remove some with "
+                "a queue may have \(WorkflowRegistration.versionsMax) workflow versions; remove some with "
                     + "'flotilla workflow unregister'")
         }
         return next != known

@@ -18,6 +18,8 @@ extension HostPipe {
                     "the program has not served its \(role) for \(timeout), so other \(role)s take over its runs")
             }
             report(looks >= looksOfStall)
+            // A step that blocks the loop leaves the host nothing to ignore.
+            if now == nil, role == "worker" { execute {} }
         }
     }
 }

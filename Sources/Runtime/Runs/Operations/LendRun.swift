@@ -79,6 +79,7 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
         let isRunning = state.runs.read(RunKey(context.namespace, address.workflowID)) { $0.status == .running } == true
         let result = try state.withOwnedRun(address, context, whilePaused: isRunning && (reassigns || worker == nil)) {
             run in
+            if worker == nil, reassigns { run.endLease() }
             run.dispatch =
                 Run.Dispatch(
                     worker: worker, lease: lease, build: run.build ?? build, isOutdated: run.hasOutdatedExecution

@@ -57,6 +57,13 @@ extension RunExecution {
         if let idleAt { record(IdlePositions.marker(idleAt)) }
     }
 
+    /// On a worker: starts nothing while the owner stops, or continues under the next one.
+    package func setOwnerIsStopping(_ isStopping: Bool) {
+        if isStopping { recordYoungWaits() }
+        state.withLock { $0.scheduler.isFrozen = isStopping || $0.lifecycle.isDraining || $0.lifecycle.mismatch != nil }
+        executor.wake()
+    }
+
     /// The node or the worker is stopping.
     package func noteShutdown() { state.withLock { $0.lifecycle.isShuttingDown = true } }
 
@@ -122,10 +129,20 @@ extension WorkflowEngine {
             return (state.listeners, state.registration.number)
         }
         var busy: [any RunListener] = []
+        var leased: [RunExecution] = []
         for listener in listeners {
             listener.execution.noteShutdown()
             listener.execution.recordYoungWaits()
-            if listener.freeze() { busy.append(listener) } else { _ = listener.execution.halt(.drained) }
+            if listener.freeze() {
+                busy.append(listener)
+            } else if !hasPeers, let remote = (listener as? RemoteListener)?.remote {
+                // No other node can record the worker's steps. One that outlasts the grace period keeps its lease.
+                remote.send(.ownerStops)
+                listener.execution.haltAfterGracePeriod()
+                leased.append(listener.execution)
+            } else {
+                _ = listener.execution.halt(.drained)
+            }
         }
         if hasPeers, !busy.isEmpty || listeners.contains(where: { $0 is RemoteListener }), let registration,
             environment.context.featureLevel.agreed >= FeatureLevel.release3
@@ -138,7 +155,7 @@ extension WorkflowEngine {
             }
         }
         for listener in busy { listener.drain() }
-        return busy.map(\.execution)
+        return busy.map(\.execution) + leased
     }
 }
 
@@ -146,8 +163,22 @@ extension WorkflowEngine {
     var isHeld: Bool { environment.context.isHeld.withLock { $0 } }
 
     /// Gives the running steps their grace period, after `EngineContext.isHeld` was set. The runs stay assigned.
-    package func hold() {
-        for listener in state.withLock({ $0.listeners }) { listener.drain() }
+    /// - Parameter keepsLeases: only this node is held, so executions on workers continue under other owners.
+    package func hold(keepsLeases: Bool) {
+        for listener in state.withLock({ $0.listeners }) {
+            guard keepsLeases, (listener as? RemoteListener)?.remote.needsOwner == false else {
+                listener.drain()
+                continue
+            }
+            // The release of the hold may overtake the execution's end.
+            let rest = EngineState.Rest(until: nil, beganAt: environment.loop.now, isOver: true)
+            state.withLock {
+                if $0.holds(listener.execution.stop, for: listener.execution.key) {
+                    _ = $0.setRest(rest, of: listener.execution.key)
+                }
+            }
+            _ = listener.execution.halt(.drained)
+        }
     }
 
     /// Looks at all of this node's runs again, because their assignments were dropped during the hold.

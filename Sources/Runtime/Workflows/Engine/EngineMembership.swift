@@ -47,7 +47,7 @@ extension WorkflowEngine {
             !registration.isResigning
         else { return false }
         guard environment.context.isDrained.withLock({ $0 }) else {
-            guard executor.capabilities.count < definitions.count else { return true }
+            guard executor.capabilities.isEmpty else { return true }
             // A registration reassigns all of the node's runs, which would cut off their steps.
             if group.runs(ownedBy: node).count == 0 || listeners.isEmpty {
                 state.withLock { $0.registration.want() }

@@ -63,6 +63,8 @@ package enum RunChange: Sendable {
     case endRequested
     /// The function must finish its running steps and stop.
     case drain
+    /// The same without a time limit, and only until another owner adopts the execution.
+    case ownerStops
     /// A snapshot has replaced the state, so anything may have been recorded.
     case replaced
 }

@@ -56,7 +56,7 @@ extension WorkflowEngine {
 
     /// On the loop.
     func updateCapabilities(in group: WorkflowState) {
-        guard let executor = group.executors[node], executor.isAlive, executor.boot == boot,
+        guard let executor = group.executors[node], isRegistered(in: group),
             !executor.capabilities.isEmpty, environment.context.featureLevel.agreed >= FeatureLevel.release4,
             case let wanted = environment.context.capabilities, wanted != executor.capabilities
         else { return }

@@ -91,6 +91,8 @@ enum BodyNews: Codable, Sendable {
     case terminated
     /// Only for runs of `SemanticsVersion.v2`, whose workers know it.
     case drain
+    /// Only for workers that hold a lease.
+    case ownerStops
     /// - Parameter call: counts the worker's lines, from 1.
     case answer(call: Int, Answer)
 

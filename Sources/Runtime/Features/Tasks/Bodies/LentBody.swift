@@ -76,6 +76,8 @@ final class LentBody: RemoteExecution {
         case .drain where abandon(): finish(.releasedInOrder)
         case .drain where lease != nil || run.semantics == .v2 && link.hasHadContact: link.send(.drain)
         case .drain: finish(.released)
+        case .ownerStops where lease != nil: link.send(.ownerStops)
+        case .ownerStops: finish(abandon() ? .releasedInOrder : .released)
         case .replaced: finish(.disconnected)
         }
     }
@@ -143,13 +145,15 @@ final class LentBody: RemoteExecution {
         return nil
     }
 
-    func answer() async throws -> [UInt8] {
+    /// - Returns: nil if the query should be offered again, as when its worker has closed.
+    func answer() async throws -> [UInt8]? {
         switch try await lend(nil) {
         case .answered(let answer):
             if let failure = answer.error { throw failure.error }
             return answer.value?.wrappedValue ?? []
         case .lost where link.hasHadContact: try await reportDeath(epoch: 0)
-        case .lost, .rests, .mismatch, .released, .releasedInOrder, .disconnected: break
+        case .rests, .releasedInOrder, .disconnected: return nil
+        case .lost, .mismatch, .released: break
         }
         throw WorkflowError(
             .unavailable,

@@ -16,6 +16,7 @@ struct WaitingRuns: Codable, Sendable {
 extension NodeTasks: WorkflowDispatcher {
     /// A function that only waits gives up its slot on a worker sooner than its memory on a node.
     private static let restsAfterMax: Duration = .seconds(1)
+    private static let queryAttemptsMax = 10
 
     package func dispatch(
         _ run: Run, _ key: RunKey, to queue: String, wakeCount: Int, in environment: EngineEnvironment
@@ -38,7 +39,12 @@ extension NodeTasks: WorkflowDispatcher {
         }
         var terms = BodyTerms(run, key, environment)
         (terms.query, terms.queryInput) = (query, LinkBytes(input))
-        return try await LentBody(run, key, terms, queue: queue, environment, self).answer()
+        for _ in 1...Self.queryAttemptsMax {
+            if let answer = try await LentBody(run, key, terms, queue: queue, environment, self).answer() {
+                return answer
+            }
+        }
+        throw WorkflowError(.unavailable, "the workers of queue '\(queue)' have declined the query; try again")
     }
 
     func newerType(ofObject run: Run, _ key: RunKey, in environment: EngineEnvironment) -> WorkflowType? {

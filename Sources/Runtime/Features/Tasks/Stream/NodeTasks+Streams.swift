@@ -25,7 +25,7 @@ extension NodeTasks {
         var response = StreamBatch(gateway: node, nodes: nodes, keeper: keeper(of: request.key.queue))
         guard request.gateway == node else {
             // If the gateway is gone, the worker continues with this node.
-            guard nodes.contains(request.gateway),
+            guard await liveNodes().contains(request.gateway),
                 let reply = try? await ask(ExchangeStream(batch: request.encoded), of: request.gateway)
             else { return response }
             return try StreamBatch(decoding: reply.wrappedValue)
@@ -55,13 +55,13 @@ extension NodeTasks {
                 await withDiscardingTaskGroup { group in
                     for await request in peers.requests.stream {
                         group.addTask { [self] in
-                            if let reply = try? await reply(to: request) { peers.send(reply, to: request.key) }
+                            peers.answer(request, with: try? await reply(to: request))
                         }
                     }
                 }
             }
-            for await (other, bell) in relay.newLanes.stream {
-                group.addTask { for await _ in bell.rings { await self.flush(to: other) } }
+            for await lane in relay.newLanes.stream {
+                group.addTask { for await _ in lane.bell.rings { await self.flush(to: lane.node) } }
             }
         }
     }
@@ -85,21 +85,33 @@ extension NodeTasks {
         }
     }
 
+    private func ask<Request: TaskRequest>(_ request: Request, keeperOf queue: String) async throws -> Request.Reply {
+        while true {
+            let (keeper, askedAt) = (keeper(of: queue), loop.now)
+            do {
+                return try await ask(request, of: keeper)
+            } catch let error as WorkflowError where keeper != node {
+                avoid(keeper, because: error, askedAt: askedAt)
+                if self.keeper(of: queue) == keeper { throw error }
+            }
+        }
+    }
+
     private func reply(to request: WorkerPeers.Request) async throws -> NodeMessage? {
-        let keeper = keeper(of: request.key.queue)
+        let queue = request.key.queue
         switch (request.message, request.worker) {
-        case (.hello, let worker?): return try await ask(RegisterWorker(worker: worker), of: keeper)
+        case (.hello, let worker?): return try await ask(RegisterWorker(worker: worker), keeperOf: queue)
         case (.poll(let number, let slots, let running, let takesTrial), var worker?):
             (worker.slots, worker.running, worker.resources[LentBody.trial]) = (slots, running, takesTrial ? 1 : 0)
             guard slots > 0 else {
-                _ = try await ask(HearWorker(worker: worker), of: keeper)
+                _ = try await ask(HearWorker(worker: worker), keeperOf: queue)
                 return nil
             }
             worker.slots = min(slots, Self.slotsPerPoll)
             let work = try await tasks(for: worker, wait: Self.pollWait)
             return .polled(number: number, leases: work.compactMap { TaskToken($0.token)?.lease })
         case (.leave, _):
-            _ = try await ask(ForgetWorker(key: request.key), of: keeper)
+            _ = try await ask(ForgetWorker(key: request.key), keeperOf: queue)
             return nil
         case (.check(let lease, let id), _):
             do {

@@ -17,6 +17,11 @@ final class StreamRelay: Sendable {
         var idleTicks = 0
     }
 
+    struct NewLane {
+        var node: NodeID
+        var bell: Bell
+    }
+
     private struct Lane {
         let bell = Bell()
         var batches: [StreamBatch] = []
@@ -29,7 +34,7 @@ final class StreamRelay: Sendable {
     private static let bytesMax = 8 << 20
 
     /// Each node that gets segments for the first time, and the bell that rings for them.
-    let newLanes = AsyncStream.makeStream(of: (node: NodeID, bell: Bell).self)
+    let newLanes = AsyncStream.makeStream(of: NewLane.self)
     private let mailboxes = Lock<[Key: Mailbox]>([:])
     private let lanes = Lock<[NodeID: Lane]>([:])
     private let node: NodeID
@@ -118,7 +123,7 @@ final class StreamRelay: Sendable {
     private func updateLane(to other: NodeID, _ change: (inout Lane) -> Void) {
         func makeLane() -> Lane {
             let lane = Lane()
-            newLanes.continuation.yield((other, lane.bell))
+            newLanes.continuation.yield(NewLane(node: other, bell: lane.bell))
             return lane
         }
         lanes.withLock { lanes in

@@ -26,6 +26,7 @@ final class WorkerPeers: Sendable {
         /// The generation of a pipe that only the worker still has. An answer with this end's nonce makes it start over.
         var staleGeneration: UInt64?
         var worker: TaskWorker?
+        var openRequests = 0
         var links: [UInt64: LentBody] = [:]
     }
 
@@ -34,8 +35,10 @@ final class WorkerPeers: Sendable {
     private static let returnTicks = 8
     private static let forgottenTicks = 6 * lostTicks
 
-    /// Workers repeat the requests that get no answer.
-    let requests = AsyncStream.makeStream(of: Request.self, bufferingPolicy: .bufferingOldest(16_384))
+    /// For each worker. It repeats the requests that get no answer.
+    private static let openRequestsMax = 256
+
+    let requests = AsyncStream.makeStream(of: Request.self)
     /// Rings when there is a new peer, which needs ticks.
     let arrivals = Bell()
     private let peers = Lock<[Key: Peer]>([:])
@@ -113,6 +116,14 @@ final class WorkerPeers: Sendable {
         update(key) { $0.pipe.send(bytes) }
     }
 
+    func answer(_ request: Request, with reply: NodeMessage?) {
+        let bytes = reply?.encoded
+        update(request.key) { peer in
+            peer.openRequests -= 1
+            if let bytes { peer.pipe.send(bytes) }
+        }
+    }
+
     // MARK: Segments
 
     /// Returns the segments for a worker, unless it has another gateway by now.
@@ -171,6 +182,8 @@ final class WorkerPeers: Sendable {
             peer.worker = worker
         case .poll, .leave, .check: break
         }
+        guard peer.openRequests < Self.openRequestsMax else { return }
+        peer.openRequests += 1
         requests.continuation.yield(Request(key: key, message: message, worker: peer.worker))
     }
 

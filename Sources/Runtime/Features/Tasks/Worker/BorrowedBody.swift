@@ -37,6 +37,7 @@ struct BorrowedBody: Sendable {
                 execution.didRequestCancellation()
             }
         case .drain: execution.drain()
+        case .ownerStops: execution.setOwnerIsStopping(true)
         case .terms(let terms): try resume(terms)
         case .answer, .terminated: break
         }
@@ -60,6 +61,7 @@ struct BorrowedBody: Sendable {
             guard count == 0 else { return }
             execution.touch()
             execution.didReplace(run)
+            execution.setOwnerIsStopping(false)
         }
     }
 

@@ -25,8 +25,14 @@ final class StreamWorker: Sendable {
         var isClosing = false
         var isStalled = false
         var hasRegistered = false
+        var refusal: String?
 
         var takesWork: Bool { !isClosing && !isStalled }
+    }
+
+    private struct Start {
+        var lease: UInt64
+        var execution: WorkerExecution
     }
 
     struct Status {
@@ -52,7 +58,7 @@ final class StreamWorker: Sendable {
     private let client: StreamClient
     private let state: Lock<State>
     /// At most `concurrency` wait here.
-    private let starts = AsyncStream.makeStream(of: (lease: UInt64, execution: WorkerExecution).self)
+    private let starts = AsyncStream.makeStream(of: Start.self)
 
     init(_ worker: TaskWorker, code: BodyWorker, concurrency: Int, transport: any StreamTransport) {
         (profile, self.code) = (code.profile(worker), code)
@@ -103,11 +109,13 @@ final class StreamWorker: Sendable {
             }
             try await group.next()
         }
+        if let reason = state.withLock({ $0.refusal }) { throw WorkflowError(.conflict, reason) }
     }
 
     private func runExecutions() async {
         await withDiscardingTaskGroup { group in
-            for await (lease, execution) in starts.stream {
+            for await start in starts.stream {
+                let (lease, execution) = (start.lease, start.execution)
                 group.addTask { [self] in
                     let end = await execution.run()
                     // On the loop, so that no adoption is under way.
@@ -209,7 +217,9 @@ final class StreamWorker: Sendable {
             state.withLock { $0.ticksWithoutFleet = 0 }
             ask()
         case .message(.welcome(let ignored), let address): didRegister(ignoring: ignored, at: address)
-        case .message(.refusal(let reason), _): throw WorkflowError(.conflict, reason)
+        case .message(.refusal(let reason), _):
+            state.withLock { $0.refusal = reason }
+            close()
         case .message(.polled(let number, let leases), _):
             state.withLock { state in
                 for lease in leases { state.leases.reserve(lease) }
@@ -266,7 +276,7 @@ final class StreamWorker: Sendable {
                 state.leases.begin(execution, of: lease)
                 state.startCount += 1
             }
-            starts.continuation.yield((lease, execution))
+            starts.continuation.yield(Start(lease: lease, execution: execution))
         } catch {
             code.logger.error("a workflow stopped on this worker: \(error)")
             drop(lease, saying: .otherVersion("its worker cannot read its record (\(error))"))

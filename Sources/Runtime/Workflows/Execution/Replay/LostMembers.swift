@@ -92,7 +92,8 @@ extension JSONValue {
 
     /// Whether this empty value can be the default of a member that held another value.
     fileprivate func isDefault(for value: JSONValue) -> Bool {
-        self == .null || emptied == value.emptied || self == .string("") && value.text != nil
+        if text.flatMap(Double.init) != nil { return value.text.flatMap(Double.init) != nil }
+        return self == .null || emptied == value.emptied || self == .string("") && value.text != nil
     }
 
     /// Go's defaults include a struct of empty members, and the first moment of the year 1.

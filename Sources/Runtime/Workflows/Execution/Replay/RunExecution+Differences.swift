@@ -216,7 +216,7 @@ extension RunExecution {
     func checkPatches(before call: RecordKey, recordedAt time: Int64) throws {
         // A loop over a set takes its records in any order.
         guard !call.key.hasKey,
-            let marker = state.withLock({ $0.matcher.hasJumps ? nil : $0.unclaimed.patch(until: time) })
+            let marker = state.withLock({ $0.matcher.hasJumps ? nil : $0.unclaimed.patch(around: call, at: time) })
         else { return }
         throw pause(
             "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code lacks it and "

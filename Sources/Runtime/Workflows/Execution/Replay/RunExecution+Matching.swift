@@ -84,10 +84,17 @@ extension RunExecution {
             let key = RecordKey(.sleep, state.names.cursor(name, .timers))
             let time = state.matcher.unclaimed[key]?.time ?? .max
             let firedAt = state.matcher.has(.passed, key) ? .max : state.matcher.unclaimed[key]?.firedAt ?? .max
+            let isLonger = recorded.timers[key.key].map { timer in
+                switch setting {
+                case .after(let length): Self.isClearlyLonger(length, than: timer.deadline &- timer.startedAt)
+                case .at(let end): Self.isClearlyLonger(end &- timer.startedAt, than: timer.deadline &- timer.startedAt)
+                }
+            }
             return (
                 state.hasPassedInOrder(time),
                 state.matcher.hasDoubtfulTimers && !state.unclaimed.hasRecord(after: time),
-                state.mayFollowRemovedWait(begunAt: time, endedAt: firedAt) && !state.matcher.has(.edited, key)
+                isLonger == true && state.mayFollowRemovedWait(begunAt: time, endedAt: firedAt)
+                    && !state.matcher.has(.edited, key)
                     ? key : nil
             )
         }

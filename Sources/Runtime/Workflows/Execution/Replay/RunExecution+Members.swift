@@ -33,6 +33,13 @@ extension RunExecution {
         try report(lost.paths[0], of: subject)
     }
 
+    /// Call this when a recorded result decodes, and may have become another value.
+    package func pauseUnlessAccepted(_ doubt: String) {
+        if followsRelease4, !isAccepted {
+            _ = pause(doubt.cut(600), accepting: "continues with the value as it decodes now")
+        }
+    }
+
     /// Call this when the input is decoded. A client may send members that the code never had, so the first execution
     /// records which ones it ignores.
     package func checkInput(recorded json: [UInt8], decoded: [UInt8]) throws {

@@ -91,14 +91,19 @@ extension RunExecution {
         if let limit, limit > longest, start <= deadline { state.withLock { $0.outlastedWait = (wait, next) } }
     }
 
+    /// A smaller difference may be jitter.
+    static func isClearlyLonger(_ length: Int64, than recorded: Int64) -> Bool { length / 5 > recorded / 4 }
+
     /// Pauses the run if a wait may get the deadline of a removed one with a shorter limit.
     func checkDeadline(of ask: StepKey, limit: Duration?) throws {
         guard let limit, let known = recorded.messages?.asks[ask], let deadline = known.deadline else { return }
         let isDoubtful = state.withLock { state in
-            let start = max(recorded.startedAt, state.scheduler.position.ofWaits)
+            // An ask with an outcome has lost the time at which it began.
+            let start =
+                known.outcome == nil ? known.recordedAt : max(recorded.startedAt, state.scheduler.position.ofWaits)
             let added = state.scheduler.position.ofAddedStep
-            // A wait that this code has begun ends a whole limit after the added step.
-            return added > recorded.replayBaseline && limit > .nanoseconds(deadline &- start) + .milliseconds(10)
+            return added > recorded.replayBaseline
+                && Self.isClearlyLonger(limit.clampedNanoseconds, than: deadline &- start)
                 && state.mayFollowRemovedWait(begunAt: start, endedAt: deadline)
         }
         guard isDoubtful, recorded.messages?.receipt(of: ask) == nil || known.outcome == .timedOut else { return }

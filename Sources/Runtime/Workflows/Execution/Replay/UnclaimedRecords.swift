@@ -319,10 +319,15 @@ struct UnclaimedRecords {
 
     /// Returns the earliest patch before a position that the code has not asked for, if a step after that position is unclaimed.
     func firstPatch(until position: Int64) -> StepKey? {
-        patch(until: position).flatMap { firstEffect(after: position) == nil ? nil : $0 }
+        guard let patch = Self.earliest(of: patches.filter { $0.value <= position }) else { return nil }
+        return firstEffect(after: position) == nil ? nil : patch.key
     }
 
-    func patch(until time: Int64) -> StepKey? { Self.earliest(of: patches.filter { $0.value <= time })?.key }
+    /// Returns a patch that may contain a record. Code that has claimed a patch's first step has only dropped `patched`.
+    func patch(around record: RecordKey, at time: Int64) -> StepKey? {
+        Self.earliest(
+            of: patches.filter { $0.value <= time && followers[$0.key].map { $0 == record || has($0) } != false })?.key
+    }
 
     /// Returns a patch that the position has passed together with its first step.
     var skippedPatch: StepKey? {
