@@ -128,7 +128,9 @@ class Codec:
         members, returned = members_of(value), members_of(back)
         if kind is other and (converter := _converters.find(kind)):
             # Its `==` may compare identities, or not return a boolean.
-            inner = next(self._changes(converter.encode(value), converter.encode(back), path, seen), None)
+            given, again = converter.encode(value), converter.encode(back)
+            changes = () if _is_equal(given, again) else self._changes(given, again, path, seen)
+            inner = next(iter(changes), None)
             if inner or (not _is_equal(value, back) and _is_equal(back, converter.decode(parse(encode(value))))):
                 yield _Change(inner.path if inner else path, "its converter does not restore it")
         elif kind is str and other in _BYTES:
@@ -181,6 +183,8 @@ class Codec:
 
     def _replacement(self, kind: type, other: type, path: str) -> _Change:
         # No message quotes the value, which may be personal.
+        if kind is int and other is float and kind not in self._rivals:
+            return _Change(path, "int becomes float, and is rounded", True)
         if kind is other or {kind, other} <= {int, float} or other is types.NoneType:
             return _Change(path, "encoding omits it or loses precision, or a validator or __post_init__ changes it")
         text = f"{kind.__qualname__} becomes {other.__qualname__}"

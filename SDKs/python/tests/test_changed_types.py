@@ -189,3 +189,14 @@ async def test_a_class_of_a_union_may_read_the_old_name_of_its_field(tmp_path: P
     async with flotilla.Node([paying(model, Paid, other)], data=tmp_path) as node:
         await (run := node.get_run("run")).signal(proceed, None)
         assert await run.result(timeout=20) == "Paid"
+
+
+async def test_the_removal_of_a_field_from_a_class_of_a_union_can_be_accepted(tmp_path: Path) -> None:
+    other = record("Denied", id=str, why=str)
+    async with flotilla.Node([old := paying(record, record("Paid", id=str, tx=str), other)], data=tmp_path) as node:
+        await until_waiting(await node.start(old, id="run"))
+    async with flotilla.Node([paying(record, record("Paid", id=str), other)], data=tmp_path) as node:
+        await (run := node.get_run("run")).signal(proceed, None)
+        assert "may have been recorded as Denied" in await asyncio.wait_for(until_paused(run), 10)
+        await run.resume(accept=True)
+        assert await run.result(timeout=20) == "Paid"

@@ -203,7 +203,6 @@ async def test_a_result_comes_back_as_it_was_returned(hint, value):
         (str, b"hi", "bytes becomes str"),
         (list[str], [b"hi"], r"at \[0\]: bytes becomes str"),
         (tuple[Approved, Any], (Approved(b"ann"), 1), "by: bytes becomes str"),
-        (float, 2**60 + 1, "loses precision"),
         (Price, Price(1), "at cents: .*__post_init__"),
         (Hidden, Hidden(token="t"), "at token: encoding omits it"),
         (Login, Login(password="made-up"), "password is a SecretStr"),
@@ -596,13 +595,14 @@ def test_a_converter_that_changes_the_type_of_a_field_is_refused(has_equality, w
 @pytest.mark.parametrize(
     ("hint", "value"),
     [
+        (float, 2**60 + 1),
         (dict[str, Any], {"a": b"hi"}),
         (dict[str, list], {"a": [b"hi"]}),
         (tuple[str, Page], ("", Page([b"hi"]))),
         (Mail, Mail(b"", Countersigned("ann", "bob"))),
     ],
 )
-def test_untyped_bytes_and_a_subclass_in_an_uncompared_field_are_only_logged(hint, value, caplog):
+def test_a_rounded_int_untyped_bytes_and_an_uncompared_subclass_are_only_logged(hint, value, caplog):
     Codec(hint, f"a {hint}").encode(value)
     assert "comes back changed" in caplog.text
 

@@ -137,4 +137,37 @@ struct RegistrationTests {
             }
         }
     }
+
+    @Test("a run is not pinned to the build of a worker that had died before it began")
+    func deadBuild() async throws {
+        let code = [Self.order().pinned()]
+        try await withStockFleet { simulation in
+            try await workers.run(["v"], code, build: "old", in: simulation) {
+                _ = try await result("a", simulation)
+                let doomed = SimulatedBodyWorkers()
+                try await doomed.run(["w"], code, build: "new", in: simulation) {
+                    #expect(try await result("b", simulation) == "1 w")
+                    doomed.isCutOff.withLock { $0 = true }
+                    doomed.kill("w")
+                    _ = try await simulation.submit(Self.order(), id: "c", input: false)
+                    await simulation.advance(by: .seconds(1))
+                    #expect(try await simulation.ask { try await $0.describe("c").info.build } == "new")
+                    #expect(try await simulation.result(of: "c", as: String.self) == "1 v")
+                }
+            }
+        }
+    }
+
+    @Test("a worker registers although the keeper of its queue is down", arguments: 1...3)
+    func deadKeeper(node: Int) async throws {
+        try await withStockFleet { simulation in
+            simulation.crash(node)
+            await simulation.advance(by: .seconds(10))
+            try await workers.run(["w"], [Self.order()], in: simulation) {
+                await simulation.advance(by: .seconds(10))
+                let result = try await simulation.submit(Self.order(), id: "a", input: false).result()
+                #expect(result == "1 w")
+            }
+        }
+    }
 }

@@ -1,6 +1,7 @@
 import Flotilla
 import FlotillaIO
 import FlotillaRaft
+import FlotillaRouting
 import FlotillaSimulation
 import Testing
 
@@ -122,11 +123,11 @@ struct WorkerLeaseTests {
 
     @Test("a step outlasts the restart of all nodes, and keeps its fencing token", arguments: [1, 3], [false, true])
     func outage(nodes: Int, crashes: Bool) async throws {
-        try await withRun(of: 10, nodes: nodes) { (simulation, _) throws in
+        try await withRun(of: 20, nodes: nodes) { (simulation, _) throws in
             for node in 1...nodes { if crashes { simulation.crash(node) } else { await simulation.stop(node) } }
             await simulation.advance(by: .seconds(20))
             for node in 1...nodes { simulation.restart(node) }
-            #expect(try await simulation.result(of: "a", as: Int.self) == 10)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 20)
         }
         #expect(ledger.withLock { Array($0.values) } == [[1], [1]])
     }
@@ -156,6 +157,16 @@ struct WorkerLeaseTests {
             try await simulation.wait(until: "the slot is free", within: .seconds(30)) { running == 0 }
         }
         #expect(ledger.withLock { Array($0.values) } == [[1]])
+    }
+
+    @Test("a step that is longer than the grace period outlasts the drain of its run's node")
+    func drain() async throws {
+        try await withRun(of: 60) { simulation, owner in
+            try await simulation.node(1).running().core.manage([.drainNode(NodeID(UInt64(owner)), isDraining: true)])
+            #expect(try await simulation.result(of: "a", as: Int.self) == 60)
+            #expect(workers["w"]?.status.adoptionCount == 1)
+        }
+        #expect(ledger.withLock { Array($0.values) } == [[1], [1]])
     }
 
     @Test("a stalled worker gives its runs up and takes no others until it recovers")

@@ -220,4 +220,29 @@ import Testing
         }
         #expect(world.effects == ["remind", "cancel"])
     }
+
+    @Test(
+        "a step that is added before a wait with about the same limit does not pause", arguments: [false, true],
+        [50, 100, 110])
+    func similarWait(isSleep: Bool, seconds: Int) async throws {
+        @Sendable func code(isNew: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                async let other: Void = context.sleep(for: .seconds(40), name: "other")
+                if isNew { try await world.step("audit", context) }
+                let limit = Duration.seconds(isNew ? seconds : 100)
+                if isSleep {
+                    try await context.sleep(for: limit)
+                } else {
+                    _ = try await context.receive(Self.paid, within: limit)
+                }
+                try await other
+            }
+            return [workflow]
+        }
+        try await play(code(isNew: false)) { simulation in
+            if !isSleep { await simulation.advance(by: .seconds(45)) }
+            try await deploy(code(isNew: true), simulation)
+            #expect(try await simulation.status(after: 100) == .completed)
+        }
+    }
 }
