@@ -152,7 +152,7 @@ func withQuery(target string, parameters object) string {
 
 // Resolve completes an awakeable with a value. Repeating it with the same value has no effect.
 func (c *Client) Resolve(ctx context.Context, token string, value any) error {
-	return c.command(ctx, "POST", path("awakeables", token), object{"value": checked(c.session, value, "the value")})
+	return c.command(ctx, "POST", path("awakeables", token), object{"value": checked(c.session, encodeByInterface(value), "the value")})
 }
 
 // Reject completes an awakeable with an error. The workflow gets ErrRejected, with the reason in Failure.

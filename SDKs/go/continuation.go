@@ -22,7 +22,7 @@ func ContinueAsNew(w *Context, input any, opts ...Option) error {
 		return err
 	}
 	o.set("unwinds", true)
-	if _, err = performWith(w, wire.ContinueAsNew, "", input, &o); err != nil {
+	if _, err = performWith(w, wire.ContinueAsNew, "", encodeByInterface(input), &o); err != nil {
 		return err
 	}
 	e := w.execution

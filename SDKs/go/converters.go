@@ -58,20 +58,20 @@ func interfacesOf(t reflect.Type) (found []reflect.Type) {
 }
 
 // encodeByInterface is for a value that has lost its declared type in an any. It returns the JSON from the converter
-// of an interface, if one restores the value's type, and otherwise nil.
-func encodeByInterface(value any) []byte {
+// of an interface, if one restores the value's type, and otherwise the value.
+func encodeByInterface(value any) any {
 	t := reflect.TypeOf(value)
-	if t == nil {
-		return nil
+	if t == nil || converterOf(t) != nil {
+		return value
 	}
 	for _, i := range interfacesOf(t) {
 		if c := converterOf(i); t.Implements(i) {
 			if data, err := c.encode(value, "it"); err == nil && c.restore(data, t).IsValid() {
-				return data
+				return json.RawMessage(data)
 			}
 		}
 	}
-	return nil
+	return value
 }
 
 // decodeByInterface lets a concrete type read what encodeByInterface has written.

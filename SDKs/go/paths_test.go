@@ -84,6 +84,12 @@ func TestAHeartbeatUsesTheConverterOfAnInterface(t *testing.T) {
 	}))
 }
 
+func TestAResultDeclaredAsAnyDoesNotUseTheConverterOfAnInterface(t *testing.T) {
+	returns[any](t, map[string]any{"Tags": nil})(runOnce(t, Config{}, func(w *Context) (any, error) {
+		return Step(w, "pack", constant[any](crate{}))
+	}))
+}
+
 func TestAMarshalJSONThatRangesOverAMapIsAccepted(t *testing.T) {
 	must(t, second(runOnce(t, Config{}, func(w *Context) (_ None, err error) {
 		for i := 0; i < 20 && err == nil; i++ {

@@ -39,7 +39,7 @@ func recordValue[T any](r Recorder, kind wire.Kind, name string, value T) error 
 
 // Checkpoint records a value under a key. Clients read it with Client.Checkpoints.
 func Checkpoint(r Recorder, key string, value any) error {
-	return recordValue(r, wire.Checkpoint, key, value)
+	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value))
 }
 
 // Latest returns the last value that the run has recorded under a key, and whether there is one. A value that

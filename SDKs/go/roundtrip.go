@@ -125,11 +125,6 @@ func encodeAndCompare[T any](s *session, value T, subject string) ([]byte, diffe
 		data, err := c.encode(dynamic, subject)
 		return data, difference{}, err
 	}
-	if t == typeOf[any]() {
-		if data := encodeByInterface(dynamic); data != nil {
-			return data, difference{}, nil
-		}
-	}
 	data, err := encode(dynamic, subject)
 	if err == nil {
 		s.warnOfEmptyLiteral(dynamic, subject)

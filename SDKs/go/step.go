@@ -154,7 +154,7 @@ func (a *Attempt) Closing() <-chan struct{} {
 // Heartbeat reports that the attempt is alive. Unless progress is nil, the next attempt can read it with Progress.
 func (a *Attempt) Heartbeat(progress any) error {
 	if progress != nil {
-		return recordValue(a, wire.Heartbeat, "", progress)
+		return recordValue(a, wire.Heartbeat, "", encodeByInterface(progress))
 	}
 	_, err := a.record(wire.Frame{Kind: wire.Heartbeat})
 	return err
