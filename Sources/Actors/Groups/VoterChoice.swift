@@ -31,7 +31,9 @@ package struct VoterChoice {
 
     /// The voters after one joint change, the best first.
     package var next: [NodeID] {
-        let best = inOrder(voters)
+        var best = inOrder(voters)
+        // A draining voter with a disk stays before one without.
+        if best.count > wanted.voterCount { best.sort { reluctance($0) < reluctance($1) } }
         var next = Array((best.filter { !isGone($0) } + best.filter(isGone)).prefix(wanted.voterCount))
         var spares = inOrder(ready.filter { fitness($0) < .lost })[...]
         let mayGrow = next.count < wanted.voterCount && spares.count { fitness($0) == .fit } >= 2

@@ -34,7 +34,12 @@ extension NodeServices {
         let obstacle = Lock("the management group does not respond")
         let limit = configuration.limits.stepGracePeriod + Self.leaveTimeLimit
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await self.drainAndRemove { reason in obstacle.withLock { $0 = reason } } }
+            group.addTask {
+                try await self.drainAndRemove { reason in
+                    guard obstacle.withLock({ exchange(&$0, with: reason) }) != reason else { return }
+                    self.logger.info("waiting to leave the fleet", ["reason": reason])
+                }
+            }
             // The node may be cut off before it hears the answer to its own removal.
             group.addTask { try await self.removal.value() }
             group.addTask {
@@ -85,9 +90,16 @@ extension NodeServices {
         let view = await view(state, asking: state.clusters(on: me))
         let heirs = others.filter { !$0.isJoining && !view.isSilent($0.node) && (own.isDiskless || !$0.isDiskless) }
         guard !heirs.isEmpty else { return "no node that can take its data is reachable" }
+        // The votes that are left must not give nodes without a disk a majority.
+        let disks = others.count { !$0.isDiskless && !$0.isDraining }
+        guard own.isDiskless || !others.contains(where: \.isDiskless) || disks >= (others.count < 3 ? 1 : 2) else {
+            return "nodes without a disk would have a majority; add a node with a disk, or remove those first"
+        }
         var operation = ManagementOperation.drainNode(me, isDraining: true)
         if own.isDraining {
             if let obstacle = view.drainObstacle(of: me) { return obstacle }
+            // The steps of a paused run have no owner, and still record their results.
+            guard engines.executionCount == 0 else { return "it is still executing steps" }
             // If all nodes leave at once, the one with the lowest ID waits, and keeps the data.
             guard heirs.contains(where: { !$0.isDraining || $0.node < me || own.isDiskless && !$0.isDiskless }) else {
                 return "all other nodes are draining"

@@ -9,6 +9,8 @@ package struct WorkerLease: Hashable, Sendable {
     package var id: UInt64
     package var workerID: String
     package var queue: String
+    /// The run got its build with this lease.
+    var hasPinned = false
 
     package init(id: UInt64, workerID: String, queue: String) {
         (self.id, self.workerID, self.queue) = (id, workerID, queue)
@@ -18,6 +20,7 @@ package struct WorkerLease: Hashable, Sendable {
         writer.fixed64(1, id)
         writer.string(2, workerID)
         writer.string(3, queue)
+        writer.bool(4, hasPinned)
     }
 
     init(from outer: inout ProtobufReader) throws(WireError) {
@@ -28,6 +31,7 @@ package struct WorkerLease: Hashable, Sendable {
             case 1: id = try reader.fixed64()
             case 2: workerID = try reader.string()
             case 3: queue = try reader.string()
+            case 4: hasPinned = try reader.bool()
             default: throw reader.unknownField(in: "a lease")
             }
         }
@@ -81,7 +85,7 @@ extension Run {
         let hasBegun =
             steps.count + attempts.count + timers.count + checkpoints.count + progress.count > 0
             || messages?.asks.count ?? 0 > 0 || hasUndeliveredMessages
-        let isPinned = lease == nil || hasBegun || hasOutdatedExecution || status.isFinished
+        let isPinned = lease?.hasPinned != true || hasBegun || hasOutdatedExecution || status.isFinished
         dispatch = Dispatch(build: isPinned ? build : nil).unlessEmpty
     }
 

@@ -63,7 +63,9 @@ extension NodeTasks {
             guard !watches.has(key, at: loop.now) else { continue }
             let nodes = await liveNodes()
             // The worker may be on a node that does not answer, or is too old to know. The heartbeat timeout then decides.
-            guard await askAll(FindWorker(key: key), of: nodes).allSatisfy({ $0.reply == false }) else { continue }
+            let replies = await askAll(FindWorker(key: key), of: nodes).map(\.reply)
+            if replies.contains(nil) { return }
+            if replies.contains(true) { continue }
             logger.debug("a worker has closed its connection and not returned", ["worker": worker, "queue": queue])
             _ = await askAll(LoseWorker(key: key), of: nodes)
             return

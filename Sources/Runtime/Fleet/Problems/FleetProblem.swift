@@ -74,7 +74,11 @@ extension FleetProblem.Code {
         case .timeZoneMissing: ("a-time-zone-is-missing", "Install tzdata on every node. No restart is needed.")
         case .queueWithoutWorkers: ("a-queue-has-no-workers", "Start a worker for the queue.")
         case .serviceDegraded: ("a-service-is-degraded", "Add a node that can run it, or correct its blueprint.")
-        case .runsParked: ("a-workflow-is-stuck", "Start a node that registers this version.")
+        case .runsParked:
+            (
+                "a-workflow-is-stuck",
+                "Start a node or a worker with this version, resume a drained node, or move the runs."
+            )
         case .runsPaused: ("a-workflow-is-stuck", "Fix the cause, then run 'flotilla workflow resume'.")
         case .runsFailed: ("runs-are-failing", "Fix the cause, then run 'flotilla workflow retry'.")
         case .idWindowShortened: ("the-id-window-is-shortened", "Raise --max-remembered-ids on all nodes.")

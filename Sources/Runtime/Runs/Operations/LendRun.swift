@@ -80,6 +80,8 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
         let result = try state.withOwnedRun(address, context, whilePaused: isRunning && (reassigns || worker == nil)) {
             run in
             if worker == nil, reassigns { run.endLease() }
+            var lease = run.lease?.id == lease?.id ? run.lease : lease
+            if run.build == nil, build != nil { lease?.hasPinned = true }
             run.dispatch =
                 Run.Dispatch(
                     worker: worker, lease: lease, build: run.build ?? build, isOutdated: run.hasOutdatedExecution

@@ -67,6 +67,7 @@ extension RunExecution {
     /// The node or the worker is stopping.
     package func noteShutdown() { state.withLock { $0.lifecycle.isShuttingDown = true } }
 
+    var isDraining: Bool { state.withLock { $0.lifecycle.isDraining } }
     var isShuttingDown: Bool { state.withLock { $0.lifecycle.isShuttingDown } }
 
     /// The program may be closing its pools and connections, so a failure during a shutdown is not recorded. The step
@@ -166,7 +167,8 @@ extension WorkflowEngine {
     /// - Parameter keepsLeases: only this node is held, so executions on workers continue under other owners.
     package func hold(keepsLeases: Bool) {
         for listener in state.withLock({ $0.listeners }) {
-            guard keepsLeases, (listener as? RemoteListener)?.remote.needsOwner == false else {
+            guard keepsLeases, (listener as? RemoteListener)?.remote.needsOwner == false, !listener.execution.isDraining
+            else {
                 listener.drain()
                 continue
             }

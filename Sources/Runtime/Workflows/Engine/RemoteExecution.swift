@@ -94,7 +94,7 @@ struct RemoteListener: RunListener {
     func didChange(_ run: Run, child: StepKey?) { if let child { remote.send(.childEnded(child, run)) } }
     func didReplace(_ run: Run) { remote.send(.replaced) }
     func didRequestCancellation() { remote.send(.endRequested) }
-    func freeze() -> Bool { !execution.isOver && remote.needsOwner }
+    func freeze() -> Bool { !execution.isOver && (remote.needsOwner || execution.isDraining) }
     func didBeginDrain() { remote.send(.drain) }
 }
 

@@ -109,6 +109,10 @@ struct RegistrationTests {
             try await workers.run(["w"], code, build: "new", in: simulation) {
                 try await simulation.signal("a", Self.go, 1)
                 #expect(try await unserved(simulation) == ["'order@1, build old'": 1])
+                let error = await #expect(throws: WorkflowError.self) {
+                    try await simulation.node(1).query("a", WorkflowQuery<Int, Int>("any"), 0)
+                }
+                #expect(error?.code == .unavailable, "another build must not answer")
                 try await workers.run(["v"], code, build: "old", in: simulation) { () throws in
                     #expect(try await simulation.result(of: "a", as: String.self) == "1 v")
                     for id in ["b", "c", "d"] { #expect(try await result(id, simulation) == "1 w") }

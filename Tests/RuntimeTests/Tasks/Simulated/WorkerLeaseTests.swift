@@ -169,6 +169,19 @@ struct WorkerLeaseTests {
         #expect(ledger.withLock { Array($0.values) } == [[1], [1]])
     }
 
+    @Test("a node that stops during the grace period of a pause records the worker's step")
+    func stopDuringPause() async throws {
+        try await withRun(of: 6) { simulation, owner in
+            _ = try await simulation.control("a", .pause)
+            await simulation.advance(by: .seconds(1))
+            await simulation.stop(owner)
+            await simulation.advance(by: .seconds(15))
+            _ = try await simulation.control("a", .resume)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 6)
+        }
+        #expect(repeated == [])
+    }
+
     @Test("a stalled worker gives its runs up and takes no others until it recovers")
     func stall() async throws {
         try await withRun(of: 5) { (simulation, _) throws in

@@ -258,7 +258,9 @@ final class LentBody: RemoteExecution {
         guard !isQuery else { return peers.close(number, to: worker, with: .expired(lease: lease.id)) }
         peers.close(number, to: worker, with: .detached(link: number))
         // This spares the worker a question if the run has ended.
-        execution?.inspect(about: nil) { if $0.lease != lease { peers.send(.expired(lease: lease.id), to: worker) } }
+        execution?.inspect(about: nil) {
+            if $0.lease?.id != lease.id { peers.send(.expired(lease: lease.id), to: worker) }
+        }
     }
 
     private func servePolls(of worker: TaskWorker, _ execution: RunExecution?) async throws {

@@ -34,7 +34,9 @@ extension NodeTasks: WorkflowDispatcher {
         var run = run
         (run.type, run.lease) = (newerType(ofObject: run, key, in: environment) ?? run.type, nil)
         // A finished run outlives its build. The replay fails if another build does not match its history.
-        if registration(of: run.type.name)?.offers.contains(where: { $0.build == run.build }) != true {
+        if run.status.isFinished,
+            registration(of: run.type.name)?.offers.contains(where: { $0.build == run.build }) != true
+        {
             run.build = nil
         }
         var terms = BodyTerms(run, key, environment)

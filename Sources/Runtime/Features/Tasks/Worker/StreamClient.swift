@@ -115,7 +115,7 @@ final class StreamClient: Sendable {
             }
             // The gateway may be cut off from the fleet.
             let silent = state.pipes.values.count { $0.silentTicks >= Self.silentTicks }
-            guard silent > 0, silent == state.pipes.count - 1, state.ticksOnRoute >= Self.silentTicks
+            guard 2 * silent >= state.pipes.count, silent < state.pipes.count, state.ticksOnRoute >= Self.silentTicks
             else { return false }
             state.reroute(through: NodeID(0))
             return true
