@@ -2,7 +2,7 @@
 
 import json
 
-from fleet import FleetTest, ids, serve
+from fleet import Fleet, FleetTest, ids, serve
 from processes import eventually, run
 
 GRAPH = {
@@ -21,13 +21,15 @@ class Tasks(FleetTest):
         return serve(self.addCleanup, "worker", "run", *words, "split=cat", "double=echo $(($(cat) * 2))")
 
     def test_a_workflow_is_unregistered_once_its_worker_has_stopped(self):
-        words = ["--join", self.cli.http, "--queue", "shop", "--workflows", "--build", "b1"]
+        # The worker takes the samples over, which other tests need.
+        cli = Fleet(self.addCleanup, [7]).any
+        words = ["--join", cli.http, "--queue", "shop", "--workflows", "--build", "b1"]
         worker = serve(self.addCleanup, "worker", "run", *words)
-        eventually(lambda: self.assertRegex(self.cli.text("workflow", "versions"), r"sample_words +b1 +0 +1 +yes"))
-        self.assertRegex(self.cli.text("worker", "list"), r"active +b1")
-        self.assertIn("still has", self.cli.run("workflow", "unregister", "sample_words", status=1).errors)
+        eventually(lambda: self.assertRegex(cli.text("workflow", "versions"), r"sample_words +b1 +0 +1 +yes"))
+        self.assertRegex(cli.text("worker", "list"), r"active +b1")
+        self.assertIn("still has", cli.run("workflow", "unregister", "sample_words", status=1).errors)
         worker.stop()
-        eventually(lambda: self.cli.run("workflow", "unregister", "sample_words", "--version", 1))
+        eventually(lambda: cli.run("workflow", "unregister", "sample_words", "--version", 1))
 
     def test_a_graph_keeps_each_result_with_its_task_and_element(self):
         path = self.fleet.directory / "graph.json"
