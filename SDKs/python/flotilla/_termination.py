@@ -27,7 +27,7 @@ def termination(loop: asyncio.AbstractEventLoop) -> Iterator[asyncio.Event]:
         loop.call_soon_threadsafe(signalled.set)
 
     try:
-        # The loop's `add_signal_handler` would drop the application's callback for good.
+        # The loop's `add_signal_handler` would drop the application's callback permanently.
         for number in earlier:
             signal.signal(number, handle)
         yield signalled

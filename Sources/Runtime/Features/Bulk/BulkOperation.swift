@@ -13,9 +13,9 @@ public struct BulkOperation: Hashable, Codable, Sendable {
 
     /// The operation's ID.
     public var id: String
-    /// What it does to each run. It is `resume` for a move, which has a `target`.
+    /// The action on each run. It is `resume` for a move, which has a `target`.
     public var action: BulkAction
-    /// Where a move takes the runs; nil for other operations.
+    /// The target of a move; nil for other operations.
     public var target: WorkflowTarget?
     /// What it acts on: "workflows" or "jobs".
     public var subject: String

@@ -43,7 +43,7 @@ public struct BulkRequest: Codable, Sendable {
     }
     /// Optional, because older nodes and clients do not send it.
     private var accepts: Bool?
-    /// Where a move takes the runs; nil for other operations.
+    /// The target of a move; nil for other operations.
     public package(set) var target: WorkflowTarget?
     package var signal: BulkOrder.Signal?
     package var subject = Subject.workflows

@@ -21,7 +21,7 @@ package struct WorkflowRegistration: Hashable, Sendable {
 
     package var name: String
     package var queue: String
-    /// What the live workers have, or what the last ones had. Sorted, and never empty.
+    /// The offers of the live workers, or of the last ones. Sorted, and never empty.
     package var offers: [Offer]
     /// All versions that workers have had, sorted.
     package var versions: [UInt32] = []

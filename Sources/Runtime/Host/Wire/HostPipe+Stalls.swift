@@ -1,7 +1,7 @@
 import FlotillaIO
 
 extension HostPipe {
-    /// Reports again and again whether the host has ignored its frames for `timeout`, until the task is cancelled.
+    /// Reports periodically whether the host has ignored its frames for `timeout`, until the task is cancelled.
     ///
     /// The library has its own threads, so a node or a worker whose host is stuck would keep its runs forever.
     func watchForStalls(of role: String, after timeout: Duration, _ logger: FlotillaLogger, report: (Bool) -> Void)

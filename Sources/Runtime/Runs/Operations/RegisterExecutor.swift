@@ -56,7 +56,7 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         if isUpdate { return update(&state, to: capabilities, context) }
         let known = state.executors[node]
         if let known {
-            // A wiped node counts its boots anew. Client sessions already drop the commands of earlier processes.
+            // A wiped node resets its boot count. Client sessions already drop the commands of earlier processes.
             guard boot >= known.boot || context.featureLevel >= FeatureLevel.release4 else {
                 throw Refused(
                     .staleExecutor, "\(node) has registered with boot \(known.boot), after boot \(boot)")

@@ -13,7 +13,7 @@ final class BodyOwner: OwnerProxy, SpanSink {
         /// Nil between two owners.
         var sink: Sink?
         var (lastID, sentCount) = (0, 0)
-        /// By ID. `number` counts the calls to the current owner, which answers by it.
+        /// The open calls by ID. `number` counts the calls to the current owner, which answers by it.
         var open: [Int: (call: BodyCall, number: Int, handler: Handler)] = [:]
         var ids: [Int: Int] = [:]
         var isClosed = false

@@ -8,7 +8,7 @@ struct WorkflowWorkerProgram: Sendable {
     var code: BodyWorker
     var concurrency: Int
     var reconnectWindow: Duration
-    /// Where the probes and the metrics are served.
+    /// The address for probes and metrics.
     var healthAddress: String?
     let connection: WorkerConnection
     /// Set if the worker is part of another program, and leaves signals to it.
