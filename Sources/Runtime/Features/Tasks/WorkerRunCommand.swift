@@ -48,7 +48,7 @@ package enum WorkerRunCommand {
             .flag("no-watch", "keep the tasks until their heartbeat timeout when this worker's connection closes"),
             .flag(
                 "workflows",
-                "instead of tasks: run this executable's workflows; a node with the same code needs --workflows-on"),
+                "instead of tasks: run workflows for stock nodes, or for nodes with --workflows-on"),
             .value("build", "NAME", "the name of this code, such as a Git commit; runs of pinned workflows stay on it")
                 .under("With --workflows"),
             .value("health", "HOST:PORT", "serve /health/live, /health/ready and /metrics here").under(
