@@ -80,6 +80,19 @@ struct FleetMembershipTests {
         }
     }
 
+    @Test("a removal beside a lost node leaves the only vote on a disk")
+    func removalBesideLostNode() async throws {
+        try await withFleet(of: 4) {
+            if $0.id == NodeID(1) { $0.data = .memory }
+        } _: { simulation in
+            try await simulation.untilAllGroups(haveVoters: [2, 3, 4])
+            simulation.crash(4)
+            try await simulation.untilAllGroups(haveVoters: [1, 2, 3])
+            try await simulation.node(2).removeNode(NodeID(3))
+            try await simulation.untilAllGroups(haveVoters: [2])
+        }
+    }
+
     @Test("in a large fleet, nodes without a disk vote in no cluster")
     func disklessInClusters() async throws {
         try await withFleet(of: 7) {

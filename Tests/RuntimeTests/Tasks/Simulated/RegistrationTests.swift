@@ -142,6 +142,51 @@ struct RegistrationTests {
         }
     }
 
+    @Test("a pinned object leaves its build for a newer version")
+    func pinnedObject() async throws {
+        @Sendable func object(_ version: Int) -> DurableObject<Int> {
+            DurableObject("cart", version: version, initial: 0).on(Self.ask) { (_: inout Int, _: Int) in version }
+        }
+        try await withStockFleet { simulation in
+            for version in 1...2 {
+                try await workers.run(["w"], [object(version).pinned()], build: "\(version)", in: simulation) {
+                    () throws in
+                    await simulation.advance(by: .seconds(13))
+                    #expect(try await simulation.node(1).call(object(version), "a", Self.ask, 0) == version)
+                }
+            }
+        }
+    }
+
+    @Test("a second queue is refused another Unicode spelling of a workflow's name")
+    func otherSpelling() async throws {
+        let (composed, decomposed) = ("caf\u{E9}", "cafe\u{301}")
+        @Sendable func code(_ name: String) -> [any RegisterableWorkflow] {
+            [Workflow<Int, Int>(name, version: 1) { number, _ in number }]
+        }
+        try await withStockFleet { simulation in
+            for (name, queue) in [(composed, "default"), (decomposed, "other")] {
+                try await workers.run(["w"], code(name), queue: queue, in: simulation) {
+                    await simulation.advance(by: .seconds(13))
+                }
+            }
+            #expect(workers.refusal.withLock { $0 }?.contains("belongs to the queue 'default'") == true)
+        }
+    }
+
+    @Test("a start by name takes the workers' version, although the nodes have a newer one")
+    func nodesFirst() async throws {
+        try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
+            simulation.hasWorkers = true
+            simulation.addNode(workflows: [1, 2].map { Self.order($0).onWorkers(queue: "default") })
+            try await simulation.untilFormed()
+            try await workers.run(["w"], [Self.order()], in: simulation) {
+                let result = try await result("a", simulation)
+                #expect(result == "1 w")
+            }
+        }
+    }
+
     @Test("a run is not pinned to the build of a worker that had died before it began")
     func deadBuild() async throws {
         let code = [Self.order().pinned()]
