@@ -12,6 +12,8 @@ public struct DesiredMembers: Hashable, Sendable {
     public var votersMax: Int
     /// The members that have been unreachable for the member timeout.
     package var lost: Set<NodeID> = []
+    /// The members that keep their log in memory.
+    package var diskless: Set<NodeID> = []
     /// Set if the leader chooses the voters among all members.
     package var preferences: VoterPreferences?
 

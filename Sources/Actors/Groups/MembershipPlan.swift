@@ -83,7 +83,11 @@ struct MembershipPlan {
         let spares = Set(wanted.nodes).subtracting(wanted.lost).subtracting(next.compactMap(configuration.node(of:)))
         guard spares.isDisjoint(with: wanted.eligible) else { return next }
         let ready = spares.compactMap(configuration.replica(on:)).filter(caughtUp.contains).sorted()
-        let left = (inOrder(next.filter(isWanted)) + ready).prefix(next.count)
+        let candidates = inOrder(next.filter(isWanted)) + ready
+        let disks = candidates.filter { configuration.node(of: $0).map(wanted.diskless.contains) != true }
+        // Every quorum must include a disk, if there is one.
+        let most = disks.isEmpty ? next.count : min(next.count, 2 * disks.count - 1)
+        let left = (disks + candidates.filter { !disks.contains($0) }).prefix(most)
         guard left.count == next.count || ready.count == spares.count else { return next }
         return Array(left.dropLast(left.count.isMultiple(of: 2) ? 1 : 0))
     }

@@ -91,7 +91,7 @@ extension NodeServices {
         let heirs = others.filter { !$0.isJoining && !view.isSilent($0.node) && (own.isDiskless || !$0.isDiskless) }
         guard !heirs.isEmpty else { return "no node that can take its data is reachable" }
         // The votes that are left must not give nodes without a disk a majority.
-        let disks = others.count { !$0.isDiskless && !$0.isDraining }
+        let disks = heirs.count { !$0.isDiskless && !$0.isDraining }
         guard own.isDiskless || !others.contains(where: \.isDiskless) || disks >= (others.count < 3 ? 1 : 2) else {
             return "nodes without a disk would have a majority; add a node with a disk, or remove those first"
         }

@@ -66,6 +66,12 @@ extension Run {
         set { changeDispatch { $0.build = newValue } }
     }
 
+    /// An object that takes a newer version leaves its build, which lacks that version.
+    package mutating func upgrade(to newest: WorkflowType) {
+        if newest.version != type.version, build != nil { build = nil }
+        type = newest
+    }
+
     func isPinned(to name: String) -> Bool { build?.utf8.elementsEqual(name.utf8) == true }
 
     /// The run was moved, and an execution may still have its former code. That one only finishes its running steps.

@@ -30,7 +30,7 @@ extension WorkflowState {
         guard let key = startOrder[sequence], let (type, chosen) = runs.read(key, { placement(of: $0, key) })
         else { preconditionFailure("run \(sequence) is gone") }
         transition(key) { run in
-            run.type = type
+            run.upgrade(to: type)
             if run.isQueued {
                 (run.status, run.owner) = (.running, nil)
             } else if let chosen {

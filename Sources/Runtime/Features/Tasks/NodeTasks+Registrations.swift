@@ -60,8 +60,7 @@ extension NodeTasks {
 
     /// Registers the workflows of a worker that has just connected.
     fileprivate func welcome(_ worker: TaskWorker) async throws -> NodeMessage {
-        guard worker.workflows.count == worker.tasks.count, worker.build?.utf8.count ?? 0 <= TaskOffer.nameBytesMax
-        else {
+        guard worker.workflows.count == worker.tasks.count, worker.hasValidBuild else {
             return .refusal("the name of one of this worker's workflows, or of its build, is invalid")
         }
         // An operator may just have removed a registration.
@@ -80,7 +79,9 @@ extension NodeTasks {
         return .welcome(ignored: names.subtracting(wanted.map(\.name)).sorted())
     }
 
-    private var liveWorkers: [TaskWorker] { kept.workers.filter { $0.isLive && $0.worker.runsWorkflows }.map(\.worker) }
+    private var liveWorkers: [TaskWorker] {
+        kept.workers.filter { $0.isLive && $0.worker.runsWorkflows && $0.worker.hasValidBuild }.map(\.worker)
+    }
 
     /// The workflows of a queue's workers, without those that the nodes' own code routes elsewhere.
     private func offers(of workers: [TaskWorker], on queue: String) -> [WorkflowRegistration] {
@@ -104,7 +105,10 @@ extension NodeTasks {
 
     /// The registration of another queue, unless this node's own code has overruled it.
     private func conflict(with wanted: WorkflowRegistration) -> String? {
-        guard let known = registration(of: wanted.name), known.queue != wanted.queue,
+        // Routes and tasks take all Unicode spellings of a name for the same one.
+        let namesake =
+            registration(of: wanted.name) ?? registrations.withLock { $0.values.first { $0.name == wanted.name } }
+        guard let known = namesake, known.queue != wanted.queue,
             router.engines.context.allows(known.name, on: known.queue) != false
         else { return nil }
         return known.conflict
@@ -161,6 +165,7 @@ extension TaskWorker {
 
     var runsWorkflows: Bool { resources[LentBody.trial] != nil }
     package var build: String? { labels[Self.buildLabel] }
+    var hasValidBuild: Bool { build?.utf8.count ?? 0 <= TaskOffer.nameBytesMax }
     var workflows: [WorkflowType] { tasks.compactMap(WorkflowType.init(bodyTask:)) }
 
     func pins(_ type: WorkflowType) -> Bool { pinned?.contains(type.bodyTask) == true }

@@ -14,7 +14,7 @@ extension ManagementState {
     /// Whom the management group should consist of.
     package func desiredMembers(lost: Set<NodeID>) -> DesiredMembers {
         var desired = DesiredMembers(Array(nodes.keys), eligible: voters, votersMax: ExecutionClusterPolicy.votersMax)
-        if healsMembership { desired.lost = lost }
+        if healsMembership { (desired.lost, desired.diskless) = (lost, Set(nodes.keys.filter(isDiskless))) }
         return desired
     }
 

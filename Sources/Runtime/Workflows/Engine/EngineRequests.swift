@@ -199,7 +199,11 @@ extension WorkflowEngine {
     private func chosenType(of request: StartRunRequest) async throws -> WorkflowType? {
         let (name, key) = (request.start.type, RunKey(defaultNamespace, request.id))
         let route = environment.context.route(of: name)
-        if request.newest == nil, request.start.version == nil, route?.versions == [1] { return nil }
+        if request.newest == nil, request.start.version == nil, route?.versions == [1],
+            !definitions.keys.contains(where: { $0.version > 1 && $0.name == name })
+        {
+            return nil
+        }
         let newest = request.newest ?? route?.currentVersion
         if let version = request.start.version { return WorkflowType(name, version: version) }
         // Nobody can have begun a run with an id that was made for this one: there is nothing to look up.

@@ -32,7 +32,8 @@ extension NodeTasks: WorkflowDispatcher {
         _ query: String, input: [UInt8], of run: Run, _ key: RunKey, on queue: String, in environment: EngineEnvironment
     ) async throws -> [UInt8] {
         var run = run
-        (run.type, run.lease) = (newerType(ofObject: run, key, in: environment) ?? run.type, nil)
+        run.upgrade(to: newerType(ofObject: run, key, in: environment) ?? run.type)
+        run.lease = nil
         // A finished run outlives its build. The replay fails if another build does not match its history.
         if run.status.isFinished,
             registration(of: run.type.name)?.offers.contains(where: { $0.build == run.build }) != true

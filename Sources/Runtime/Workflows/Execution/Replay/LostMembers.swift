@@ -30,7 +30,7 @@ package struct LostMembers {
         let added = new.members.filter { old.members[$0.key] == nil }.sorted { $0.key < $1.key }
         let addedValues = Set(added.map { Self.data(in: $0.value) })
         // An added member that holds data shows that the decoder has migrated the value, or has a default.
-        let filledKinds = Set(addedValues.joined().filter { !$0.isEmpty }.map(\.emptied))
+        let filledKinds = Set(addedValues.flatMap(\.keys).filter { !$0.isEmpty }.map(\.emptied))
         for (name, values) in old.members.sorted(by: { $0.key < $1.key }) {
             if let others = new.members[name] {
                 compare(values, others, at: prefix + name)
@@ -48,10 +48,10 @@ package struct LostMembers {
         }
     }
 
-    /// One side may leave empty values out.
-    private static func data(in values: [JSONValue]) -> Set<JSONValue> {
+    /// Counts each value. One side may leave empty values out.
+    private static func data(in values: [JSONValue]) -> [JSONValue: Int] {
         let filled = values.filter { $0 != $0.emptied }
-        return Set(filled.isEmpty ? values : filled)
+        return Dictionary(filled.isEmpty ? Set(values).map { ($0, 1) } : filled.map { ($0, 1) }, uniquingKeysWith: +)
     }
 
     private struct Contents {
