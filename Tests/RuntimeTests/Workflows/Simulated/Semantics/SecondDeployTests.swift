@@ -115,6 +115,88 @@ import Testing
         #expect(world.effects == ["pay"] + (isTimer ? [] : ["mail 0", "mail 1", "mail 20"]) + ["ship"])
     }
 
+    /// Each line is a wait, a sleep of some seconds, or a step with an argument.
+    private func script(_ lines: String..., isStrict: Bool = false) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            for line in lines {
+                if line == "wait" {
+                    _ = try await context.receive(Semantics.proceed)
+                } else if let seconds = Double(line) {
+                    try await context.sleep(for: .seconds(seconds))
+                } else {
+                    var call = StepCall(hosted: String(line.prefix(4)), key: nil, policy: nil, runs: .atLeastOnce)
+                    call.arguments = Array(line.utf8)
+                    try await context.step(call, discarding: { _ in world.add(line) })
+                }
+            }
+        }
+        return [isStrict ? workflow.strict() : workflow.definition]
+    }
+
+    @Test(
+        "an earlier acceptance does not give a removed call's record to a later call",
+        arguments: [("mail thanks", "mail receipt"), ("0.1", "100")])
+    func removalAfterAcceptance(removed: String, later: String) async throws {
+        try await play(script(removed, "bill", "wait", later, "ship", isStrict: true)) { simulation in
+            try await deploy(script("note", removed, "bill", "wait", later, "ship", isStrict: true), simulation)
+            try await accept(simulation)
+            try await deploy(script("note", "bill", "wait", later, "ship", isStrict: true), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try #require(try await simulation.status() == .paused)
+            try await accept(simulation)
+            #expect(later == "100" ? world.effects.last == "note" : world.effects.suffix(2) == [later, "ship"])
+            #expect(try await simulation.status(after: 100) == .completed)
+        }
+    }
+
+    @Test("an accepted change of arguments does not skip the calls after the end of the history")
+    func largerBatches() async throws {
+        try await play(script("send 1", "send 2", "wait", "send 3", "send 4", isStrict: true)) { simulation in
+            try await deploy(script("send 1 2", "wait", "send 3 4", isStrict: true), simulation)
+            try await accept(simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try #require(try await simulation.status() == .paused)
+            try await accept(simulation)
+        }
+        #expect(world.effects == ["send 1", "send 2", "send 3 4"])
+    }
+
+    @Test(
+        "a call that was inserted earlier does not make changed arguments look like new calls, or the reverse",
+        arguments: [false, true])
+    func changeAfterInsertion(isInsertion: Bool) async throws {
+        try await play(script("bill a", "bill b", "wait")) { simulation in
+            try await deploy(script("bill a", "bill fee", "bill b", "wait"), simulation)
+            let next =
+                isInsertion
+                ? script("bill a", "bill fee", "bill tax", "bill b", "wait")
+                : script("bill A", "bill Fee", "bill B", "wait")
+            for _ in 1...2 { try await deploy(next, simulation) }
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["bill a", "bill b", "bill fee"] + (isInsertion ? ["bill tax"] : []))
+    }
+
+    @Test("attributes are still set after an earlier call that set others is removed")
+    func removedAttributes() async throws {
+        @Sendable func code(hasFirst: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasFirst { try await context.setAttributes(["source": "web"]) }
+                _ = try await context.receive(Semantics.proceed)
+                try await context.setAttributes(["stage": "shipped"])
+            }
+            return [workflow]
+        }
+        try await play(code(hasFirst: true)) { simulation in
+            try await deploy(code(hasFirst: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+            let attributes = try await simulation.ask { try await $0.describe("run").info.attributes }
+            #expect(attributes == ["source": "web", "stage": "shipped"])
+        }
+    }
+
     @Test("the accepted removal of an expired timeout holds after a restart")
     func acceptedTimeout() async throws {
         let other = WorkflowSignal<Int>("other")
