@@ -10,6 +10,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case edited
         /// The record goes only to a call with its fingerprint.
         case reserved
+        /// The calls that were inserted before this reserved record have been made, so it can go by position again.
+        case settled
+        /// A settled record has gone to another call once more, and stays reserved.
+        case contested
         /// All calls of this name take the records at their positions.
         case positional
         /// The code no longer makes the call of this timer.

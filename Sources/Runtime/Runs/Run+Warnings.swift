@@ -54,7 +54,8 @@ extension ReplayMarker {
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
-        case .retried, .reserved, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale, .tolerated, .idle, .received:
+        case .retried, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale,
+            .tolerated, .idle, .received:
             nil
         }
     }

@@ -53,7 +53,7 @@ extension RunExecution {
             return state.attributeNames.count
         }
         guard enclosingStep == nil else { return try await setAttributesInsideStep(encoded) }
-        let step = count(name.isEmpty ? "$attributes" : "$attributes/\(name)", counter: .steps)
+        let step = attributesKey(name.isEmpty ? "$attributes" : "$attributes/\(name)")
         // Near the limit only the state machine can tell whether the change fits.
         if recorded.attributes.count + added <= WorkflowLimits.attributesMax, mayWriteBehind(RecordKey(.step, step)) {
             return writeBehind(.composition(.setAttributes(address, step, encoded)))
@@ -67,6 +67,16 @@ extension RunExecution {
         let error = error(of: failed, at: step)
         noteFailure(error, of: step)
         throw error
+    }
+
+    /// Skips the records of calls that a deploy has removed, because a later call that took one would set nothing.
+    private func attributesKey(_ name: String) -> StepKey {
+        while true {
+            let step = count(name, counter: .steps)
+            guard let time = recorded.steps[step]?.recordedAt, followsRelease4,
+                state.withLock({ $0.hasPassedInOrder(time) })
+            else { return step }
+        }
     }
 
     private func setAttributesInsideStep(_ changes: [ByteText: ByteText?]) async throws {

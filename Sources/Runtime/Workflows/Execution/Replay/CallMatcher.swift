@@ -63,6 +63,8 @@ struct CallMatcher {
     private var latest: [ByteText: Int64] = [:]
     private(set) var markers: [ReplayMarker: Int64] = [:]
     let baseline: Int64
+    /// A fork or a retry may redo the calls from this time to the baseline in another order.
+    private let orderedUntil: Int64
     /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
     private var hasAcceptedPassing = false
     /// The times of each retried failure and of its retry.
@@ -91,7 +93,7 @@ struct CallMatcher {
     var isPastHistory = false
 
     init(_ run: Run) {
-        baseline = run.replayBaseline
+        (baseline, orderedUntil) = (run.replayBaseline, run.isBaselineOfOperator ? .max : run.checkedUntil)
         var names: Set<ByteText> = []
         run.steps.visit { key, step in
             if let marker = ReplayMarker(key) { markers[marker] = step.recordedAt }
@@ -221,9 +223,10 @@ struct CallMatcher {
         return ReplayMarker(kind, key)
     }
 
-    /// Whether a call that is made at `position` comes too late to be the record's call.
+    /// Whether a call that is made at `position` comes too late to be the record's call. An acceptance of another
+    /// difference does not change that, because the call would never run.
     func isStale(_ record: Record, at position: Int64) -> Bool {
-        baseline < record.time && record.time < position
+        (record.time < orderedUntil || baseline < record.time) && record.time < position
     }
 
     /// Whether a record is that of an added call which the code has dropped again. Its time is too late to show that.
@@ -293,14 +296,16 @@ extension CallMatcher {
             let isAhead =
                 equal.key.name == cursor.name && equal.key.occurrence > cursor.occurrence && unclaimed[key] != nil
             if isAhead { jumps[cursor.name, default: Jump(call: call, passed: key, count: 0)].count += 1 }
-            return .take(equal.key, match: isAhead ? .ahead : .expected)
+            let isSettled = !takenInserted.isEmpty && has(.reserved, equal)
+            return .take(equal.key, marker: isSettled ? mark(.settled, equal) : nil, match: isAhead ? .ahead : .expected)
         }
         if let taken = takenByPosition[fingerprint], taken.call != call {
             guard continued[taken.record] != true else { return .usurped(taken.record) }
             // A record after the marker was made by an execution in which the call had taken this record already.
             let markedAt = markers[ReplayMarker(.edited, taken.record)] ?? .max
             let isUsed = newCallCount > taken.newCalls || position > max(taken.position, markedAt, baseline)
-            return isUsed ? .misused(taken.record) : .rematch(ReplayMarker(.reserved, taken.record))
+            if isUsed { return .misused(taken.record) }
+            return .rematch(ReplayMarker(has(.reserved, taken.record) ? .contested : .reserved, taken.record))
         }
         // Only the last record of a name can precede a wait that was too young to be recorded.
         let passedUntil = unclaimed[key]?.time == latest[cursor.name] ? replay.ofAllWaits : position
@@ -317,7 +322,15 @@ extension CallMatcher {
 
     /// Whether a record may go to a call with another fingerprint.
     private func isOpen(_ key: RecordKey, _ record: Record, to call: UInt64) -> Bool {
-        !has(.reserved, key) && Fingerprint.isUndo(record.fingerprint) == Fingerprint.isUndo(call)
+        (!has(.reserved, key) || isReleased(key)) && Fingerprint.isUndo(record.fingerprint) == Fingerprint.isUndo(call)
+    }
+
+    /// Whether the calls that were inserted before a reserved record have taken theirs. The next call is then at its
+    /// position, and would repeat its effect if a later deploy has changed its arguments.
+    private func isReleased(_ key: RecordKey) -> Bool {
+        guard has(.settled, key), !has(.contested, key) else { return false }
+        let name = Self.inserted(key.key.name)
+        return !takenInserted.isEmpty && !unclaimed.keys.contains { $0.key.name == name }
     }
 
     /// An argument such as today's date makes all calls equal the last records. The first call then passes over the
