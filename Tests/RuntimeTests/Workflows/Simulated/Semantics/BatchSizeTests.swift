@@ -1,0 +1,77 @@
+import Flotilla
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import RuntimeTestSupport
+
+/// Deploys that change how many messages a step without a fingerprint handles.
+@Suite struct BatchSizeTests: Deploying {
+    private let world = Semantics.World()
+    private static let item = WorkflowSignal<Int>("item")
+
+    private func batches(
+        of size: Int, isStrict: Bool = false, continues: Bool = false, waits: Bool = false
+    ) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            while true {
+                for _ in 0..<size { _ = try await context.receive(Self.item) }
+                if waits { _ = try await context.receive(Semantics.proceed) }
+                try await world.step("flush", context)
+                if continues { try await context.continueAsNew(NoInput()) }
+                if waits { return }
+            }
+        }
+        return [isStrict ? workflow.strict() : workflow.definition]
+    }
+
+    private func send(_ count: Int, _ simulation: SimulatedCluster) async throws {
+        for value in 1...count { try await simulation.signal("run", Self.item, value) }
+        await simulation.advance(by: .seconds(2))
+    }
+
+    @Test("a step that has recorded a smaller batch does not stand for a larger one", arguments: [false, true])
+    func larger(isStrict: Bool) async throws {
+        try await play(batches(of: 2, isStrict: isStrict)) { simulation in
+            try await send(3, simulation)
+            let code = batches(of: 3, isStrict: isStrict)
+            #expect(try await check(code, simulation) == [isStrict ? .pauses : .dropsRecord])
+            try await deploy(code, simulation)
+            let text = try await isStrict ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("was recorded before a message"))
+        }
+    }
+
+    @Test("a strict run pauses before a message of a recorded batch joins the next one")
+    func smaller() async throws {
+        try await play(batches(of: 3, isStrict: true)) { simulation in
+            try await send(3, simulation)
+            try await deploy(batches(of: 2, isStrict: true), simulation)
+            #expect(try await pauseReason(simulation).contains("would get its message again"))
+        }
+    }
+
+    @Test("messages that were collected before another wait are not dropped silently", arguments: [false, true])
+    func beforeWait(continues: Bool) async throws {
+        try await play(batches(of: 3, continues: continues, waits: true)) { simulation in
+            try await send(3, simulation)
+            try await deploy(batches(of: 2, continues: continues, waits: true), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(2))
+            let text = try await continues ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("'item'"))
+        }
+    }
+
+    @Test("after a rollback, a full batch does not take the record of the smaller one")
+    func rollback() async throws {
+        try await play(batches(of: 4, continues: true)) { simulation in
+            try await send(3, simulation)
+            try await deploy(batches(of: 2, continues: true), simulation)
+            try await deploy(batches(of: 4, continues: true), simulation)
+            try await send(1, simulation)
+            #expect(try await pauseReason(simulation).contains("was recorded before a message"))
+        }
+    }
+}

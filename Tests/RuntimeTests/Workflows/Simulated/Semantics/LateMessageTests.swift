@@ -1,0 +1,52 @@
+import Flotilla
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import RuntimeTestSupport
+
+/// Messages that arrive while nothing executes their run.
+@Suite struct LateMessageTests: Deploying {
+    private let world = Semantics.World()
+    private static let accept = WorkflowSignal<Int>("accept")
+
+    private static func isAccepted(_ form: String, _ context: WorkflowContext) async throws -> Bool {
+        let limit = Duration.seconds(10)
+        if form == "limit" { return try await context.receive(accept, within: limit) != nil }
+        if form == "timeout" { return (try? await context.withTimeout(limit) { try await context.receive(accept) }) != nil }
+        let count = Lock(0)
+        async let _: Void = {
+            while true {
+                _ = try await context.receive(accept)
+                count.withLock { $0 += 1 }
+            }
+        }()
+        return try await context.condition("accepted", within: limit) { count.withLock { $0 > 0 } }
+    }
+
+    @Test(
+        "a message wins against a deadline only if it came first", arguments: ["limit", "timeout", "condition"],
+        [false, true])
+    func offer(form: String, isInTime: Bool) async throws {
+        let code = [
+            Semantics.workflow { context in
+                try await world.step(try await Self.isAccepted(form, context) ? "accepted" : "expired", context)
+                _ = try await context.receive(Semantics.proceed)
+            }
+        ]
+        try await play(code) { simulation in
+            try await simulation.control("run", .pause)
+            if isInTime { try await simulation.signal("run", Self.accept, 1) }
+            await simulation.advance(by: .seconds(20))
+            try await simulation.signal("run", Self.accept, 2)
+            #expect(try await check(code, simulation) == [])
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(2))
+            try await deploy(code, simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == [isInTime ? "accepted" : "expired"])
+    }
+}
