@@ -82,6 +82,15 @@ extension Run {
         return lastPlace
     }
 
+    /// The time of the end of an overdue wait, which goes before the messages that came after its deadline.
+    mutating func place(_ context: ApplyContext, earlier: Int64?) throws(Refused) -> Int64 {
+        guard let earlier else { return place(context) }
+        guard startedAt <= earlier, earlier < lastPlace else {
+            throw Refused(.wrongState, "the time \(earlier) is not within the history of run \(runID)")
+        }
+        return earlier
+    }
+
     /// Records what was not computed by a step's body like the result of one.
     mutating func record(_ value: [UInt8], as step: StepKey, _ context: ApplyContext) {
         let place = place(context)

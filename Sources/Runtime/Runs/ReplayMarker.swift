@@ -28,6 +28,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case shifted
         /// This call of `now`, `random` or `uuid` was new before the end of the history.
         case drawn
+        /// A step of this name took a record from before a message that the function had received.
+        case overtaken
+        /// The function has returned without messages of this name that earlier code had received.
+        case unread
         /// The function has returned before this record.
         case skipped
         /// The code's type lacks a member of the value that the name describes.
@@ -54,7 +58,7 @@ package struct ReplayMarker: Hashable, Sendable {
 
     package init(_ kind: Kind, _ call: RecordKey) {
         (self.kind, self.call) = (kind, call)
-        if kind == .edited || kind == .positional || kind == .shifted || kind == .drawn { self.call.key.occurrence = 0 }
+        if [.edited, .positional, .shifted, .drawn, .overtaken].contains(kind) { self.call.key.occurrence = 0 }
     }
 
     package var key: StepKey {

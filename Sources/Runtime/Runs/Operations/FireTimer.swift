@@ -6,10 +6,12 @@ extension WorkflowOperation {
     package struct FireTimer: Hashable, Sendable {
         package var address: RunAddress
         package var timer: StepKey
+        /// From `FeatureLevel.release4` on. See `Run.place(_:earlier:)`.
+        package var time: Int64?
     }
 
-    package static func fireTimer(_ address: RunAddress, _ timer: StepKey) -> WorkflowOperation {
-        .fireTimer(FireTimer(address: address, timer: timer))
+    package static func fireTimer(_ address: RunAddress, _ timer: StepKey, at time: Int64? = nil) -> WorkflowOperation {
+        .fireTimer(FireTimer(address: address, timer: timer, time: time))
     }
 }
 
@@ -17,12 +19,18 @@ extension WorkflowOperation.FireTimer: ReplicatedOperation {
     static var number: OperationNumber { .fireTimer }
     var subject: String? { address.workflowID }
 
-    func write(to writer: inout ProtobufWriter) { writer.write(address, timer) }
+    func write(to writer: inout ProtobufWriter) {
+        writer.write(address, timer)
+        writer.signed(5, time ?? 0)
+    }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = StepFields()
-        while let field = try reader.next() { try fields.read(field, of: Self.number, from: &reader) }
-        self.init(address: try fields.address(), timer: fields.key)
+        var time: Int64?
+        while let field = try reader.next() {
+            if field == 5 { time = try reader.signed() } else { try fields.read(field, of: Self.number, from: &reader) }
+        }
+        self.init(address: try fields.address(), timer: fields.key, time: time)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -37,7 +45,7 @@ extension WorkflowOperation.FireTimer: ReplicatedOperation {
                 throw Refused(
                     .notYet, "timer \(timer) is due in \(running.deadline - context.time) ns of the group's time")
             }
-            running.firedAt = run.place(context)
+            running.firedAt = try run.place(context, earlier: time)
             run.timers.insert(running, for: timer)
             return OperationResult(deadline: running.deadline)
         }

@@ -13,12 +13,15 @@ extension WorkflowOperation {
         package var keeping: UInt64
         /// From `FeatureLevel.release4` on. See `Run.Step`.
         package var fingerprint: UInt64 = 0
+        /// From `FeatureLevel.release4` on. See `Run.place(_:earlier:)`.
+        package var time: Int64?
     }
 
     package static func recordStep(
-        _ address: RunAddress, _ step: StepKey, value: [UInt8], _ effort: StepEffort = StepEffort(), keeping: UInt64 = 0
+        _ address: RunAddress, _ step: StepKey, value: [UInt8], _ effort: StepEffort = StepEffort(), keeping: UInt64 = 0,
+        at time: Int64? = nil
     ) -> WorkflowOperation {
-        .recordStep(RecordStep(address: address, step: step, value: value, effort: effort, keeping: keeping))
+        .recordStep(RecordStep(address: address, step: step, value: value, effort: effort, keeping: keeping, time: time))
     }
 
     /// Whether it is the result of a step, which nobody but the run's owner waits for.
@@ -38,13 +41,14 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
         writer.signed(7, effort.duration)
         writer.varint(8, keeping)
         writer.fixed64(9, fingerprint)
+        writer.signed(10, time ?? 0)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = StepFields()
         var value: [UInt8] = []
         var effort = StepEffort(attempt: 0, duration: 0)
-        var (keeping, fingerprint) = (UInt64(0), UInt64(0))
+        var (keeping, fingerprint, time) = (UInt64(0), UInt64(0), Int64?.none)
         while let field = try reader.next() {
             switch field {
             case 5: value = try reader.bytes()
@@ -52,11 +56,12 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             case 7: effort.duration = try reader.signed()
             case 8: keeping = try reader.varint()
             case 9: fingerprint = try reader.fixed64()
+            case 10: time = try reader.signed()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
         self.init(address: try fields.address(), step: fields.key, value: value, effort: effort, keeping: keeping)
-        self.fingerprint = fingerprint
+        (self.fingerprint, self.time) = (fingerprint, time)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -70,7 +75,7 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             if run.isArchived(step) { return OperationResult(wasDone: true) }
             guard let owner = run.recordingNode else { preconditionFailure("running run \(run.runID) has no owner") }
             var record = Run.Step(
-                value: value, epoch: context.ownerEpoch, recordedAt: run.place(context), owner: owner, effort: effort)
+                value: value, epoch: context.ownerEpoch, recordedAt: try run.place(context, earlier: time), owner: owner, effort: effort)
             record.fingerprint = fingerprint
             run.steps.insert(record, for: step)
             run.attempts.remove(step)

@@ -74,6 +74,7 @@ struct MessageFields {
     private(set) var isDue = false
     private(set) var secret: [UInt8] = []
     private(set) var message: UInt64?
+    private(set) var time: Int64?
     private(set) var limits = MessageOperation.AwakeableLimits()
 
     /// A mailbox and a number in it, or the name and occurrence of an awakeable.
@@ -100,6 +101,7 @@ struct MessageFields {
             case 12: message = try reader.varint()
             case 13: limits.total = Int64(bitPattern: try reader.varint())
             case 14: limits.silence = Int64(bitPattern: try reader.varint())
+            case 15: time = try reader.signed()
             default: throw reader.unknownField(in: "\(operation)")
             }
         }

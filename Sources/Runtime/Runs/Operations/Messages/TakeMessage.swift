@@ -10,12 +10,14 @@ extension MessageOperation {
         package var message: UInt64?
         /// The ask ends where there is no message.
         package var isDue: Bool
+        /// From `FeatureLevel.release4` on: the ask ends despite a later message. See `Run.place(_:earlier:)`.
+        package var time: Int64?
     }
 
     package static func take(
-        _ address: RunAddress, ask: StepKey, number: UInt64? = nil, isDue: Bool = false
+        _ address: RunAddress, ask: StepKey, number: UInt64? = nil, isDue: Bool = false, at time: Int64? = nil
     ) -> MessageOperation {
-        .take(Take(address: address, ask: ask, message: number, isDue: isDue))
+        .take(Take(address: address, ask: ask, message: number, isDue: isDue, time: time))
     }
 }
 
@@ -27,11 +29,12 @@ extension MessageOperation.Take: ReplicatedOperation {
         writer.write(address, ask)
         writer.bool(10, isDue)
         if let message { writer.varintAlways(12, message) }
+        writer.signed(15, time ?? 0)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         let fields = try MessageFields(of: Self.number, from: &reader)
-        self.init(address: try fields.address(), ask: fields.key, message: fields.message, isDue: fields.isDue)
+        self.init(address: try fields.address(), ask: fields.key, message: fields.message, isDue: fields.isDue, time: fields.time)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -41,7 +44,7 @@ extension MessageOperation.Take: ReplicatedOperation {
             if let known = run.messages?.receipt(of: ask) {
                 result.wasDone = true
                 result.messages = MessageResult(receipt: known)
-            } else if let next = message ?? run.messages?.next(in: box) {
+            } else if time == nil, let next = message ?? run.messages?.next(in: box) {
                 guard let message = run.messages?.messages[StepKey(ask.name.text, next)] else {
                     throw Refused(.noSuchMessage, "run \(address.runID) was not told message \(next) of \(ask.name)")
                 }
@@ -55,7 +58,7 @@ extension MessageOperation.Take: ReplicatedOperation {
                 guard let deadline = run.messages?.end(of: ask), context.time >= deadline else {
                     throw Refused(.notYet, "the time of \(ask) is not over in the group's time")
                 }
-                let place = run.place(context)
+                let place = try run.place(context, earlier: time)
                 run.withMessages { $0.end(ask, with: .timedOut, at: place) }
                 result.messages = MessageResult(receipt: .timedOut)
             }

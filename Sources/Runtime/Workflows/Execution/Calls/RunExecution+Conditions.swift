@@ -72,7 +72,8 @@ extension RunExecution {
         }
         let watcher = Promise<Void>()
         defer { watchers.remove(watcher) }
-        let reply = try await schedule(record, .wait) { [self] in
+        let traits = PendingCall.Traits(overdue: try overdue(condition: key) { predicate() != nil })
+        let reply = try await schedule(record, .wait, traits: traits) { [self] in
             watchers.add(watcher, look)
             wait(record, as: key.ask, within: limit) { self.submit([Value](), as: key.step) }
             look()

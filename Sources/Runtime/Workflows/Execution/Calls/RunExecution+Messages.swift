@@ -30,7 +30,8 @@ extension RunExecution {
         try checkReceipt(of: ask)
         let position = positionBeforeTimeouts
         let madeAt = recorded.messages?.asks[ask] == nil ? positionIfNew(record) : nil
-        let reply = try await self.schedule(record, .wait) { [self] in
+        let traits = PendingCall.Traits(overdue: hasEnd ? nil : overdue(ask: ask))
+        let reply = try await self.schedule(record, .wait, traits: traits) { [self] in
             let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
             if hasEnd { return waitForEnd(of: ask, within: left) }
             wait(record, as: ask, within: left) { self.endWait(ask) }

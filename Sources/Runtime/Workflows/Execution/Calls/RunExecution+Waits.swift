@@ -83,7 +83,7 @@ extension RunExecution {
     package func sleep(_ setting: WorkflowOperation.TimerSetting, as timer: StepKey, listens: Bool = true) async throws
     {
         var traits = PendingCall.Traits()
-        traits.listens = listens
+        (traits.listens, traits.overdue) = (listens, overdue(timer: timer))
         defer { close(RecordKey(.sleep, timer)) }
         let reply = try await schedule(RecordKey(.sleep, timer), .wait, traits: traits) { [self] in
             if let known = recorded.timers[timer], !isAhead(known.startedAt) {

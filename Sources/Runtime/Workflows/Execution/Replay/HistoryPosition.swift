@@ -15,6 +15,8 @@ struct HistoryPosition {
     private(set) var ofAllWaits = Int64.min
     /// The time of the latest outcome if that belongs to an added step or child.
     private(set) var ofAddedStep = Int64.min
+    /// The time of the latest outcome of a wait for a message that was not the first wait of its name.
+    private(set) var ofRepeatedWaits = Int64.min
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
 
@@ -37,6 +39,7 @@ struct HistoryPosition {
         ofRecords = max(ofRecords, place.time)
         guard kind != .record else { return }
         ofWaits = max(ofWaits, place.time)
+        if place.kind == .receipt, place.key.occurrence > 0 { ofRepeatedWaits = max(ofRepeatedWaits, place.time) }
         (ofAllWaits, ofAddedStep) = (ofWaits, .min)
     }
 

@@ -193,7 +193,7 @@ extension RunExecution {
         try checkCompensation("returns")
         try checkRace("returns")
         try checkOutlastedWait()
-        try checkDroppedMessages("returns")
+        try checkDroppedMessages(isContinuing: false)
         guard let later = laterRecord else { return }
         notes?.note(loss: "this code returns before the recorded \(later.kind) \(later.key)")
         guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
@@ -275,7 +275,7 @@ extension RunExecution {
 
     /// Pauses the run if it would continue as new before the end of its history, and so repeat the rest.
     func checkContinuation() throws {
-        try checkDroppedMessages("continues as new")
+        try checkDroppedMessages(isContinuing: true)
         guard let later = laterRecord else { return }
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",

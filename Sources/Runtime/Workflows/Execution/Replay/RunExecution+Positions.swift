@@ -158,7 +158,9 @@ extension RunExecution {
         }
         let key = ReplayMarker(.stale, RecordKey(.step, ask)).key
         let known: Int64? = try recorded.steps[key].map { try decode($0.value, "a position") }
-        guard isPastHistory || known.map({ $0 <= position }) == true,
+        let takenAt = recorded.steps[ReplayMarker(.received, RecordKey(.step, ask)).key]?.recordedAt
+        let isLate = takenAt.map { time in state.withLock { $0.matcher.isStrict && $0.hasPassedInOrder(time) } } == true
+        guard isPastHistory || isLate || known.map({ $0 <= position }) == true,
             state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.receipt, ask)) })
         else { return }
         if known == nil, !isDryRun {
@@ -169,9 +171,25 @@ extension RunExecution {
             accepting: "delivers that message again")
     }
 
+    /// Decides whether a step may take a record from before the replay's position. A closure has no arguments to compare, so
+    /// only the order shows that it now follows more messages than it has handled.
+    func checkBatch(of step: RecordKey, recordedAt time: Int64) throws {
+        let (isOvertaken, isAdded) = state.withLock { state in
+            let (position, fingerprint) = (state.scheduler.position, state.matcher.fingerprint(of: step))
+            return (time < position.ofRepeatedWaits && fingerprint == 0, position.isAdded(step))
+        }
+        guard isOvertaken, !step.key.hasKey, time > recorded.replayBaseline, followsRelease4 else { return }
+        let marker = ReplayMarker(.overtaken, step)
+        guard isStrict && recorded.steps[marker.key] == nil || isAdded else {
+            notes?.note(loss: marker.warning ?? "")
+            return warn(marker)
+        }
+        throw pause(marker.warning ?? "", accepting: "gives the call that record, so that it does not run")
+    }
+
     /// Pauses the run if its execution would end without messages that earlier code was collecting. They count as received,
     /// so nothing else would report them. An acceptance of another difference does not cover this.
-    func checkDroppedMessages(_ action: String) throws {
+    func checkDroppedMessages(isContinuing: Bool) throws {
         guard let messages = recorded.messages, followsRelease4 else { return }
         for (name, box) in messages.boxes.sorted() {
             let delivered = state.withLock { $0.scheduler.inbox.deliveredCount(in: name) }
@@ -186,9 +204,12 @@ extension RunExecution {
                         && state.claims.startedCalls.contains { $0.kind == .receipt && $0.key.name == name }
             }
             let marker = ReplayMarker(.stale, RecordKey(.step, StepKey("dropped \(name)", box.takenCount)))
-            guard wasCollecting, recorded.steps[marker.key]?.recordedAt ?? .max > recorded.replayBaseline else {
+            guard recorded.steps[marker.key]?.recordedAt ?? .max > recorded.replayBaseline else { continue }
+            guard wasCollecting || delivered > 0 && (isContinuing || isStrict) else {
+                if delivered > 0 { warn(ReplayMarker(.unread, RecordKey(.step, StepKey(mailbox.name, 0)))) }
                 continue
             }
+            let action = isContinuing ? "continues as new" : "returns"
             record(marker, beforeStop: true)
             throw pause(
                 "this code \(action) before the recorded receipt of the last \(box.takenCount - delivered) of the run's "

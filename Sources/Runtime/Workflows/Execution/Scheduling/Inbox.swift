@@ -63,6 +63,8 @@ struct Inbox {
         }
     }
 
+    func hasReceipt(_ call: StepKey) -> Bool { recorded?.asks[call]?.outcome != nil }
+
     func deliveredCount(in box: ByteText) -> UInt64 { next[box] ?? 0 }
 
     /// Whether a mailbox has a message that was not delivered.

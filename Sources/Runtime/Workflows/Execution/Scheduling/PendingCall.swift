@@ -55,6 +55,7 @@ struct PendingCall {
         var undoCause: (any Error)?
         /// The call is an undo step, and the history lacks its start.
         var isNewUndo = false
+        var overdue: OverdueWait?
     }
 
     /// Counts the calls in the order of their making.

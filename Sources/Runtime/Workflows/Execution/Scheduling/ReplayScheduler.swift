@@ -23,6 +23,7 @@ struct ReplayScheduler {
     /// The calls that have no outcome and have not started.
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
+    private var overdue = OrderedMap<Deadline, RecordKey>()
     private var undoStarts = UndoStarts()
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
@@ -76,7 +77,8 @@ extension ReplayScheduler {
         hasCallInTurn = true
         var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
         if key.kind == .receipt { known = inbox.wait(key.key) }
-        if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages {
+        let mayBeLate = key.kind == .receipt && (traits.overdue != nil || overdue.first != nil)
+        if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages, !mayBeLate {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
                 if case .receipt(let receipt) = known.outcome {
                     inbox.take(receipt, for: key.key)
@@ -132,6 +134,7 @@ extension ReplayScheduler {
         let call = PendingCall(
             number: lastNumber, kind: kind, traits: traits, phase: phase, outcome: known, work: work, watcher: watcher)
         calls.insert(call, for: key)
+        if let wait = traits.overdue { overdue.insert(key, for: Deadline(time: wait.deadline, number: lastNumber)) }
         if traits.isNewUndo, known == nil { undoStarts.insert(key, number: lastNumber) }
         if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
     }
@@ -168,6 +171,7 @@ extension ReplayScheduler {
         guard let call = calls.remove(key) else { return nil }
         if let outcome = call.outcome { ready.remove(outcome.place) }
         new.remove(call.number)
+        if let wait = call.traits.overdue { overdue.remove(Deadline(time: wait.deadline, number: call.number)) }
         if call.traits.isNewUndo { undoStarts.remove(call.number) }
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
         if key.kind == .receipt { leaveMailbox(key.key) }
@@ -179,7 +183,7 @@ extension ReplayScheduler {
     mutating func removeAll() -> [PendingCall.Waiter] {
         let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
-        watchers = CallWatchers()
+        (watchers, overdue) = (CallWatchers(), OrderedMap())
         return waiters
     }
 
@@ -216,7 +220,13 @@ extension ReplayScheduler {
         if hasWaiters { ready.insert(key, for: outcome.place) }
     }
 
-    /// The same for a call that an earlier execution started, and that this one may not have reached yet.
+    /// An overdue wait has ended before the message that it would have got.
+    mutating func replaceOutcome(of key: RecordKey, by outcome: RecordedOutcome) {
+        if let old = calls.update(key, { $0.outcome.take() }) ?? nil { ready.remove(old.place) }
+        resolve(key, outcome)
+    }
+
+    /// The same as `resolve` for a call that an earlier execution started, and that this one may not have reached yet.
     mutating func resolveEarly(_ key: RecordKey, _ outcome: RecordedOutcome) {
         if calls.contains(key) { resolve(key, outcome) } else { early[key] = outcome }
     }
@@ -349,6 +359,8 @@ extension ReplayScheduler {
     enum Action {
         case deliver([PendingCall.Waiter], PendingCall.Reply)
         case work(@Sendable () -> Void)
+        /// Ends the wait at this time, and then calls `endRead`.
+        case expire(RecordKey, OverdueWait, at: Int64)
         /// Records the position of the cancellation, with the steps that finish first.
         case recordCancellation(runningSteps: [StepKey])
         /// Records the call that observes the cancellation under `SemanticsVersion.v1`.
@@ -372,6 +384,7 @@ extension ReplayScheduler {
         {
             return action
         }
+        if let first, overdue.first != nil, let action = expireWait(before: first.key) { return action }
         if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
         guard !isReplay else { return .settled }
         if cancellation.isRequested, let action = recordCancellation() { return action }
@@ -379,6 +392,21 @@ extension ReplayScheduler {
             !undoStarts.delays(number)
         else { return .none }
         return begin(key, number)
+    }
+
+    /// Picks a wait whose deadline precedes a message that no execution has received.
+    private mutating func expireWait(before message: EventPosition) -> Action? {
+        guard message.kind == .receipt, !inbox.hasReceipt(message.key), deliveredUntil < message.time - 1,
+            case .receipt(.message)? = calls[RecordKey(.receipt, message.key)]?.outcome?.outcome
+        else { return nil }
+        while let (deadline, key) = overdue.first, deadline.time < message.time - OverdueWait.tolerance {
+            overdue.remove(deadline)
+            // A wait that has started may be recording its end already.
+            guard let call = calls[key], case .new = call.phase, let wait = call.traits.overdue else { continue }
+            beginRead()
+            return .expire(key, wait, at: max(deadline.time, deliveredUntil + 1))
+        }
+        return nil
     }
 
     /// The continuation starts last. It does not wait for a branch that no cancellation has reached.

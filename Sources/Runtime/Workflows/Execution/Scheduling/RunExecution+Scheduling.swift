@@ -185,7 +185,10 @@ extension RunExecution {
             state.matcher.noteReordering(at: position)
             return true
         }
-        if isLate, let known { try checkPatches(before: record, recordedAt: known.place.time) }
+        if isLate, let known {
+            try checkPatches(before: record, recordedAt: known.place.time)
+            try checkBatch(of: record, recordedAt: known.place.time)
+        }
         return known
     }
 
@@ -241,6 +244,7 @@ extension RunExecution: RunExecutorHost {
             }
             for waiter in waiters { waiter.resume(returning: reply) }
         case .work(let work): work()
+        case .expire(let call, let wait, let time): expire(call, wait, at: time)
         case .recordCancellation(let steps): recordCancellation(withoutAddedSteps(steps) + unreachedStepsInDoubt)
         case .recordVersion1Cancellation(let call): recordCancellation(Version1Cancellation.name(of: call))
         case .drained:
