@@ -51,7 +51,8 @@ extension ReplayMarker {
                 + "steps got another value than earlier ones"
         case .overtaken:
             "step '\(call.key.name)' was recorded before a message that this code receives first, so it has not handled that"
-        case .unread: "the function returned without the last messages to '\(call.key.name)' that earlier code had received"
+        case .unread:
+            "the function returned without the last messages to '\(call.key.name)' that earlier code had received"
         case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
         case .ignoredMember:
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"

@@ -33,12 +33,21 @@ extension Run {
     package mutating func note(_ progress: [UInt8], of step: StepKey, attempt: UInt32, _ context: ApplyContext) {
         guard let owner = recordingNode else { preconditionFailure("running run \(runID) has no owner") }
         let known = self.progress[step]
-        // A replay compares the beginning with other records, so it needs a position of its own.
-        let begunAt =
-            self.begunAt(of: step) ?? (context.featureLevel >= FeatureLevel.release4 ? place(context) : context.time)
+        let begunAt = self.begunAt(of: step) ?? placeOfStart(context)
         self.progress[step] = StepProgress(
             value: progress.isEmpty ? known?.value ?? [] : progress, attempt: attempt, recordedAt: context.time,
             owner: owner, begunAt: begunAt)
+    }
+
+    /// A replay compares a step's start with other records, so it needs a position of its own.
+    private mutating func placeOfStart(_ context: ApplyContext) -> Int64 {
+        guard context.featureLevel >= FeatureLevel.release4 else { return context.time }
+        let (previous, next) = (lastPlace, place(context))
+        // The start does not clear a suspect, or the runs beside it would be blamed first.
+        for (index, death) in (traps?.deaths ?? []).enumerated() where death.place == previous {
+            traps?.deaths[index].place = next
+        }
+        return next
     }
 }
 

@@ -61,6 +61,7 @@ extension NodeTasks {
         for delay in [max(window, WorkerWatches.returnTime), WorkerWatches.returnTime / 2] {
             try await loop.sleep(for: delay)
             guard !watches.has(key, at: loop.now) else { continue }
+            guard await !lacksQuorum() else { return }
             let nodes = await liveNodes()
             // The worker may be on a node that does not answer, or is too old to know. The heartbeat timeout then decides.
             let replies = await askAll(FindWorker(key: key), of: nodes).map(\.reply)
@@ -70,6 +71,14 @@ extension NodeTasks {
             _ = await askAll(LoseWorker(key: key), of: nodes)
             return
         }
+    }
+
+    /// Whether a cluster of this node has no leader. Its readiness check then fails, so its workers may not reach it.
+    func lacksQuorum() async -> Bool {
+        for group in router.core.hosted.all where group.identity.kind == .workflow {
+            if let membership = try? await group.membership(), membership.leader == nil { return true }
+        }
+        return false
     }
 
     func liveNodes() async -> [NodeID] {

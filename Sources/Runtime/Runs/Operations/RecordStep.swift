@@ -18,10 +18,12 @@ extension WorkflowOperation {
     }
 
     package static func recordStep(
-        _ address: RunAddress, _ step: StepKey, value: [UInt8], _ effort: StepEffort = StepEffort(), keeping: UInt64 = 0,
+        _ address: RunAddress, _ step: StepKey, value: [UInt8], _ effort: StepEffort = StepEffort(),
+        keeping: UInt64 = 0,
         at time: Int64? = nil
     ) -> WorkflowOperation {
-        .recordStep(RecordStep(address: address, step: step, value: value, effort: effort, keeping: keeping, time: time))
+        .recordStep(
+            RecordStep(address: address, step: step, value: value, effort: effort, keeping: keeping, time: time))
     }
 
     /// Whether it is the result of a step, which nobody but the run's owner waits for.
@@ -75,7 +77,8 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             if run.isArchived(step) { return OperationResult(wasDone: true) }
             guard let owner = run.recordingNode else { preconditionFailure("running run \(run.runID) has no owner") }
             var record = Run.Step(
-                value: value, epoch: context.ownerEpoch, recordedAt: try run.place(context, earlier: time), owner: owner, effort: effort)
+                value: value, epoch: context.ownerEpoch, recordedAt: try run.place(context, earlier: time),
+                owner: owner, effort: effort)
             record.fingerprint = fingerprint
             run.steps.insert(record, for: step)
             run.attempts.remove(step)

@@ -217,6 +217,31 @@ struct BodyWorkerTests {
         }
     }
 
+    @Test("a step whose start is recorded only on its second worker stays a suspect, so its neighbour is not paused")
+    func lateStart() async throws {
+        let (workers, hasBegun) = (SimulatedBodyWorkers(), Lock(false))
+        let work = Workflow("work", version: 1) { (traps: Bool, context: WorkflowContext) in
+            try await context.step("work") { step in
+                guard traps else { return try await step.clock.sleep(for: .seconds(30)) }
+                let isFirst = !hasBegun.withLock { exchange(&$0, with: true) }
+                try await step.clock.sleep(for: isFirst ? .milliseconds(100) : .seconds(4))
+                workers.kill(SimulatedBodyWorkers.name ?? "")
+                try await step.clock.sleep(for: .seconds(30))
+            }
+            return 0
+        }
+        try await Self.withNodes([work]) { simulation in
+            try await workers.run(["w"], [work], in: simulation) {
+                _ = try await simulation.submit(work, id: "good", input: false)
+                await simulation.advance(by: .seconds(5))
+                _ = try await simulation.submit(work, id: "bad", input: true)
+                await simulation.advance(by: .seconds(150))
+                #expect(try await Self.info("bad", simulation).status == .paused)
+                #expect(try await Self.info("good", simulation).status == .completed)
+            }
+        }
+    }
+
     @Test("a body on a worker hears that its run is cancelled, or terminated", arguments: [false, true])
     func ends(isOld: Bool) async throws {
         let heard = Lock<[String: Bool]>([:])

@@ -132,6 +132,39 @@ struct WorkerLeaseTests {
         #expect(ledger.withLock { Array($0.values) } == [[1], [1]])
     }
 
+    @Test("a step outlasts a lost quorum, although a load balancer keeps its worker from the surviving owner")
+    func lostQuorum() async throws {
+        try await withRun(of: 40) { (simulation, owner) throws in
+            let others = (1...3).filter { $0 != owner }
+            for node in others { simulation.crash(node) }
+            await simulation.advance(by: .seconds(2))
+            workers.isCutOff.withLock { $0 = true }
+            await simulation.advance(by: .seconds(20))
+            for node in others { simulation.restart(node) }
+            await simulation.advance(by: .seconds(4))
+            workers.isCutOff.withLock { $0 = false }
+            #expect(try await simulation.result(of: "a", as: Int.self) == 40)
+        }
+        #expect(repeated == [])
+    }
+
+    @Test("callers that fill a worker leave a slot for their objects", arguments: [1, 4])
+    func fullOfCallers(concurrency: Int) async throws {
+        let caller = Workflow("caller", version: 1) { (number: Int, context: WorkflowContext) in
+            try await work("first", .seconds(1), context)
+            return try await context.call(Self.counter, "\(number % 3)", Self.add, 1)
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [caller, Self.counter], concurrency: concurrency, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                for number in 0..<9 { _ = try await simulation.submit(caller, id: "\(number)", input: number) }
+                var sum = 0
+                for number in 0..<9 { sum += try await simulation.result(of: "\(number)", as: Int.self) }
+                #expect(sum == 18)
+            }
+        }
+    }
+
     @Test("an expired lease is not adopted: the step runs again under a higher token, and its first execution stops")
     func expiry() async throws {
         try await withRun(of: 100) { (simulation, owner) throws in

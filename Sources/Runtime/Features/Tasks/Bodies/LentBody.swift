@@ -157,7 +157,8 @@ final class LentBody: RemoteExecution {
         }
         throw WorkflowError(
             .unavailable,
-            "no worker of queue '\(queue)' is available for \(run.type); start one with 'worker run --workflows'")
+            "no worker of queue '\(queue)' is available for \(run.type)\(run.build.map(TaskWorker.suffix) ?? ""); "
+                + "start one, or raise the concurrency if 'flotilla worker list' shows that they are full")
     }
 
     /// A run that meets with one lost worker after the other is paused, as it is where nodes are lost.
@@ -200,6 +201,8 @@ final class LentBody: RemoteExecution {
         if run.hasFingerprints { offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value }
         offer.needs.labels[TaskWorker.buildLabel] =
             run.build ?? tasks.registration(of: run.type.name)?.currentBuild(of: run.type.version)
+        // An object's callers hold slots until it has answered.
+        if run.isObjectWithRecordedState(key) { offer.priority = TaskOffer.priorities.upperBound - 1 }
         if isQuery { offer.priority = TaskOffer.priorities.upperBound }
         return offer
     }

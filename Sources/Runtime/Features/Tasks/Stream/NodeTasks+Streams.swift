@@ -48,7 +48,11 @@ extension NodeTasks {
         await withDiscardingTaskGroup { group in
             group.addTask { [self] in
                 for await _ in peers.arrivals.rings {
-                    while (try? await loop.sleep(for: StreamPipe.tickInterval)) != nil, peers.tick() { relay.tick() }
+                    while (try? await loop.sleep(for: StreamPipe.tickInterval)) != nil {
+                        let isUnready = peers.hasSilentWorker ? await lacksQuorum() : false
+                        guard peers.tick(isUnready: isUnready) else { break }
+                        relay.tick()
+                    }
                 }
             }
             group.addTask { [self] in

@@ -21,6 +21,8 @@ final class WorkerPeers: Sendable {
         var route: UInt64 = 0
         /// Counted in ticks, so that a pause of this process is no silence of the worker.
         var silentTicks = 0
+        /// The ticks of this silence that do not count, because the node lacked a quorum.
+        var excusedTicks = 0
         /// The gateway has been told that there is something to take.
         var isAnnounced = false
         /// The generation of a pipe that only the worker still has. An answer with this end's nonce makes it start over.
@@ -33,6 +35,7 @@ final class WorkerPeers: Sendable {
     private static let lostTicks = Int(OwnerTasks.silenceMax / StreamPipe.tickInterval)
     /// A worker that seems lost gets this long to answer for a new link.
     private static let returnTicks = 8
+    private static let excusedTicksMax = Int(StreamWorker.outageMax / StreamPipe.tickInterval)
     private static let forgottenTicks = 6 * lostTicks
 
     /// For each worker. It repeats the requests that get no answer.
@@ -143,7 +146,7 @@ final class WorkerPeers: Sendable {
     func receive(_ batch: StreamBatch) {
         var (broken, failure) = ([LentBody](), (any Error)?.none)
         update(batch.key) { peer in
-            peer.silentTicks = 0
+            (peer.silentTicks, peer.excusedTicks) = (0, 0)
             if batch.route > peer.route || peer.gateway == nil {
                 (peer.gateway, peer.route, peer.isAnnounced) = (batch.gateway, batch.route, false)
                 peer.pipe.rewind()
@@ -189,16 +192,26 @@ final class WorkerPeers: Sendable {
 
     // MARK: Liveness
 
+    /// Whether a worker is on its way to being lost.
+    var hasSilentWorker: Bool {
+        peers.withLock { $0.values.contains { (Self.returnTicks..<Self.lostTicks).contains($0.silentTicks) } }
+    }
+
+    /// - Parameter isUnready: a load balancer may keep the workers away from this node.
     /// - Returns: whether there are any peers.
-    func tick() -> Bool {
+    func tick(isUnready: Bool) -> Bool {
         let keys = peers.withLock { peers in
             peers = peers.filter { $0.value.silentTicks < Self.forgottenTicks }
             return peers.keys.sorted()
         }
         for key in keys {
             let isLost = update(key) { peer in
-                peer.silentTicks += 1
                 peer.pipe.tick()
+                if isUnready, peer.silentTicks >= Self.returnTicks, peer.excusedTicks < Self.excusedTicksMax {
+                    peer.excusedTicks += 1
+                    return false
+                }
+                peer.silentTicks += 1
                 return peer.silentTicks == Self.lostTicks
             }
             if isLost { lose(key) }

@@ -17,6 +17,7 @@ final class BodyOwner: OwnerProxy, SpanSink {
         var open: [Int: (call: BodyCall, number: Int, handler: Handler)] = [:]
         var ids: [Int: Int] = [:]
         var isClosed = false
+        var remoteCalls = 0
 
         @discardableResult
         mutating func send(_ call: BodyCall, id: Int? = nil) -> Bool {
@@ -32,6 +33,9 @@ final class BodyOwner: OwnerProxy, SpanSink {
     }
 
     private let state = Lock(State())
+
+    /// Whether the function waits for an object or a task.
+    var hasRemoteCall: Bool { state.withLock { $0.remoteCalls > 0 } }
 
     /// Changes the owner, and repeats the calls without an answer. Each of them may be carried out twice.
     func attach(_ sink: Sink?) {
@@ -79,8 +83,10 @@ final class BodyOwner: OwnerProxy, SpanSink {
     private func ask(_ call: BodyCall) async throws -> BodyNews.Answer {
         let answer = Completion<BodyNews.Answer>()
         let id = send(call) { answer.finish($0) }
+        state.withLock { $0.remoteCalls += 1 }
         defer {
             state.withLock { state in
+                state.remoteCalls -= 1
                 guard let open = state.open.removeValue(forKey: id) else { return }
                 state.ids[open.number] = nil
                 state.send(.cancel(call: open.number))

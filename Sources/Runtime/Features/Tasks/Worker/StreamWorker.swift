@@ -46,7 +46,7 @@ final class StreamWorker: Sendable {
     }
 
     /// Leases survive an outage of all nodes, so running steps continue for this long without them.
-    private static let outageMax: Duration = .seconds(60)
+    static let outageMax: Duration = .seconds(60)
     /// How long a closing worker waits for the nodes to acknowledge its last messages.
     private static let farewellTime: Duration = .seconds(3)
     private static let pollTicks = Int(NodeTasks.pollWait / StreamPipe.tickInterval)

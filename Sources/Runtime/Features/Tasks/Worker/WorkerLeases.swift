@@ -15,6 +15,10 @@ struct WorkerLeases {
         /// Nil until the terms have arrived.
         var execution: WorkerExecution?
         var ticksWithoutOwner = 0
+        /// For how long the function has waited for objects or tasks.
+        var waitingTicks = 0
+
+        var isBlocked: Bool { waitingTicks >= WorkerLeases.blockedTicks }
     }
 
     enum Admission {
@@ -27,6 +31,7 @@ struct WorkerLeases {
     private static let reservationTicks = 12
     private static let memoryTicks = 120
     private static let checkTicks = 4
+    private static let blockedTicks = 4
     /// Each check costs the fleet a read.
     private static let checksPerTick = 100
 
@@ -39,10 +44,13 @@ struct WorkerLeases {
     /// The leases that have ended lately, in two generations. A late start must not begin one of them.
     private var (ended, endedBefore) = (Set<UInt64>(), Set<UInt64>())
     private var ticks = 0
+    private var blockedCount = 0
 
     init(concurrency: Int) { self.concurrency = concurrency }
 
-    var freeSlots: Int { max(0, concurrency - entries.count - reserved.count) }
+    /// Callers of objects and tasks cannot be evicted. They leave a tenth of the slots, or their objects would get none.
+    private var capacity: Int { max(concurrency, blockedCount + max(1, concurrency / 10)) }
+    var freeSlots: Int { max(0, capacity - entries.count - reserved.count) }
     var executions: [WorkerExecution] { entries.sorted { $0.key < $1.key }.compactMap(\.value.execution) }
 
     subscript(link: Link) -> (lease: UInt64, execution: WorkerExecution?)? {
@@ -60,11 +68,12 @@ struct WorkerLeases {
             guard start.epoch >= known.epoch else { return .ignored }
             if let old = known.link { links[old] = nil }
             entries[start.lease] = Entry(
-                link: link, epoch: start.epoch, isTrial: known.isTrial, execution: known.execution)
+                link: link, epoch: start.epoch, isTrial: known.isTrial, execution: known.execution,
+                waitingTicks: known.waitingTicks)
         } else if start.isAdoption || hasEnded(start.lease) {
             ended.insert(start.lease)
             return .declined(.released)
-        } else if takesNew, entries.count < concurrency, !(start.isTrial && hasTrial) {
+        } else if takesNew, entries.count < capacity, !(start.isTrial && hasTrial) {
             entries[start.lease] = Entry(link: link, epoch: start.epoch, isTrial: start.isTrial)
             hasTrial = hasTrial || start.isTrial
         } else {
@@ -85,6 +94,7 @@ struct WorkerLeases {
         guard let entry = entries.removeValue(forKey: lease) else { return nil }
         if let link = entry.link { links[link] = nil }
         if entry.isTrial { hasTrial = false }
+        if entry.isBlocked { blockedCount -= 1 }
         return entry
     }
 
@@ -93,6 +103,11 @@ struct WorkerLeases {
         ticks += 1
         reserved = reserved.filter { ticks - $0.value < Self.reservationTicks }
         if ticks.isMultiple(of: Self.memoryTicks) { endedBefore = exchange(&ended, with: []) }
+        for index in entries.indices {
+            let waits = entries.values[index].execution?.owner.hasRemoteCall == true
+            entries.values[index].waitingTicks = waits ? entries.values[index].waitingTicks + 1 : 0
+        }
+        blockedCount = entries.values.count(where: \.isBlocked)
         var due: [(lease: UInt64, entry: Entry)] = []
         for index in entries.indices where entries.values[index].link.map({ live.contains($0.address) }) != true {
             entries.values[index].ticksWithoutOwner += 1

@@ -34,7 +34,9 @@ extension MessageOperation.Take: ReplicatedOperation {
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         let fields = try MessageFields(of: Self.number, from: &reader)
-        self.init(address: try fields.address(), ask: fields.key, message: fields.message, isDue: fields.isDue, time: fields.time)
+        self.init(
+            address: try fields.address(), ask: fields.key, message: fields.message, isDue: fields.isDue,
+            time: fields.time)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {

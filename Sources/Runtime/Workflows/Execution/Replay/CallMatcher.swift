@@ -297,7 +297,8 @@ extension CallMatcher {
                 equal.key.name == cursor.name && equal.key.occurrence > cursor.occurrence && unclaimed[key] != nil
             if isAhead { jumps[cursor.name, default: Jump(call: call, passed: key, count: 0)].count += 1 }
             let isSettled = !takenInserted.isEmpty && has(.reserved, equal)
-            return .take(equal.key, marker: isSettled ? mark(.settled, equal) : nil, match: isAhead ? .ahead : .expected)
+            return .take(
+                equal.key, marker: isSettled ? mark(.settled, equal) : nil, match: isAhead ? .ahead : .expected)
         }
         if let taken = takenByPosition[fingerprint], taken.call != call {
             guard continued[taken.record] != true else { return .usurped(taken.record) }

@@ -47,7 +47,9 @@ extension RunExecution {
     }
 
     func overdue(condition: ConditionKey, holds: @escaping @Sendable () -> Bool) throws -> OverdueWait? {
-        guard let known = recorded.messages?.asks[condition.ask], !recorded.isArchived(condition.step) else { return nil }
+        guard let known = recorded.messages?.asks[condition.ask], !recorded.isArchived(condition.step) else {
+            return nil
+        }
         return try overdue(RecordKey(.step, condition.step), from: known.recordedAt, until: known.deadline) {
             let (address, step, value) = (address, condition.step, try environment.codec.encode(Array("[]".utf8)))
             return OverdueWait(deadline: $0, outcome: .value(value)) {

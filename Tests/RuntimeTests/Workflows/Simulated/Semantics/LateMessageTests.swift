@@ -14,7 +14,9 @@ import Testing
     private static func isAccepted(_ form: String, _ context: WorkflowContext) async throws -> Bool {
         let limit = Duration.seconds(10)
         if form == "limit" { return try await context.receive(accept, within: limit) != nil }
-        if form == "timeout" { return (try? await context.withTimeout(limit) { try await context.receive(accept) }) != nil }
+        if form == "timeout" {
+            return (try? await context.withTimeout(limit) { try await context.receive(accept) }) != nil
+        }
         let count = Lock(0)
         async let _: Void = {
             while true {
