@@ -53,6 +53,21 @@ extension NodeServices {
         }
     }
 
+    /// Refuses to remove a live node whose votes would go to an unreachable node, which may lack the latest writes.
+    func checkRemoval(of node: NodeID) async throws {
+        let state = directory.state
+        guard let own = state.nodes[node] else { return }
+        let view = FleetView(state: state, observation: await core.observe(state))
+        let successors = state.nodes.values.filter { $0.node != node && (own.isDiskless || !$0.isDiskless) }
+        guard !view.isSilent(node), !successors.isEmpty, successors.allSatisfy({ view.isSilent($0.node) }) else {
+            return
+        }
+        throw NodeError(
+            .refused,
+            "\(node) cannot be removed, because no node that can take its data is reachable; start one of those nodes, "
+                + "or add a new one")
+    }
+
     private func cannotLeave(_ reason: String) -> NodeError {
         NodeError(.refused, "\(identity.node) could not leave its fleet: \(reason)")
     }

@@ -54,8 +54,9 @@ extension Node {
     /// Permanently removes a node from the fleet, and its replicas from all groups.
     ///
     /// The machine can rejoin as a new member with an empty data directory.
-    /// - Throws: `NodeError` if the node is unknown or is the last node.
+    /// - Throws: `NodeError` if the node is unknown, is the last node, or has the only disk that is reachable.
     public func removeNode(_ node: NodeID) async throws {
+        try await running().checkRemoval(of: node)
         let group = try await running().managementGroup
         let answer = try await group.propose(
             [ManagementOperation.removeNode(node, instance: nil).encoded], ownerEpoch: 0)
@@ -114,7 +115,21 @@ extension NodeServices {
         status.ready =
             directory.mistake == nil && view.nodes[identity.node] != nil && view.slots.hasHomes
             && expected.isSubset(of: executing) && needed.isSubset(of: led)
+        if status.ready, awaitsVote(in: status.groups, view) { status.ready = false }
         return status
+    }
+
+    /// Whether a single voter is about to share its votes with this node. Until then, stopping that voter loses the quorum.
+    private func awaitsVote(in groups: [NodeStatus.Group], _ view: ManagementState) -> Bool {
+        let (me, now) = (identity.node, core.loop.now)
+        let since = caughtUpAt.withLock { time in
+            time = time ?? now
+            return time ?? now
+        }
+        guard since.duration(to: now) < Self.promotionTime, view.mode == .single, view.leastVoters > 1,
+            view.mayVote.contains(me), view.nodes[me]?.isDiskless == false
+        else { return false }
+        return groups.contains { [$0.voters, $0.outgoingVoters].contains { $0.count == 1 && $0 != [me.rawValue] } }
     }
 
     /// - Returns: whether this node can be given runs of the group.

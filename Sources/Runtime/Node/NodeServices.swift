@@ -55,6 +55,11 @@ final class NodeServices: Sendable {
     /// Succeeds when peers confirm that this node was removed.
     let removal = Waitable<Void>()
 
+    /// When the node was first found to have caught up with its groups.
+    let caughtUpAt = Lock<MonotonicTime?>(nil)
+    /// Readiness waits at most this long for a vote, because the policy or an unreachable node can prevent it.
+    static let promotionTime: Duration = .seconds(5)
+
     /// Join requests that may wait; the oldest are dropped, and their nodes ask again.
     static let joinInboxLimit = 64
     /// A member that was silent for this long makes room for its namesake without data.

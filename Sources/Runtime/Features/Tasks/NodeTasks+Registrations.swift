@@ -11,6 +11,7 @@ import FlotillaWorkflows
 extension NodeTasks {
     /// A new keeper has heard from all workers after this time. Until then it removes no offer.
     private static let settlingTime: Duration = .seconds(3)
+    private static let managementTimeout: Duration = .seconds(2)
 
     package func managementDidChange(_ change: ManagementChange) { if change.isStructural { followRegistrations() } }
 
@@ -59,24 +60,45 @@ extension NodeTasks {
     }
 
     /// Registers the workflows of a worker that has just connected.
-    fileprivate func welcome(_ worker: TaskWorker) async throws -> NodeMessage {
+    /// - Returns: nil if the worker has to ask again.
+    fileprivate func welcome(_ worker: TaskWorker) async throws -> NodeMessage? {
         guard worker.workflows.count == worker.tasks.count, worker.hasValidBuild else {
             return .refusal("the name of one of this worker's workflows, or of its build, is invalid")
         }
         // An operator may just have removed a registration.
-        try await router.core.hosted.group(ManagementState.group).barrier()
+        let isCurrent = await catchUpWithManagement()
         let names = Set(worker.workflows.map(\.name))
         let wanted = offers(of: liveWorkers.filter { $0.queue == worker.queue } + [worker], on: worker.queue)
             .filter { names.contains($0.name) }
+        // Runs continue without the management group, so a worker that brings nothing new does not wait for it.
+        guard isCurrent || wanted.allSatisfy(isRegistered) else { return nil }
         if let reason = wanted.lazy.compactMap(conflict).first { return .refusal(reason) }
         kept.hear(of: worker)
         do {
-            try await register(wanted)
+            if isCurrent { try await register(wanted) }
         } catch let error as NodeError where error.code == .refused {
             kept.forget(worker.id, of: worker.queue)
             return .refusal(error.message)
         }
         return .welcome(ignored: names.subtracting(wanted.map(\.name)).sorted())
+    }
+
+    /// - Returns: false if the management group does not answer in time.
+    private func catchUpWithManagement() async -> Bool {
+        await withTaskGroup(of: Bool.self) { [self] group in
+            group.addTask { (try? await self.router.core.hosted.group(ManagementState.group).barrier()) != nil }
+            group.addTask {
+                try? await self.loop.sleep(for: Self.managementTimeout)
+                return false
+            }
+            defer { group.cancelAll() }
+            return await group.next() ?? false
+        }
+    }
+
+    private func isRegistered(_ wanted: WorkflowRegistration) -> Bool {
+        guard let known = registration(of: wanted.name), known.queue == wanted.queue else { return false }
+        return wanted.offers.allSatisfy { known.versions.contains($0.version) }
     }
 
     private var liveWorkers: [TaskWorker] {
@@ -137,11 +159,11 @@ extension NodeTasks {
 
 /// Asks the keeper of a queue to register a worker's workflows.
 struct RegisterWorker: TaskRequest {
-    typealias Reply = NodeMessage
+    typealias Reply = NodeMessage?
     static let name = "registerWorker"
     var worker: TaskWorker
 
-    func perform(on tasks: NodeTasks) async throws -> NodeMessage { try await tasks.welcome(worker) }
+    func perform(on tasks: NodeTasks) async throws -> NodeMessage? { try await tasks.welcome(worker) }
 }
 
 /// Tells the keeper of a queue that a worker takes no more work. It keeps its leases.

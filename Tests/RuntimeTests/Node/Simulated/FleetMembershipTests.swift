@@ -93,6 +93,32 @@ struct FleetMembershipTests {
         }
     }
 
+    @Test("the only reachable disk cannot be removed", arguments: [2, 3])
+    func onlyReachableDisk(nodes: Int) async throws {
+        try await withFleet(of: nodes) {
+            if $0.id == NodeID(3) { $0.data = .memory }
+        } _: { simulation in
+            await simulation.advance(by: .seconds(3))
+            simulation.crash(2)
+            await simulation.advance(by: .seconds(5))
+            let error = await #expect(throws: NodeError.self) { try await simulation.node(1).removeNode(NodeID(1)) }
+            #expect(error?.code == .refused)
+        }
+    }
+
+    @Test("a wiped node is ready only when it votes again")
+    func readyAfterPromotion() async throws {
+        try await withFleet(of: 3) { simulation in
+            try await simulation.untilAllGroups(haveVoters: [1, 2, 3])
+            simulation.crash(3)
+            try simulation.disk(3).wipe()
+            simulation.restart(3)
+            try await simulation.untilReady(3)
+            let groups = try await simulation.node(3).status().groups
+            #expect(groups.allSatisfy { $0.voters.count == 3 && $0.outgoingVoters.isEmpty })
+        }
+    }
+
     @Test("in a large fleet, nodes without a disk vote in no cluster")
     func disklessInClusters() async throws {
         try await withFleet(of: 7) {

@@ -207,6 +207,21 @@ struct RegistrationTests {
         }
     }
 
+    @Test("a worker with registered workflows gets runs while the management group has no quorum")
+    func withoutManagement() async throws {
+        try await withStockFleet(nodes: 5) { simulation in
+            try await workers.run(["v"], [Self.order()], in: simulation) { _ = try await result("a", simulation) }
+            await simulation.advance(by: .seconds(12))
+            let voters = try await simulation.fleet(1).voters.suffix(2)
+            for voter in voters { simulation.crash(Int(voter.rawValue)) }
+            await simulation.advance(by: .seconds(10))
+            try await workers.run(["w"], [Self.order()], in: simulation) {
+                let result = try await result("b", simulation)
+                #expect(result == "1 w")
+            }
+        }
+    }
+
     @Test("a worker registers although the keeper of its queue is down", arguments: 1...3)
     func deadKeeper(node: Int) async throws {
         try await withStockFleet { simulation in
