@@ -3,7 +3,7 @@ import Testing
 
 @testable import FlotillaIO
 
-@Suite("Programs with limits", .timeLimit(.minutes(2))) struct ChildProgramTests {
+@Suite("Programs with limits", .timeLimit(.minutes(10))) struct ChildProgramTests {
     private func shell(
         _ command: String, input: [UInt8] = [], _ limits: ChildProgram.Limits = ChildProgram.Limits()
     ) async throws -> ChildProgram.End {

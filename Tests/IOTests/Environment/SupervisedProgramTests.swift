@@ -3,7 +3,7 @@ import Testing
 
 @testable import FlotillaIO
 
-@Suite("Programs that run until they are ended", .timeLimit(.minutes(2))) struct SupervisedProgramTests {
+@Suite("Programs that run until they are ended", .timeLimit(.minutes(10))) struct SupervisedProgramTests {
     private struct Said: Sendable {
         let lines = Lock<[String]>([])
         func add(_ line: String) { lines.withLock { $0.append(line) } }

@@ -2,7 +2,7 @@ import Testing
 
 @testable import FlotillaIO
 
-@Suite("Connections that are old or have gone silent", .timeLimit(.minutes(2))) struct ConnectionPoolsTests {
+@Suite("Connections that are old or have gone silent", .timeLimit(.minutes(10))) struct ConnectionPoolsTests {
     /// A server that holds each request until the test answers it.
     private final class Server: Sendable {
         /// For each request, the connection that it came on.

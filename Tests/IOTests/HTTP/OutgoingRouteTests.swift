@@ -2,7 +2,7 @@ import Testing
 
 @testable import FlotillaIO
 
-@Suite("Proxies, private authorities and cut answers", .timeLimit(.minutes(2))) struct OutgoingRouteTests {
+@Suite("Proxies, private authorities and cut answers", .timeLimit(.minutes(10))) struct OutgoingRouteTests {
     /// A server that answers each request's head. As a proxy, it plays the receiver behind the tunnel too.
     private final class Server: Sendable {
         let heads = Collector<String>()

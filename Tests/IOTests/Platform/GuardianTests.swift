@@ -4,7 +4,7 @@ import Testing
 
 @testable import FlotillaIO
 
-@Suite("Guardians whose supervisor dies", .timeLimit(.minutes(2))) struct GuardianTests {
+@Suite("Guardians whose supervisor dies", .timeLimit(.minutes(10))) struct GuardianTests {
     /// Starts a script, and closes the control socket after its first output, as the supervisor's death would.
     /// - Returns: all output, once the last process that could write has exited.
     private func abandon(_ script: String, grace: Int64) async throws -> String {

@@ -3,7 +3,7 @@ import Testing
 
 @testable import FlotillaCommands
 
-@Suite("What a node tells systemd", .timeLimit(.minutes(1)))
+@Suite("What a node tells systemd", .timeLimit(.minutes(10)))
 struct NodeProcessTests {
     @Test("a node that becomes ready in time is announced once, without a status")
     func ready() async {

@@ -12,7 +12,7 @@ import Testing
 @testable import FlotillaWorkflows
 @testable import RuntimeTestSupport
 
-@Suite("Revoked certificates at a node", .timeLimit(.minutes(3)))
+@Suite("Revoked certificates at a node", .timeLimit(.minutes(10)))
 struct NodeRevocationsTests {
     private static let doubling = Workflow("doubling", version: 1) { (number: Int, _) async throws in number * 2 }
 

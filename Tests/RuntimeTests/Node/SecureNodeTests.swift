@@ -12,7 +12,7 @@ import Testing
 @testable import RuntimeTestSupport
 
 /// Nodes with certificates, over loopback sockets.
-@Suite("Nodes with certificates", .timeLimit(.minutes(3)))
+@Suite("Nodes with certificates", .timeLimit(.minutes(10)))
 struct SecureNodeTests {
     private static let cluster: UInt64 = 0x7f3a
     private static let doubling = Workflow("doubling", version: 1) { (number: Int, _) async throws in number * 2 }

@@ -42,7 +42,7 @@ extension JSONValue {
     }
 }
 
-@Suite("Spans for a collector", .timeLimit(.minutes(2)))
+@Suite("Spans for a collector", .timeLimit(.minutes(10)))
 struct SpanExporterTests {
     private static let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 

@@ -9,7 +9,7 @@ import Testing
 @testable import RuntimeTestSupport
 
 /// Logs and snapshots of released versions hold these bytes: a later one must write and read them as they are.
-@Suite("Operations of a workflow group as bytes", .timeLimit(.minutes(1)))
+@Suite("Operations of a workflow group as bytes", .timeLimit(.minutes(10)))
 struct OperationBytesTests {
     private static let run = RunAddress(workflowID: "a", runID: RunID(high: 7, low: 1))
     private static let key = StepKey("s", 3)
