@@ -262,3 +262,55 @@ async def test_serving_ends_with_any_other_close() -> None:
     async with node_with() as node:
         await asyncio.gather(node.serve(), node.close())
     assert signal.getsignal(signal.SIGTERM) is earlier
+
+
+def test_one_signal_ends_every_serve_and_the_last_one_restores_the_handlers(tmp_path: Path) -> None:
+    code = """
+        import asyncio, signal
+        import flotilla
+
+        async def main():
+            nodes = [await flotilla.Node(memory=True).open() for _ in range(3)]
+            first, *others = [asyncio.create_task(node.serve()) for node in nodes]
+            await asyncio.gather(nodes[0].close(), first)
+            signal.raise_signal(signal.SIGTERM)
+            await asyncio.gather(*others)
+            print("closed")
+
+        signal.signal(signal.SIGTERM, lambda *_: print("own handler"))
+        asyncio.run(main())
+        signal.raise_signal(signal.SIGTERM)
+    """
+    assert python(code, tmp_path).stdout == "closed\nown handler\n"
+
+
+def test_a_child_that_a_step_forks_while_serving_ends_at_its_first_sigterm(tmp_path: Path) -> None:
+    code = """
+        import asyncio, multiprocessing, os, signal
+        import flotilla
+
+        @flotilla.step
+        def fork() -> int:
+            child = multiprocessing.get_context("fork").Process(target=signal.pause)
+            child.start()
+            child.terminate()
+            child.join(30)
+            child.kill()
+            child.join()
+            return child.exitcode
+
+        @flotilla.workflow
+        async def forking() -> int:
+            return await fork()
+
+        async def main():
+            node = await flotilla.Node([forking], memory=True).open()
+            serving = asyncio.create_task(node.serve())
+            print(await (await node.start(forking)).result())
+            os.kill(os.getpid(), signal.SIGTERM)
+            await serving
+            print("closed")
+
+        asyncio.run(main())
+    """
+    assert python(code, tmp_path).stdout == f"{-signal.SIGTERM}\nclosed\n"
