@@ -3,10 +3,11 @@ package flotilla;
 import java.lang.invoke.MethodHandleProxies;
 import java.lang.invoke.MethodHandles;
 import java.lang.invoke.MethodType;
-import java.lang.reflect.Method;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 
 /**
@@ -14,25 +15,54 @@ import java.util.concurrent.CountDownLatch;
  * reflection, because javac's warning about {@code sun.misc.Signal} cannot be suppressed.
  */
 final class Termination {
+    // A process has one handler for each signal, so all waiters share it. The class guards both fields.
+    private static final Set<CountDownLatch> WAITERS = new HashSet<>();
+    private static final Map<Object, Object> EARLIER = new HashMap<>();
+
     private Termination() {}
 
-    /** Waits for a latch that either signal also counts down, and restores the earlier handlers. */
+    /** Waits for a latch that either signal also counts down. A signal or the last waiter restores the handlers. */
     static void await(CountDownLatch latch) throws InterruptedException, ReflectiveOperationException {
-        Class<?> signalType = Class.forName("sun.misc.Signal");
-        Class<?> handlerType = Class.forName("sun.misc.SignalHandler");
-        Method install = signalType.getMethod("handle", signalType, handlerType);
-        var countDown = MethodHandles.lookup().bind(latch, "countDown", MethodType.methodType(void.class));
-        Object handler = MethodHandleProxies.asInterfaceInstance(
-                handlerType, MethodHandles.dropArguments(countDown, 0, signalType));
-        Map<Object, Object> earlier = new HashMap<>();
         try {
-            for (String name : List.of("TERM", "INT")) {
-                Object signal = signalType.getConstructor(String.class).newInstance(name);
-                earlier.put(signal, install.invoke(null, signal, handler));
-            }
+            add(latch);
             latch.await();
         } finally {
-            for (var entry : earlier.entrySet()) install.invoke(null, entry.getKey(), entry.getValue());
+            remove(latch);
         }
+    }
+
+    private static synchronized void add(CountDownLatch latch) throws ReflectiveOperationException {
+        WAITERS.add(latch);
+        if (!EARLIER.isEmpty()) return;
+        Class<?> signalType = Class.forName("sun.misc.Signal");
+        var wake = MethodHandles.lookup().findStatic(Termination.class, "wakeAll", MethodType.methodType(void.class));
+        Object handler = MethodHandleProxies.asInterfaceInstance(
+                Class.forName("sun.misc.SignalHandler"), MethodHandles.dropArguments(wake, 0, signalType));
+        for (String name : List.of("TERM", "INT")) {
+            Object signal = signalType.getConstructor(String.class).newInstance(name);
+            EARLIER.put(signal, install(signal, handler));
+        }
+    }
+
+    private static synchronized void remove(CountDownLatch latch) throws ReflectiveOperationException {
+        WAITERS.remove(latch);
+        if (WAITERS.isEmpty()) restore();
+    }
+
+    private static synchronized void wakeAll() throws ReflectiveOperationException {
+        WAITERS.forEach(CountDownLatch::countDown);
+        WAITERS.clear();
+        restore();
+    }
+
+    private static void restore() throws ReflectiveOperationException {
+        for (var entry : EARLIER.entrySet()) install(entry.getKey(), entry.getValue());
+        EARLIER.clear();
+    }
+
+    /** Returns the handler that it replaces. */
+    private static Object install(Object signal, Object handler) throws ReflectiveOperationException {
+        return signal.getClass().getMethod("handle", signal.getClass(), Class.forName("sun.misc.SignalHandler"))
+                .invoke(null, signal, handler);
     }
 }

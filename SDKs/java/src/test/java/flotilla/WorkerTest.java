@@ -15,6 +15,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.function.IntFunction;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
@@ -41,10 +42,30 @@ class WorkerTest {
             System.out.println("closed");
             main.join();
         }
+    }
 
-        private static boolean isServing(Thread thread) {
-            return List.of(thread.getStackTrace()).toString().contains("CountDownLatch.await");
+    /** Serves three nodes, and closes the first. The process then waits for two signals. */
+    static final class ThreeNodes {
+        private ThreeNodes() {}
+
+        public static void main(String[] arguments) throws InterruptedException {
+            List<Node> nodes = Stream.generate(() -> Fixtures.node().closeOnExit(false).open()).limit(3).toList();
+            List<Thread> threads = nodes.stream().map(node -> new Thread(node::serve)).toList();
+            for (Thread thread : threads) {
+                thread.start();
+                eventually(() -> isServing(thread));
+            }
+            nodes.get(0).close();
+            threads.get(0).join();
+            System.out.println("serving");
+            for (Thread thread : threads) thread.join();
+            System.out.println("closed");
+            Thread.currentThread().join();
         }
+    }
+
+    private static boolean isServing(Thread thread) {
+        return List.of(thread.getStackTrace()).toString().contains("CountDownLatch.await");
     }
 
     private final List<Process> processes = new ArrayList<>();
@@ -152,6 +173,16 @@ class WorkerTest {
         assertEquals(310, WorkflowWorker.builder().gracePeriod(Duration.ofMinutes(5)).closeLimit().toSeconds());
         assertEquals(10_000, WorkflowWorker.builder().concurrency(10_000).threadLimit());
         assertEquals(5, WorkflowWorker.builder().maxThreads(5).concurrency(10_000).threadLimit());
+    }
+
+    @Test
+    void oneSignalEndsEveryServeAndTheLastOneRestoresTheHandler() throws Exception {
+        Process process = launchJava(ThreeNodes.class.getName(), "");
+        assertEquals("serving", process.inputReader().readLine());
+        process.toHandle().destroy();
+        assertEquals("closed", process.inputReader().readLine());
+        process.destroy();
+        assertEquals(143, process.waitFor());
     }
 
     @Test
