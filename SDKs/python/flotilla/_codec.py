@@ -131,7 +131,7 @@ class Codec:
             given, again = converter.encode(value), converter.encode(back)
             changes = () if _is_equal(given, again) else self._changes(given, again, path, seen)
             inner = next(iter(changes), None)
-            if inner or (not _is_equal(value, back) and _is_equal(back, converter.decode(parse(encode(value))))):
+            if inner or _is_unrestored(value, back, converter):
                 yield _Change(inner.path if inner else path, "its converter does not restore it")
         elif kind is str and other in _BYTES:
             is_same = value.encode() == back
@@ -226,6 +226,40 @@ def has_same_json(one: object, other: object) -> bool:
         return None
 
     return written(one) == written(other)
+
+
+def _is_unrestored(value: object, back: object, converter: _converters.Converter) -> bool:
+    if _is_equal(value, back):
+        return False
+    # `==` tells nothing if it also separates two decoded copies.
+    return _is_equal(back, converter.decode(parse(encode(value)))) or _has_undecoded_part(value, back)
+
+
+def _has_undecoded_part(value: object, back: object) -> bool:
+    """Looks for an attribute that has become plain JSON. Other differences may be those of caches or clients."""
+    pairs: list[tuple[Any, Any]] = [(value, back)]
+    seen = set()
+    while pairs:
+        one, other = pairs.pop()
+        if one is None or (id(one), id(other)) in seen or _is_equal(one, other):
+            continue
+        seen.add((id(one), id(other)))
+        if type(one) is type(other):
+            given, returned = _contents(one), _contents(other)
+            pairs += [(item, returned[key]) for key, item in given.items() if key in returned]
+        elif type(other) in (str, int, float, list, dict):
+            return True
+    return False
+
+
+def _contents(value: object) -> dict[Any, Any]:
+    if isinstance(value, dict):
+        return value
+    if isinstance(value, list | tuple):
+        return dict(enumerate(value))
+    # A class with slots has a pair of dicts.
+    state: Any = object.__getstate__(value)
+    return (state[0] or {}) | state[1] if isinstance(state, tuple) else state or {}
 
 
 def _is_equal(value: Any, back: Any) -> bool:

@@ -582,7 +582,7 @@ def test_a_table_model_that_does_not_validate_json_keeps_the_types_of_its_fields
     assert decoder(list[Row])([{"price": "9.5"}]) == [Row(price=Decimal("9.5"))]
 
 
-@pytest.mark.parametrize(("has_equality", "write"), [(False, lambda amount: amount), (True, str)])
+@pytest.mark.parametrize(("has_equality", "write"), [(False, lambda amount: amount), (False, str), (True, str)])
 def test_a_converter_that_changes_the_type_of_a_field_is_refused(has_equality, write):
     money = dataclasses.make_dataclass("Money", ["amount"], eq=has_equality)
     flotilla.converter(money, encode=lambda each: write(each.amount), decode=money)
@@ -590,6 +590,24 @@ def test_a_converter_that_changes_the_type_of_a_field_is_refused(has_equality, w
         Codec(money).encode(money(Decimal("1.5")))
     flotilla.converter(money, encode=lambda each: write(each.amount), decode=lambda text: money(Decimal(text)))
     assert Codec(money).encode(money(Decimal("1.5"))) == b'"1.5"'
+
+
+def test_a_converter_may_drop_a_cache_but_not_retype_a_nested_slot():
+    class Prices:
+        __slots__ = ("_amounts", "_total", "owner")
+
+        def __init__(self, amounts, total=None):
+            self._amounts, self._total, self.owner = amounts, total, self
+
+    def write(prices):
+        return [str(amount) for amount in prices._amounts]
+
+    prices = Prices([Decimal("1.5")], total=Decimal("1.5"))
+    flotilla.converter(Prices, encode=write, decode=Prices)
+    with pytest.raises(flotilla.Unencodable, match="its converter does not restore it"):
+        Codec(Prices).encode(prices)
+    flotilla.converter(Prices, encode=write, decode=lambda texts: Prices([Decimal(text) for text in texts]))
+    assert Codec(Prices).encode(prices) == b'["1.5"]'
 
 
 @pytest.mark.parametrize(
