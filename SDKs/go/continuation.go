@@ -22,7 +22,15 @@ func ContinueAsNew(w *Context, input any, opts ...Option) error {
 		return err
 	}
 	o.set("unwinds", true)
-	if _, err = performWith(w, wire.ContinueAsNew, "", encodeByInterface(input), &o); err != nil {
+	encodeInput := encodeUndeclared
+	if _, hasVersion := o.members["version"]; !hasVersion && w.session() != nil {
+		encodeInput = w.execution.continuation.encodeInput
+	}
+	payload, err := encodeInput(w, input)
+	if err != nil {
+		return err
+	}
+	if _, err = w.perform(wire.Frame{Kind: wire.ContinueAsNew, Payload: payload}, &o, nil); err != nil {
 		return err
 	}
 	e := w.execution
@@ -36,8 +44,23 @@ func ContinueAsNew(w *Context, input any, opts ...Option) error {
 	return nil
 }
 
+// encodeDeclared encodes the next input as a start does, if it is an I.
+func encodeDeclared[I any](w *Context, input any) ([]byte, error) {
+	// No assertion holds for nil, which is a value of every interface.
+	if typed, ok := input.(I); ok || input == nil && any(typed) == nil {
+		return encodeIn(w, typed, "the next input")
+	}
+	return encodeUndeclared(w, input)
+}
+
+func encodeUndeclared(w *Context, input any) ([]byte, error) {
+	return encodeIn(w, encodeByInterface(input), "the next input")
+}
+
 // continuation is the state of an execution that unwinds after ContinueAsNew.
 type continuation struct {
+	// encodeInput is encodeDeclared for the workflow's input type.
+	encodeInput func(*Context, any) ([]byte, error)
 	isAnnounced bool
 	// callers counts the branches, except the root, that have called ContinueAsNew and still run deferred functions.
 	callers int

@@ -73,6 +73,24 @@ func TestContinueAsNewUsesTheConverterOfAnInterface(t *testing.T) {
 	continuesWith(t, crate{}, crate{manyTags})
 }
 
+func TestContinueAsNewEncodesAnInputDeclaredAsAnyAsAStartDoes(t *testing.T) {
+	workflow := NewWorkflow("again", 1, func(w *Context, input any) (any, error) {
+		if w.ExecutionNumber() == 1 {
+			return nil, ContinueAsNew(w, crate{})
+		}
+		return input, nil
+	})
+	returns[any](t, map[string]any{"Tags": nil})(workflow.Run(limited(t), openNode(t, Config{}, workflow), "run", nil))
+}
+
+func TestContinueAsNewEncodesForAnotherVersionWithoutTheTypeOfItsOwn(t *testing.T) {
+	old := NewWorkflow("again", 1, func(w *Context, _ any) (int, error) {
+		return 0, ContinueAsNew(w, crate{manyTags}, Version(2))
+	})
+	next := NewWorkflow("again", 2, func(_ *Context, input parcel) (int, error) { return len(input.(crate).Tags), nil })
+	returns(t, len(manyTags))(old.Run(limited(t), openNode(t, Config{}, old, next), "run", nil))
+}
+
 func TestAHeartbeatUsesTheConverterOfAnInterface(t *testing.T) {
 	returns[parcel](t, crate{manyTags})(runOnce(t, Config{}, func(w *Context) (parcel, error) {
 		return Step(w, "pack", func(ctx context.Context) (parcel, error) {

@@ -121,6 +121,7 @@ func (wf *Workflow[I, O]) addTo(c *catalog) error {
 			return nil, err
 		}
 		compare(w.execution, "input", "", payload, input)
+		w.execution.continuation.encodeInput = encodeDeclared[I]
 		output, err := wf.code(w, input)
 		if err != nil {
 			return nil, err
