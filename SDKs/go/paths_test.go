@@ -117,6 +117,54 @@ func TestAMarshalJSONThatRangesOverAMapIsAccepted(t *testing.T) {
 	})))
 }
 
+// pairs is written as a list, in the order of a range.
+type pairs[T any] map[string]T
+
+type keyed[T any] struct {
+	Key   string
+	Value T
+}
+
+func (p pairs[T]) MarshalJSON() ([]byte, error) {
+	var list []keyed[T]
+	for key, value := range p {
+		list = append(list, keyed[T]{key, value})
+	}
+	return json.Marshal(list)
+}
+
+func (p *pairs[T]) UnmarshalJSON(data []byte) error {
+	var list []keyed[T]
+	err := json.Unmarshal(data, &list)
+	*p = pairs[T]{}
+	for _, each := range list {
+		(*p)[each.Key] = each.Value
+	}
+	return err
+}
+
+// swapped comes back in the other order.
+type swapped [2]int
+
+func (s swapped) MarshalJSON() ([]byte, error) { return json.Marshal(s[:]) }
+
+func (s *swapped) UnmarshalJSON(data []byte) error {
+	return json.Unmarshal(data, &[]*int{&s[1], &s[0]})
+}
+
+func TestOnlyAnOrderThatVariesMayDifferInACopyThatIsNotDeeplyEqual(t *testing.T) {
+	times, numbers := pairs[time.Time]{"a": time.Now(), "b": time.Now()}, pairs[any]{"a": 1, "b": 2, "c": 3}
+	must(t, second(runOnce(t, Config{}, func(w *Context) (_ None, err error) {
+		fails(t, Checkpoint(w, "k", swapped{1, 2}), ErrUnencodable, "changes it")
+		for i := 0; i < 50 && err == nil; i++ {
+			if _, err = Step(w, "times", constant(times)); err == nil {
+				_, err = Step(w, "numbers", constant(numbers))
+			}
+		}
+		return none, err
+	})))
+}
+
 func TestANilRawMessageIsLoggedWhereverItIsEncoded(t *testing.T) {
 	type raw = json.RawMessage
 	ctx, one := limited(t), raw("1")

@@ -348,11 +348,27 @@ func (c comparison) custom(a, b reflect.Value) difference {
 	}
 	one, _ := json.Marshal(addressable(a).Addr().Interface())
 	other, _ := json.Marshal(addressable(b).Addr().Interface())
-	// A method that ranges over a map writes another order each time.
-	if !bytes.Equal(one, other) && !reflect.DeepEqual(a.Interface(), b.Interface()) {
+	if !bytes.Equal(one, other) && !reflect.DeepEqual(a.Interface(), b.Interface()) && !isShuffled(a, one, other) {
 		return lost
 	}
 	return c.besideEmbedded(a, b)
+}
+
+// shuffleTries makes a miss less likely than 1 in 10^14. A range over two entries repeats its order 7 times in 8.
+const shuffleTries = 256
+
+// isShuffled reports whether the JSON of a value and of its copy differ only in an order that the value itself does
+// not keep, as when its method ranges over a map.
+func isShuffled(v reflect.Value, one, other []byte) bool {
+	if byteCounts(one) != byteCounts(other) {
+		return false
+	}
+	for i := 0; i < shuffleTries; i++ {
+		if again, _ := json.Marshal(addressable(v).Addr().Interface()); !bytes.Equal(one, again) {
+			return true
+		}
+	}
+	return false
 }
 
 // encodesItself reports whether encoding/json calls a method of a value that is no pointer or interface.
