@@ -44,12 +44,15 @@ func stockNode(t *testing.T) string {
 	return strings.TrimSuffix(launch(t, node, "http://"), "/")
 }
 
+// openWorker waits for the registration, which OpenWorker does for only 3 s.
 func openWorker(t *testing.T, address string, config Config, definitions ...Definition) *Client {
 	t.Helper()
-	config.Join, config.LogLevel = []string{address}, LevelError
+	log := new(journal)
+	config.Join, config.Log, config.LogLevel = []string{address}, log.log, LevelInfo
 	worker, err := OpenWorker(limited(t), config, "shop", definitions...)
 	must(t, err)
 	t.Cleanup(func() { must(t, worker.Close()) })
+	eventually(t, "the worker has registered", func() bool { return strings.Contains(log.String(), "from queue shop") })
 	return worker
 }
 
@@ -66,7 +69,13 @@ func TestAWorkerBringsItsWorkflowsAndObjectsAndNoOtherQueueCanTakeThem(t *testin
 	start := flotillaCommand(t, "workflow", "start", "order", "--input", `"kettle"`, "--wait", "--http", address)
 	returns(t, []byte("\"shipped kettle\"\n"))(start.Output())
 	returns(t, 42)(add.Call(ctx, worker, "key", 2))
-	fails(t, second(OpenWorker(ctx, Config{Join: []string{address}}, "other", order)), ErrConflict, "shop")
+	began := time.Now()
+	other, err := OpenWorker(ctx, Config{Join: []string{address}}, "other", order)
+	// Only a refusal that OpenWorker has stopped waiting for may come later.
+	if err == nil && time.Since(began) >= 3*time.Second {
+		err = other.Serve(ctx)
+	}
+	fails(t, err, ErrConflict, "shop")
 }
 
 func TestAPinnedRunWaitsForItsBuild(t *testing.T) {
@@ -113,7 +122,7 @@ func TestSIGTERMHandsARunOverWithoutRepeatingItsStep(t *testing.T) {
 			<-CurrentAttempt(ctx).Closing()
 			return "first", nil
 		})
-		worker := openWorker(t, address, Config{}, workflow)
+		worker := openWorker(t, address, Config{ReconnectWindow: 10 * time.Second}, workflow)
 		must(t, second(workflow.Start(ctx, worker, "trip", none)))
 		must(t, worker.Serve(context.Background()))
 		return

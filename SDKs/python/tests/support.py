@@ -105,9 +105,9 @@ def started(code: str, directory: Path, *arguments: str) -> Iterator[subprocess.
 
 
 @contextlib.contextmanager
-def stock_node() -> Iterator[str]:
+def stock_node(*options: str) -> Iterator[str]:
     """Runs `flotilla dev`, and yields its HTTP address."""
-    command = [COMMAND, "dev", "--memory", "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
+    command = [COMMAND, "dev", "--memory", "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield next(found[1] for line in process.stdout if (found := re.search(r"http://(.+)/", line)))

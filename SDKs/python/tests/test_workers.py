@@ -3,10 +3,14 @@
 import asyncio
 import contextlib
 import http.client
+import json
 import logging
+import logging.handlers
 import re
 import signal
 import subprocess
+import sys
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -18,7 +22,11 @@ from support import COMMAND, echo, eventually, node_with, python, started, stock
 
 pytestmark = pytest.mark.flotilla
 
-#: Its first step lasts until the worker closes. The input says how it ends.
+#: Seconds. It only ends a test that hangs.
+PATIENCE = 180
+NODE_LOG = logging.getLogger("flotilla.node")
+
+#: Its first step lasts until the worker closes. The input says how it ends. It takes an address and a window.
 FIRST_WORKER = """
     import asyncio, sys
     import flotilla
@@ -40,7 +48,8 @@ FIRST_WORKER = """
         return [await where(ending), await where(ending)]
 
     async def main():
-        async with flotilla.WorkflowWorker([trip], join=sys.argv[1], queue="shop") as worker:
+        address, window = sys.argv[1:]
+        async with flotilla.WorkflowWorker([trip], join=address, queue="shop", reconnect_window=window) as worker:
             print("open")
             await worker.serve()
 
@@ -60,6 +69,11 @@ async def trip(ending: str) -> list[str]:
     return [await where(ending), await where(ending)]
 
 
+@pytest.fixture(autouse=True)
+def info_lines(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, NODE_LOG.name)
+
+
 @pytest.fixture
 def address() -> Iterator[str]:
     with stock_node() as address:
@@ -68,16 +82,31 @@ def address() -> Iterator[str]:
 
 @contextlib.asynccontextmanager
 async def worker_with(address: str, *definitions: Any, **settings: Any) -> AsyncIterator[flotilla.WorkflowWorker]:
+    """Opens a worker, and waits for its registration, which `open` does for only 3 s."""
     worker = flotilla.WorkflowWorker(definitions, join=address, queue="shop", **settings)
-    async with asyncio.timeout(20), worker:
-        yield worker
+    lines = logging.handlers.BufferingHandler(sys.maxsize)
+    NODE_LOG.addHandler(lines)
+    try:
+        async with asyncio.timeout(PATIENCE), worker:
+            while not any("from queue shop" in line.getMessage() for line in lines.buffer):
+                await asyncio.sleep(0.01)
+            yield worker
+    finally:
+        NODE_LOG.removeHandler(lines)
 
 
 @contextlib.asynccontextmanager
-async def first_worker_in_a_step(address: str, directory: Path, ending: str) -> AsyncIterator[subprocess.Popen[str]]:
-    with started(FIRST_WORKER, directory, address) as process:
+async def first_worker_in_a_step(
+    address: str, directory: Path, ending: str, reconnect_window: str = "10s"
+) -> AsyncIterator[subprocess.Popen[str]]:
+    with started(FIRST_WORKER, directory, address, reconnect_window) as process:
         assert process.stdout.readline() == "open\n"
         async with flotilla.Client(address) as client:
+
+            async def is_registered() -> bool:
+                return '"trip"' in json.dumps(await client.request("GET", "/v1/workflow-versions"))
+
+            await until(is_registered)
             await client.start("trip", ending, id="trip")
         assert process.stdout.readline() == "in the step\n"
         yield process
@@ -114,8 +143,12 @@ async def test_a_worker_brings_its_workflows_and_objects_and_no_other_queue_can_
         assert await (await client.start("trip", "")).result() == ["second", "second"]
         assert [await client.call(add, "key", 2) for _ in range(2)] == [2, 4]
         assert await client.state(counter, "key") == 4
+        began = time.monotonic()
         with pytest.raises(flotilla.Conflict, match=r"trip.*shop"):
-            await flotilla.WorkflowWorker([trip], join=address, queue="other").open()
+            async with flotilla.WorkflowWorker([trip], join=address, queue="other") as other:
+                # Only a refusal that `open` has stopped waiting for may come later.
+                assert time.monotonic() - began >= 3
+                await other.wait_closed()
 
 
 async def test_a_pinned_run_waits_for_its_build(address: str) -> None:
@@ -158,10 +191,19 @@ async def test_a_second_signal_ends_a_closing_worker(address: str, tmp_path: Pat
         assert first.wait(20) == -signal.SIGTERM
 
 
-async def test_the_run_of_a_killed_worker_moves_before_its_lease_expires(address: str, tmp_path: Path) -> None:
-    async with first_worker_in_a_step(address, tmp_path, "hang") as first, worker_with(address, trip) as second:
-        first.kill()
-        assert await second.get_run("trip").result(timeout=8) == ["second", "second"]
+async def test_the_run_of_a_killed_worker_moves_before_its_lease_expires(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with stock_node("--log-level", "debug") as address:
+        async with (
+            first_worker_in_a_step(address, tmp_path, "hang", reconnect_window="500ms") as first,
+            worker_with(address, trip, reconnect_window="10s") as second,
+        ):
+            first.kill()
+            assert await second.get_run("trip").result() == ["second", "second"]
+            # A worker whose lease has merely expired stays in this list.
+            assert len((await second.request("GET", "/v1/workers"))["workers"]) == 1
+    assert re.findall("not returned|was lost", capfd.readouterr().err)[:2] == ["not returned", "was lost"]
 
 
 async def test_a_step_that_outlasts_the_grace_period_runs_again(address: str) -> None:
@@ -185,7 +227,6 @@ async def test_a_step_that_outlasts_the_grace_period_runs_again(address: str) ->
 
 
 async def test_a_worker_serves_its_health_and_metrics(address: str, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "flotilla.node")
     async with worker_with(address, trip, health="127.0.0.1:0", concurrency=100_000, reconnect_window=2):
         assert probe(caplog, "/health/live")[0] == probe(caplog, "/health/ready")[0] == 200
         assert 'flotilla_worker_concurrency{queue="shop"} 100000' in probe(caplog, "/metrics")[1]
@@ -205,13 +246,12 @@ async def test_a_stalled_worker_loses_its_runs_and_recovers(
     async def stalling(ending: str) -> None:
         await stuck(ending)
 
-    caplog.set_level(logging.INFO, "flotilla.node")
     async with worker_with(address, stalling, health="127.0.0.1:0", stall_timeout=0.5) as worker:
         await worker.start("trip", "hang")
         await began.wait()
         # These calls block the loop.
         eventually(lambda: probe(caplog, "/health/live")[0] == 503)
-        with started(FIRST_WORKER, tmp_path, address) as other:
+        with started(FIRST_WORKER, tmp_path, address, "10s") as other:
             assert sorted(other.stdout.readline() for _ in range(2)) == ["in the step\n", "open\n"]
             await until(lambda: asyncio.sleep(0, probe(caplog, "/health/ready")[0] == 200))
             await worker.close()
@@ -222,7 +262,7 @@ async def test_a_worker_with_the_wrong_ca_says_so(tmp_path: Path, caplog: pytest
         subprocess.run([COMMAND, "certs", *words, "--certs", tmp_path / folder], check=True)
     async with (
         node_with(http="127.0.0.1:0", certs=tmp_path / "ours") as node,
-        worker_with(node.http_address, trip, certs=tmp_path / "theirs"),
+        flotilla.WorkflowWorker([trip], join=node.http_address, queue="shop", certs=tmp_path / "theirs"),
     ):
         await until(lambda: asyncio.sleep(0, "issuer certificate" in caplog.text))
 

@@ -7,6 +7,7 @@ import static flotilla.Fixtures.get;
 import static flotilla.Fixtures.workflow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.nio.file.Path;
@@ -36,7 +37,8 @@ class WorkerTest {
                 eventually(step::isClosing);
                 return "first";
             });
-            WorkflowWorker worker = worker(arguments[0], trip).closeOnExit(false).open();
+            WorkflowWorker worker =
+                    registered(worker(arguments[0], trip).reconnectWindow(Duration.ofSeconds(10)).closeOnExit(false));
             worker.start(trip, "trip", null);
             worker.serve();
             System.out.println("closed");
@@ -96,6 +98,15 @@ class WorkerTest {
         return WorkflowWorker.builder().join(address).queue("shop").add(definitions);
     }
 
+    /** Opens a worker and waits for its registration, which {@code open} does for only 3 s. */
+    private static WorkflowWorker registered(WorkflowWorker.Builder builder) {
+        try (var lines = new Fixtures.Lines()) {
+            WorkflowWorker worker = builder.open();
+            eventually(() -> lines.all.toString().contains("from queue shop"));
+            return worker;
+        }
+    }
+
     private static Workflow<Void, String> trip(StepFunction<String> where) {
         return workflow("trip", w -> w.step("from", String.class, where) + " to " + w.step("to", String.class, where));
     }
@@ -121,11 +132,18 @@ class WorkerTest {
         String address = stockNode();
         var add = ObjectMethod.of("add", Integer.class, Integer.class);
         var counter = DurableObject.of("counter", 1, Integer.class, 40).on(add, (state, more) -> state.get() + more);
-        try (var worker = worker(address, counter).health("127.0.0.1:0").concurrency(100_000)
+        try (var worker = registered(worker(address, counter).health("127.0.0.1:0").concurrency(100_000)
                 .gracePeriod(Duration.ofMinutes(1)).reconnectWindow(Duration.ofSeconds(1))
-                .stallTimeout(Duration.ofMinutes(1)).open()) {
+                .stallTimeout(Duration.ofMinutes(1)))) {
             assertEquals(42, get(worker.call(counter, "key", add, 2)));
-            var error = assertThrows(FlotillaException.class, worker(address, counter).queue("other")::open);
+            long began = System.nanoTime();
+            var error = assertThrows(FlotillaException.class, () -> {
+                try (var other = worker(address, counter).queue("other").open()) {
+                    // Only a refusal that open has stopped waiting for may come later.
+                    assertTrue(System.nanoTime() - began >= Duration.ofSeconds(3).toNanos());
+                    get(other.whenClosed());
+                }
+            });
             assertEquals(ErrorCode.CONFLICT, error.code());
             assertContains("shop", error.getMessage());
         }
@@ -134,16 +152,18 @@ class WorkerTest {
     @Test
     void aPinnedRunWaitsForItsBuild() throws IOException {
         String address = stockNode();
-        try (var old = worker(address, pinnedOn("a")).build("a").open()) {
+        try (var old = registered(worker(address, pinnedOn("a")).build("a"))) {
             Run<String> run = get(old.start(pinnedOn(""), "old", null));
-            eventually(() -> get(run.describe()).build().equals(Optional.of("a")));
+            // The run has its build before the function begins.
+            eventually(() -> !get(run.describe()).json().get("waits").elements().isEmpty());
+            assertEquals(Optional.of("a"), get(run.describe()).build());
         }
-        try (var next = worker(address, pinnedOn("b")).build("b").open()) {
+        try (var next = registered(worker(address, pinnedOn("b")).build("b"))) {
             get(next.run("old").signal(WORD, "on "));
             Run<String> run = get(next.start(pinnedOn(""), "new", null));
             get(run.signal(WORD, "on "));
             assertEquals("on b", get(run.result()));
-            try (var old = worker(address, pinnedOn("a")).build("a").open()) {
+            try (var old = registered(worker(address, pinnedOn("a")).build("a"))) {
                 assertEquals("on a", get(old.run(pinnedOn(""), "old").result()));
             }
         }
@@ -155,7 +175,7 @@ class WorkerTest {
         Process first = launchJava(FirstWorker.class.getName(), address);
         assertEquals("in the step", first.inputReader().readLine());
         Workflow<Void, String> trip = trip(step -> "second");
-        try (var second = worker(address, trip).open()) {
+        try (var second = registered(worker(address, trip))) {
             // Unlike Process.destroy, this leaves the output open.
             first.toHandle().destroy();
             assertEquals("first to second", get(second.run(trip, "trip").result()));
@@ -163,16 +183,6 @@ class WorkerTest {
         assertEquals("closed", first.inputReader().readLine());
         first.destroy();
         assertEquals(143, first.waitFor());
-    }
-
-    @Test
-    void theDefaultLimitsLeaveRoomForTheGracePeriodAndTheConcurrency() {
-        assertEquals(30, Node.builder().closeLimit().toSeconds());
-        assertEquals(100, Node.builder().set("step-grace-period", "1m30s").closeLimit().toSeconds());
-        assertEquals(40, WorkflowWorker.builder().closeLimit().toSeconds());
-        assertEquals(310, WorkflowWorker.builder().gracePeriod(Duration.ofMinutes(5)).closeLimit().toSeconds());
-        assertEquals(10_000, WorkflowWorker.builder().concurrency(10_000).threadLimit());
-        assertEquals(5, WorkflowWorker.builder().maxThreads(5).concurrency(10_000).threadLimit());
     }
 
     @Test
@@ -186,10 +196,20 @@ class WorkerTest {
     }
 
     @Test
+    void theDefaultLimitsLeaveRoomForTheGracePeriodAndTheConcurrency() {
+        assertEquals(30, Node.builder().closeLimit().toSeconds());
+        assertEquals(100, Node.builder().set("step-grace-period", "1m30s").closeLimit().toSeconds());
+        assertEquals(40, WorkflowWorker.builder().closeLimit().toSeconds());
+        assertEquals(310, WorkflowWorker.builder().gracePeriod(Duration.ofMinutes(5)).closeLimit().toSeconds());
+        assertEquals(10_000, WorkflowWorker.builder().concurrency(10_000).threadLimit());
+        assertEquals(5, WorkflowWorker.builder().maxThreads(5).concurrency(10_000).threadLimit());
+    }
+
+    @Test
     void aForkTakesAVersionAndFiltersTakeAVersionAndABuild() throws IOException {
         IntFunction<Workflow<Void, Integer>> of = version -> Workflow.of("test", version, Void.class, Integer.class,
                 (none, w) -> w.step("version", Integer.class, step -> version)).pinned();
-        try (var worker = worker(stockNode(), of.apply(1), of.apply(2)).build("a").open()) {
+        try (var worker = registered(worker(stockNode(), of.apply(1), of.apply(2)).build("a"))) {
             Run<Integer> run = get(worker.start(of.apply(1), "run", null));
             assertEquals(1, get(run.result()));
             assertEquals(2, get(get(run.fork("version", "fork", 2)).result()));
