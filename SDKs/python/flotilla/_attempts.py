@@ -38,6 +38,7 @@ class Invocation(NamedTuple):
 class Attempt(Work):
     """One run of a step's function."""
 
+    is_attempt = True
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None

@@ -1,4 +1,4 @@
-"""Detects blocking I/O in workflow code, with an audit hook."""
+"""Detects blocking I/O in workflow code, and the signals that steps send, with an audit hook."""
 
 import atexit
 import contextlib
@@ -11,7 +11,7 @@ import types
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from . import _library
+from . import _attempts, _library
 from ._execution import running
 from ._loop import WorkflowLoop
 
@@ -27,6 +27,7 @@ _EVENTS = {
     "builtins.input": "read input",
     "time.sleep": "call time.sleep",
 }
+_KILLS = ("os.kill", "os.killpg")
 # The I/O of these packages does not affect what a workflow does.
 _HARMLESS = frozenset(
     ["importlib", "_frozen_importlib", "_frozen_importlib_external", "zipimport", "zoneinfo", "sysconfig", "gettext"]
@@ -77,6 +78,10 @@ def _is_signal_handler(frame: types.FrameType) -> bool:
 
 
 def _audit(event: str, arguments: tuple[object, ...]) -> None:
+    if event in _KILLS:
+        if attempt := _attempts.current.get():
+            attempt.signalled |= {arguments[0]}
+        return
     if (execution := running()) is None or _is_allowed.get():
         return
     if event == "open" and _reads_time_zone(*arguments):
@@ -115,7 +120,8 @@ class _Filter(ctypes.Structure):
 def install() -> None:
     """Adds the hook, once. Python cannot remove it again, so the library filters the events before Python sees them."""
     api = ctypes.pythonapi
-    events = (ctypes.c_char_p * (len(_EVENTS) + 1))(*(name.encode() for name in _EVENTS))
+    names = [name.encode() for name in (*_EVENTS, *_KILLS)]
+    events = (ctypes.c_char_p * (len(names) + 1))(*names)
     interpreter = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyInterpreterState_Get", api))()
     functions = (api.PyInterpreterState_Get, api.PyObject_CallFunction, api.Py_DecRef)
     data = _Filter(events, _audit, interpreter, *(ctypes.cast(each, ctypes.c_void_p) for each in functions))

@@ -4,8 +4,6 @@ import asyncio
 import contextlib
 import inspect
 import os
-import signal
-import subprocess
 import sys
 import threading
 import traceback
@@ -13,7 +11,7 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _failures
+from . import _failures, _group_signals
 from . import _frames as frames
 from ._encoding import encode
 from .errors import ContextEnded
@@ -24,6 +22,7 @@ if TYPE_CHECKING:
 # `asyncio.run` cancels all tasks when it ends. Within this time, such a cancellation is not recorded as a failure.
 _SHUTDOWN_SECONDS = 1.0
 # The interpreter refuses new threads while it waits for the old ones, and only then closes the node.
+# After a signal, a web server first drains its requests, usually for up to this long.
 _EXIT_SECONDS = 30.0
 # An executor whose thread has already noticed the exit does not mention the interpreter.
 _EXIT_MESSAGES = ("interpreter shutdown", "atexit after shutdown", "futures after shutdown")
@@ -34,12 +33,6 @@ def _is_exiting() -> bool:
     if threading.main_thread().is_alive():
         return False
     return all(thread.daemon or not thread.is_alive() for thread in threading.enumerate())
-
-
-def _is_from_signal(problem: BaseException) -> bool:
-    """Whether a child process has died of a signal that its whole process group may have got, as at Ctrl-C."""
-    codes = (link.returncode for link in _failures.chain(problem) if isinstance(link, subprocess.CalledProcessError))
-    return any(code in (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM) for code in codes)
 
 
 def _end_forked_child(failure: BaseException | None) -> NoReturn:
@@ -67,6 +60,10 @@ class Work:
     owner: int
     _function: Callable[[], Any]
     _context: Context
+    #: Otherwise it is an instance of a service, whose failure is not final.
+    is_attempt = False
+    #: The IDs of the processes and groups that the function has sent a signal to.
+    signalled: frozenset[object] = frozenset()
 
     def __init__(self, host: "Host", number: int) -> None:
         self.host = host
@@ -135,20 +132,23 @@ class Work:
             self._fail_unless_stopping(failure, _SHUTDOWN_SECONDS)
 
     def raised(self, problem: BaseException) -> None:
-        """Fails, unless the interpreter's exit has caused the exception."""
+        """Fails, unless the end of the process has caused the exception."""
         _failures.make_printable(problem)
         if self.is_aborted:
             self.fail(problem)
         elif _is_from_exit(problem):
             self._fail_unless_stopping(problem, _EXIT_SECONDS)
-        elif _is_from_signal(problem):
-            self._fail_unless_stopping(problem, _SHUTDOWN_SECONDS)
+        elif _group_signals.may_have_caused(problem, self.signalled):
+            self._fail_unless_stopping(problem, _EXIT_SECONDS if self.is_attempt else _SHUTDOWN_SECONDS)
         else:
             self.fail(problem)
 
     def _fail_unless_stopping(self, problem: BaseException, seconds: float) -> None:
         """Holds back a failure that the end of the process may have caused. The work then runs again elsewhere."""
         self._is_interrupted = True
+        if self.is_attempt:
+            # A timeout would record a failure too.
+            self.set_queued(True)
 
         def decide() -> None:
             if seconds < _EXIT_SECONDS and _is_exiting():

@@ -241,7 +241,6 @@ def test_a_step_that_the_end_of_its_program_breaks_runs_again(cause, tmp_path):
             with contextlib.suppress(flotilla.FlotillaError, TimeoutError):
                 run.result(timeout=0.3)
 
-        flotilla._work._SHUTDOWN_SECONDS = 20
         node = flotilla.BlockingNode([order], data="data", step_grace_period="200ms")
         run = node.start(order, id="one")
         if sys.argv[1] == "again":
