@@ -35,6 +35,11 @@ def _is_exiting() -> bool:
     return all(thread.daemon or not thread.is_alive() for thread in threading.enumerate())
 
 
+def _gets_signals() -> bool:
+    """Whether this is the main thread. `threading.main_thread` would not match its other greenlets under gevent."""
+    return threading.get_native_id() == os.getpid()
+
+
 def _end_forked_child(failure: BaseException | None) -> NoReturn:
     """A child that a step has forked has no main thread that could exit."""
     code = failure.code if isinstance(failure, SystemExit) else failure
@@ -110,9 +115,12 @@ class Work:
             if isinstance(problem, SystemExit) and os.getpid() != process:
                 _end_forked_child(problem)
             # The collector closes the coroutine of a task whose loop has ended.
-            is_closed = isinstance(problem, GeneratorExit) and not self._is_current()
-            if is_closed or _failures.is_interrupt(problem):
+            if isinstance(problem, GeneratorExit) and not self._is_current():
                 self._is_interrupted = True
+                raise
+            if _failures.is_interrupt(problem) and _gets_signals():
+                # The program may catch it and carry on.
+                self._fail_unless_stopping(problem, _EXIT_SECONDS)
                 raise
             self.raised(problem)
         else:

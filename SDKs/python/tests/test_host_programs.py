@@ -380,3 +380,43 @@ def test_a_child_that_a_step_forks_exits_with_its_output_written(keyword, tmp_pa
             print(node.start(upload).result())
     """
     assert python(program, tmp_path).stdout == "converted\n3\n"
+
+
+def test_a_keyboard_interrupt_that_no_signal_can_have_raised_fails_its_step():
+    @flotilla.step
+    async def interrupt() -> None:
+        raise KeyboardInterrupt
+
+    @flotilla.workflow
+    async def job() -> None:
+        await interrupt()
+
+    with flotilla.BlockingNode([job], memory=True) as node, pytest.raises(flotilla.RunFailed, match="KeyboardInt"):
+        node.start(job).result(timeout=20)
+
+
+def test_an_interrupted_step_fails_if_its_program_carries_on(tmp_path):
+    program = """
+        import asyncio, flotilla
+
+        @flotilla.step
+        async def interrupt() -> None:
+            raise KeyboardInterrupt
+
+        @flotilla.workflow
+        async def job() -> None:
+            await interrupt()
+
+        async def main():
+            async with flotilla.Node([job], memory=True, step_grace_period="10ms") as node:
+                await (await node.start(job)).result(timeout=20)
+
+        flotilla._work._EXIT_SECONDS = 0
+        loop = asyncio.new_event_loop()
+        task = loop.create_task(main())
+        try:
+            loop.run_until_complete(task)
+        except KeyboardInterrupt:
+            print(type(loop.run_until_complete(asyncio.gather(task, return_exceptions=True))[0]).__name__)
+    """
+    assert python(program, tmp_path).stdout == "RunFailed\n"
