@@ -17,6 +17,8 @@ E = TypeVar("E", bound=type[Exception])
 
 # The engine drops a larger value, and with it the class.
 _VALUE_BYTES_MAX = 60_000
+# In characters. Two copies fit into a value, however JSON escapes them.
+_CUT_MESSAGE_MAX = 4_000
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
@@ -34,7 +36,7 @@ def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[
 
     A step without a retry policy then raises it as itself. Elsewhere it is the `cause` of a `FlotillaError`.
     The fields of a dataclass are recorded. For other classes, `args` and the public attributes are recorded as JSON.
-    An attribute that cannot be encoded comes back as None.
+    An attribute that cannot be encoded comes back as None. A message is cut or escaped instead.
     """
 
     def register(kind: E) -> E:
@@ -80,16 +82,25 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
 
 
 def _members(problem: BaseException) -> dict[str, object]:
-    value = _encodable(_attributes(problem))
+    value = _encodable(problem, _attributes(problem))
     if dataclasses.is_dataclass(problem):
         if (rebuilt := _rebuilt(problem, value)) is not None:
             added = dict(_added(problem, vars(rebuilt), value))
-            value = _encodable(value | {_ADDED: _with_types(type(problem), _encodable(added))}) if added else value
+            if added:
+                value = _encodable(problem, value | {_ADDED: _with_types(type(problem), _encodable(problem, added))})
             if _DROPPED not in value:
+                _warn_of_private(problem, vars(rebuilt))
                 return value
-        value = _encodable(_attributes(problem) | _public(problem))
+        value = _encodable(problem, _attributes(problem) | _public(problem))
         value.setdefault(_DROPPED, [])
+    _warn_of_private(problem, value)
     return _with_types(type(problem), value)
+
+
+def _warn_of_private(problem: BaseException, kept: dict[str, object]) -> None:
+    for name in vars(problem):
+        if not (name in kept or _is_public(type(problem), name) or name.startswith(("__", "_flotilla"))):
+            warn(f"{type(problem).__qualname__}.{name} is private, and does not come back; make it public if needed")
 
 
 def _rebuilt(problem: BaseException, fields: dict[str, object]) -> BaseException | None:
@@ -134,16 +145,21 @@ def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
         warn(f"{kind.__qualname__}.{name} comes back as plain JSON; annotate it with a type that restores it")
 
 
+def _is_public(kind: type, name: str) -> bool:
+    """`_code` counts if there is a property `code`. Other private attributes may be secrets."""
+    return name[0] != "_" or isinstance(getattr(kind, name[1:], None), property)
+
+
 def _public(problem: BaseException) -> dict[str, object]:
-    return {name: item for name, item in vars(problem).items() if name[0] != "_"}
+    return {name: item for name, item in vars(problem).items() if _is_public(type(problem), name)}
 
 
 def _slots(kind: type[BaseException]) -> Iterator[str]:
     """Yields the public attributes that are not in an instance's dict, such as `errno`."""
     for base in kind.__mro__:
-        yield from (
-            name for name, item in vars(base).items() if isinstance(item, types.MemberDescriptorType) and name[0] != "_"
-        )
+        for name, item in vars(base).items():
+            if isinstance(item, types.MemberDescriptorType) and _is_public(kind, name):
+                yield name
 
 
 def _attributes(problem: BaseException) -> dict[str, object]:
@@ -160,15 +176,46 @@ def _size(item: object) -> int:
         return _VALUE_BYTES_MAX + 1
 
 
-def _encodable(attributes: dict[str, object]) -> dict[str, object]:
-    """Drops what has no JSON form, and then the largest attributes until the rest fits."""
+def _escaped(item: object) -> object:
+    if isinstance(item, str) and (text := item.encode(errors="backslashreplace").decode()) != item:
+        return text
+    return item
+
+
+def _cut(item: object) -> object:
+    return item[: _CUT_MESSAGE_MAX - 1] + "…" if isinstance(item, str) and len(item) > _CUT_MESSAGE_MAX else item
+
+
+def _shortened(problem: BaseException, name: str, item: object) -> object:
+    """Cuts an attribute that holds the message. Other data would mislead if a part were missing."""
+    if name == "args" and isinstance(item, list):
+        return [_cut(each) for each in item]
+    with contextlib.suppress(Exception):
+        if name == "message" or (isinstance(item, str) and item == _escaped(str(problem))):
+            return _cut(item)
+    return item
+
+
+def _encodable(problem: BaseException, attributes: dict[str, object]) -> dict[str, object]:
+    """Drops what has no JSON form, and then cuts or drops the largest attributes until the rest fits."""
+    attributes = {name: _escaped(item) for name, item in attributes.items()}
     if isinstance(args := attributes.get("args"), tuple):
-        attributes["args"] = [item if _size(item) <= _VALUE_BYTES_MAX else None for item in args]
+        items = map(_escaped, args)
+        attributes["args"] = [
+            each if isinstance(each, str) or _size(each) <= _VALUE_BYTES_MAX else None for each in items
+        ]
     sizes = {name: _size(item) + len(name) + 8 for name, item in attributes.items()}
     dropped: list[str] = []
     while sum(sizes.values()) > _VALUE_BYTES_MAX:
-        dropped.append(largest := max(sizes, key=sizes.__getitem__))
+        largest = max(sizes, key=sizes.__getitem__)
+        attributes[largest] = _shortened(problem, largest, attributes[largest])
+        if (size := _size(attributes[largest]) + len(largest) + 8) < sizes[largest]:
+            sizes[largest] = size
+            continue
+        dropped.append(largest)
         del sizes[largest]
+        if largest != _ADDED:
+            warn(f"{type(problem).__qualname__}.{largest} comes back as None: it is too large or not JSON")
     return {name: attributes[name] for name in sizes} | ({_DROPPED: dropped} if dropped else {})
 
 

@@ -316,3 +316,44 @@ def test_every_error_can_be_pickled_whatever_its_cause(cause, is_kept):
         assert (type(back), str(back), back.failure) == (kind, "text", error.failure)
         assert repr(back.cause) == repr(cause if is_kept else None)
         assert copy.copy(error).cause is cause
+
+
+@flotilla.error
+class Rejected(Exception):
+    def __init__(self, message):
+        super().__init__(message)
+        self.message = message
+
+
+@flotilla.error
+@dataclass
+class Unreadable(Exception):
+    reason: str
+
+
+@pytest.mark.parametrize("kind", [MissingReport, Rejected, Unreadable])
+@pytest.mark.parametrize(
+    ("message", "start"),
+    [("x" * 70_000, "xxx"), ("é" * 20_000, "ééé"), ("caf\udce9", "caf\\udce9")],
+    ids=["long", "too long to repeat", "surrogate"],
+)
+async def test_a_message_that_cannot_be_recorded_is_cut_or_escaped(kind, message, start):
+    for error in await caught(lambda: kind(message)):
+        assert type(error) is kind
+        assert str(error).startswith(start)
+        assert getattr(error, "message", start).startswith(start)
+
+
+async def test_the_attribute_behind_a_property_is_kept_and_other_losses_are_logged(caplog):
+    @flotilla.error
+    class Limited(Exception):
+        def __init__(self):
+            self._code, self._token, self.lock = 429, "made-up", threading.Lock()
+
+        @property
+        def code(self):
+            return self._code
+
+    assert [(each.code, hasattr(each, "_token")) for each in await caught(Limited)] == [(429, False)] * 2
+    assert "Limited._token is private" in caplog.text
+    assert "Limited.lock comes back as None" in caplog.text
