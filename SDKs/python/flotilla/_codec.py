@@ -1,9 +1,7 @@
 """Encodes a value for a declared type, and refuses it if that type would decode it to another value."""
 
 import contextlib
-import functools
 import itertools
-import logging
 import types
 import typing
 from collections import deque
@@ -16,7 +14,7 @@ from uuid import UUID
 
 from . import _converters, _pydantic
 from ._decoding import convert, decoder, is_record, parse
-from ._encoding import encode, encoder, members_of
+from ._encoding import encode, encoder, members_of, warn
 from .errors import Unencodable
 
 _SCALARS = frozenset([str, int, float, bool, types.NoneType])
@@ -25,8 +23,6 @@ _SEQUENCES = (list, tuple, deque, range, Set)
 _BYTES = (bytes, bytearray)
 _TEXTS = (date, time, UUID, Decimal, PurePath, bytes)
 _UNION_REMEDY = "give each class of the union a field such as kind: Literal['...'], or wrap each member in a dataclass"
-
-log = logging.getLogger("flotilla")
 
 
 class _Change(NamedTuple):
@@ -82,6 +78,9 @@ class Codec:
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         """Like `encode`. It also returns whether decoding gives back every member of the JSON."""
+        if self._discards and value is not None and not self._has_warned:
+            self._has_warned = True
+            warn(f"{self._what} is annotated as None, so its {type(value).__qualname__} is lost; annotate that type")
         if self._is_safe(value):
             return encode(value), True
         if not self._has_models:
@@ -338,12 +337,6 @@ def _ambiguities(union: object) -> Iterator[str]:
         is_text = str in (one, other) and (issubclass(one, _TEXTS) or issubclass(other, _TEXTS))
         if is_text or (fields and fields == fields_of(other)):
             yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_UNION_REMEDY}"
-
-
-@functools.lru_cache(maxsize=1_024)
-def warn(text: str) -> None:
-    """Logs a text once."""
-    log.warning("%s", text)
 
 
 #: For values without a declared type.

@@ -1,10 +1,12 @@
 """Encodes values, options and durations as JSON."""
 
 import base64
+import contextlib
 import dataclasses
 import enum
 import functools
 import json
+import logging
 import math
 from collections import deque
 from collections.abc import Callable, Mapping, Set
@@ -23,6 +25,23 @@ Duration = float | timedelta
 _DATA = (list, dict, set, tuple, str, bytes, int, float, Decimal, date, timedelta, UUID, enum.Enum)
 _SECONDS_MAX = 36_500 * 86_400
 _MASK = b'"**********"'
+
+log = logging.getLogger("flotilla")
+
+
+@functools.lru_cache(maxsize=1_024)
+def warn(text: str) -> None:
+    """Logs a text once."""
+    log.warning("%s", text)
+
+
+def _as_dict(mapping: Mapping[Any, Any]) -> dict[Any, Any]:
+    plain = dict(mapping)
+    # A mapping that ignores case equals its dict, so no comparison finds the loss.
+    with contextlib.suppress(Exception):
+        if (key := next(iter(plain)).swapcase()) not in plain and key in mapping:
+            warn(f"a {type(mapping).__qualname__} comes back as a dict, whose keys are case-sensitive; lowercase them")
+    return plain
 
 
 def _simplify(value: Any, by_alias: bool = True, omits_unset: bool = False) -> Any:
@@ -45,7 +64,7 @@ def _simplify(value: Any, by_alias: bool = True, omits_unset: bool = False) -> A
         # The order of a set differs between processes.
         return sorted(value, key=encode)
     if isinstance(value, Mapping):
-        return dict(value)
+        return _as_dict(value)
     if isinstance(value, deque | range):
         return list(value)
     if _pydantic.owns(type(value)):

@@ -8,9 +8,9 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
 
-from ._codec import Codec, has_same_json, warn
+from ._codec import Codec, has_same_json
 from ._decoding import DecodingError, convert, decoder, parse
-from ._encoding import encode
+from ._encoding import encode, warn
 from .errors import TaskFailure, Unencodable
 
 E = TypeVar("E", bound=type[Exception])

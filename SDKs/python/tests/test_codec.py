@@ -6,6 +6,7 @@ import dataclasses
 import enum
 import os
 import random
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -18,7 +19,7 @@ import hypothesis
 import pydantic
 import pytest
 import typing_extensions
-from django.utils.datastructures import MultiValueDict
+from django.utils.datastructures import CaseInsensitiveMapping, MultiValueDict
 from hypothesis import strategies as st
 
 import flotilla
@@ -645,3 +646,26 @@ async def test_a_client_may_send_bytes_as_base64(caplog):
         await run.signal(attachment, "Yg==")
         assert await run.result() == b"ab"
     assert "at body: str becomes bytes" in caplog.text
+
+
+@pytest.mark.parametrize("value", ["receipt", {"number": 1}, None])
+async def test_a_result_that_is_annotated_as_none_is_logged_once(value, caplog):
+    flotilla._encoding.warn.cache_clear()
+
+    @flotilla.step
+    async def charge() -> None:
+        return value
+
+    @flotilla.workflow
+    async def pay() -> list[None]:
+        return [await charge(), await charge()]
+
+    assert await result_of(pay) == [None, None]
+    assert caplog.text.count("charge is annotated as None") == (value is not None)
+
+
+def test_a_mapping_that_ignores_case_is_logged(caplog):
+    Codec(list[Mapping[str, str]]).encode([collections.ChainMap({"ETag": "1"})])
+    assert not caplog.text
+    Codec(list[Mapping[str, str]]).encode([CaseInsensitiveMapping({"ETag": "1"})])
+    assert "CaseInsensitiveMapping comes back as a dict" in caplog.text
