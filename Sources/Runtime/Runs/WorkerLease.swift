@@ -1,5 +1,5 @@
 import FlotillaIO
-import FlotillaValues
+package import FlotillaValues
 
 /// A worker's right to execute a run. It outlives the run's owner, so that the next one continues with that execution.
 ///
