@@ -216,7 +216,8 @@ import Testing
         arguments: [false, true])
     func anyCapacity(copiesOnWrite: Bool) throws {
         var stops: Set<Int> = []
-        for capacity in stride(from: 1000, to: 12_000, by: 61) {
+        let step = Terminal.environment("FLOTILLA_FEWER_SEEDS") == nil ? 61 : 3 * 61
+        for capacity in stride(from: 1000, to: 12_000, by: step) {
             let files = PowerLossFileSystem()
             let store = DiskLogStore(
                 directory: "/data", fileSystem: files, segmentSizeLimit: 800, payloadFileLimit: 10)

@@ -87,13 +87,14 @@ struct BodyOperationTests {
         let failed = StepFailure(failure: failure, effort: effort, delay: one(nil, time()), progress: one(nil, value))
         let asks: MessageOperation = one(
             .limit(run, ask: key, time()), .announce(run, ask: key), .reply(run, key, .value(value)),
-            .take(run, ask: key, number: number(), isDue: one(true, false)),
+            .take(run, ask: key, number: number(), isDue: one(true, false), at: one(nil, time())),
             .createAwakeable(run, key, secret: value, limits: .init(total: time(), silence: time())))
         let relation: RelationOperation = one(.send(run, message, one(nil, .cancel)), .takeEnd(run, child: key))
         return one(
-            .recordStep(run, key, value: value, effort, keeping: number()), .recordFailure(run, key, failed),
+            .recordStep(run, key, value: value, effort, keeping: number(), at: one(nil, time())),
+            .recordFailure(run, key, failed),
             .recordProgress(run, key, attempt: effort.attempt, value: value), .setCheckpoint(run, key, value: value),
-            .startTimer(run, key, one(.after(time()), .at(time()))), .fireTimer(run, key),
+            .startTimer(run, key, one(.after(time()), .at(time()))), .fireTimer(run, key, at: one(nil, time())),
             .composition(.setAttributes(run, key, [key.name: key.name])),
             .message(asks), .message(asks), .message(asks), .message(asks), .relation(relation), .relation(relation))
     }

@@ -27,7 +27,10 @@ import Testing
     }
 
     private func send(_ count: Int, _ simulation: SimulatedCluster) async throws {
-        for value in 1...count { try await simulation.signal("run", Self.item, value) }
+        for value in 1...count {
+            try await simulation.signal("run", Self.item, value)
+            await simulation.advance(by: .milliseconds(100))
+        }
         await simulation.advance(by: .seconds(2))
     }
 
