@@ -17,6 +17,8 @@ import java.util.function.Consumer;
 final class Host implements Link.Listener {
     /** How long the JVM may take from a signal to its shutdown hooks. A test raises it. */
     static Duration signalDelay = Duration.ofMillis(500);
+    /** How long a server usually drains its requests after a signal. */
+    private static final Duration DRAIN_MAX = Duration.ofSeconds(30);
 
     final Registry registry;
     final Values values;
@@ -40,9 +42,10 @@ final class Host implements Link.Listener {
     private final CompletableFuture<FlotillaException> ended = new CompletableFuture<>();
     private final CompletableFuture<Void> stopSent = new CompletableFuture<>();
     private final Duration closeTimeout;
+    private final boolean closesOnExit;
     /** Null in a simulation, which no exit can harm. */
     private final Subprocesses subprocesses;
-    private final Thread exitHook = new Thread(this::close, "flotilla-exit");
+    private final Thread exitHook = new Thread(this::exit, "flotilla-exit");
     private volatile Frame lastRefusal;
 
     private Host(String role, ClientBuilder<?> builder) {
@@ -54,6 +57,7 @@ final class Host implements Link.Listener {
         int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.threadLimit();
         threads = new Threads(builder.usesVirtualThreads, limit);
         closeTimeout = builder.closeLimit();
+        closesOnExit = builder.closesOnExit;
         subprocesses = role.equals("simulation") ? null : new Subprocesses();
         Json hello = builder.hello.with("protocol", 1).with("role", role).with("logLevel", Log.threshold())
                 .with("verbatim", true).with("settings", builder.settings);
@@ -67,7 +71,7 @@ final class Host implements Link.Listener {
     /** Opens a handle, and waits until it serves requests. */
     static Host open(String role, ClientBuilder<?> builder) {
         var host = new Host(role, builder);
-        if (builder.closesOnExit) host.changeHook(() -> Runtime.getRuntime().addShutdownHook(host.exitHook));
+        host.changeHook(() -> Runtime.getRuntime().addShutdownHook(host.exitHook));
         host.link.start(!role.equals("node") && !role.equals("worker"));
         try {
             host.ready.get();
@@ -83,6 +87,10 @@ final class Host implements Link.Listener {
         }
     }
 
+    private void exit() {
+        if (closesOnExit) close(); else if (subprocesses != null) subprocesses.watchUntil(ended);
+    }
+
     private void changeHook(Runnable change) {
         try {
             change.run();
@@ -92,20 +100,34 @@ final class Host implements Link.Listener {
     }
 
     /**
-     * Shutdown hooks run concurrently, so another one may close a step's resources before this node is stopping. The
-     * library records no failure after STOP. The wait is limited, because a hook may be waiting for the run.
+     * Holds back the failure of an attempt if an exit may have caused it. The library records no failure after STOP.
+     * The wait is limited, because a hook may be waiting for the run.
      *
      * @return whether the JVM may be exiting and STOP was sent
      */
-    boolean awaitStopIfExiting() {
+    boolean awaitStopIfExiting(Work work, Throwable error) {
+        boolean hasLostChild = false;
         // A signal to the process group, as at Ctrl-C, kills a subprocess before the JVM begins to exit.
-        if (subprocesses != null && subprocesses.mayHaveJustDied() && awaitStop(signalDelay)) return true;
+        if (subprocesses != null && subprocesses.mayHaveJustDied()) {
+            hasLostChild = subprocesses.hasJustEnded();
+            if (awaitStop(work, signalDelay)) return true;
+            hasLostChild |= subprocesses.hasJustEnded();
+        }
+        // A program that handles the signal itself drains its requests before it exits.
+        if (!isExiting()) return hasLostChild && ExitSymptoms.namesSignal(error) && awaitStop(work, DRAIN_MAX);
+        // Hooks run concurrently, so another one may close a step's resources before this node is stopping. The
+        // application's hook may close the node only after this run, so then other failures must not wait.
+        boolean waits = closesOnExit || hasLostChild || ExitSymptoms.namesSignal(error) || ExitSymptoms.namesClosing(error);
+        return waits ? awaitStop(work, closeTimeout) : isClosing();
+    }
+
+    private static boolean isExiting() {
         try {
-            // This thread is no hook, so the call only tells whether the JVM is exiting.
+            // This thread is no hook, so the call changes nothing.
             Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
             return false;
         } catch (IllegalStateException e) {
-            return awaitStop(closeTimeout);
+            return true;
         }
     }
 
@@ -113,8 +135,11 @@ final class Host implements Link.Listener {
         return stopSent.isDone();
     }
 
-    private boolean awaitStop(Duration limit) {
-        stopSent.copy().completeOnTimeout(null, TimeUnit.NANOSECONDS.convert(limit), TimeUnit.NANOSECONDS).join();
+    private boolean awaitStop(Work work, Duration limit) {
+        // This stops the attempt's timeouts, which would record a failure too.
+        link.send(new Frame(Wire.QUEUED).scope(work.frame.call));
+        CompletableFuture.anyOf(stopSent, work.aborted)
+                .completeOnTimeout(null, TimeUnit.NANOSECONDS.convert(limit), TimeUnit.NANOSECONDS).join();
         return stopSent.isDone();
     }
 

@@ -6,6 +6,8 @@ import java.io.FileInputStream;
 import java.io.IOException;
 import java.util.Arrays;
 import java.util.List;
+import java.util.concurrent.Future;
+import java.util.concurrent.locks.LockSupport;
 
 /** Tells whether the death of a subprocess may be behind a failure. No exception says so in Java. */
 final class Subprocesses {
@@ -16,15 +18,29 @@ final class Subprocesses {
     private long faults = childFaults();
     private long changedAt = System.nanoTime() - RECENT_NANOS;
 
-    synchronized boolean mayHaveJustDied() {
-        List<Thread> reapers = reapers();
-        if (reapers.isEmpty()) return false;
+    boolean mayHaveJustDied() {
         // A step can see a closed pipe before the process is reaped.
-        if (reapers.stream().anyMatch(thread -> thread.getState() == Thread.State.RUNNABLE)) return true;
+        return reapers().stream().anyMatch(thread -> thread.getState() == Thread.State.RUNNABLE) || hasJustEnded();
+    }
+
+    synchronized boolean hasJustEnded() {
+        if (reapers().isEmpty()) return false;
         long latest = childFaults();
         if (latest == 0 || latest != faults) changedAt = System.nanoTime();
         faults = latest;
         return System.nanoTime() - changedAt < RECENT_NANOS;
+    }
+
+    /** An end counts from when it is noticed. Without this, an old one would seem recent at the next failure. */
+    void watchUntil(Future<?> end) {
+        var watcher = new Thread(() -> {
+            while (!end.isDone()) {
+                hasJustEnded();
+                LockSupport.parkNanos(RECENT_NANOS / 10);
+            }
+        }, "flotilla-subprocesses");
+        watcher.setDaemon(true);
+        watcher.start();
     }
 
     /** The JDK waits for each process on such a thread, which then idles for a minute. */

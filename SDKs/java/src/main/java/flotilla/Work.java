@@ -15,6 +15,7 @@ final class Work {
     /** The flags of the frame with the result. Only the thread that runs the code uses them. */
     int resultFlags;
     volatile boolean isAborted;
+    final CompletableFuture<Void> aborted = new CompletableFuture<>();
 
     private final AtomicBoolean isAnswered = new AtomicBoolean();
     /** Keeps an interrupt from reaching the thread's next task. */
@@ -65,10 +66,10 @@ final class Work {
             boolean wasInterrupted = Thread.currentThread().isInterrupted();
             attach(null);
             outcome = failure(Errors.unwrap(thrown), wasInterrupted, isRetryable, description);
+            // A retry predicate cannot know the exceptions that an exit causes, and the library records permanent ones.
+            if (frame.kind == Wire.ATTEMPT && host.awaitStopIfExiting(this, thrown)) outcome.flags = 0;
         }
         attach(null);
-        // A retry predicate cannot know the exceptions that an exit causes, and the library records permanent ones.
-        if (outcome.kind == Wire.FAILED && frame.kind == Wire.ATTEMPT && host.awaitStopIfExiting()) outcome.flags = 0;
         answer(outcome);
     }
 
@@ -102,6 +103,7 @@ final class Work {
 
     void abort(boolean abandons) {
         isAborted = true;
+        aborted.complete(null);
         // An interrupt closes the thread's channel, which may block.
         host.callBack(() -> {
             lock.lock();

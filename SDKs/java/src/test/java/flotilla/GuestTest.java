@@ -125,7 +125,58 @@ class GuestTest {
         assertStepRunsAgainAfter(Signalled.class, folder);
     }
 
-    private static void assertStepRunsAgainAfter(Class<?> program, Path folder) throws Exception {
+    /** Its hook closes the node only after the run has ended, as a server that drains its requests does. */
+    static final class Draining {
+        private Draining() {}
+
+        public static void main(String[] arguments) throws InterruptedException {
+            var started = new CountDownLatch(1);
+            var exiting = new CountDownLatch(1);
+            Workflow<Void, String> pay = workflow("pay", w -> Fixtures.caught(() -> w.step("pay", String.class, step -> {
+                started.countDown();
+                exiting.await();
+                throw new java.net.SocketTimeoutException("the bank does not answer");
+            })));
+            Node node = node(pay).closeOnExit(false).closeTimeout(Fixtures.DAY).open();
+            Run<String> run = start(node, pay);
+            started.await();
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+                exiting.countDown();
+                get(run.result());
+                node.close();
+            }));
+            System.exit(0);
+        }
+    }
+
+    @Test
+    void anOrdinaryFailureDoesNotStallAHookThatWaitsForItsRun(@TempDir Path folder) throws Exception {
+        runToItsEnd(Draining.class, folder);
+    }
+
+    @Test
+    void aStepWhoseSubprocessDiesOfASignalRunsAgainAfterADrainThatOutlastsItsTimeout(@TempDir Path folder)
+            throws Exception {
+        var died = new CompletableFuture<Void>();
+        Retry once = Retry.attempts(1).attemptTimeout(Duration.ofSeconds(1));
+        Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, once, step -> {
+            if (died.complete(null)) throw new IllegalStateException("exit code 143");
+            return "saved";
+        }));
+        try (Node node = Node.builder().data(folder).add(save).open()) {
+            assertEquals(143, new ProcessBuilder("sh", "-c", "kill $$").start().waitFor());
+            Run<String> run = start(node, save);
+            get(died);
+            // If the failure or a timeout were recorded, the run would end within this time.
+            get(run.result().exceptionally(e -> null).completeOnTimeout(null, 1_500, TimeUnit.MILLISECONDS));
+        }
+        try (Node node = Node.builder().data(folder).add(save).open()) {
+            assertEquals("saved", result(node, save));
+        }
+    }
+
+    /** Returns the data directory. */
+    private static Path runToItsEnd(Class<?> program, Path folder) throws Exception {
         Path data = folder.resolve("data");
         Process child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
                 "-XX:TieredStopAtLevel=1", "-Dflotilla.cache=" + folder.resolve("cache"), "-cp",
@@ -136,6 +187,11 @@ class GuestTest {
         } finally {
             child.destroyForcibly();
         }
+        return data;
+    }
+
+    private static void assertStepRunsAgainAfter(Class<?> program, Path folder) throws Exception {
+        Path data = runToItsEnd(program, folder);
         Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, step -> "saved"));
         try (Node node = Node.builder().data(data).add(save).open()) {
             assertEquals("saved", result(node, save));
