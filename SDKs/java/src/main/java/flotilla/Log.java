@@ -12,7 +12,7 @@ import java.util.concurrent.TimeUnit;
 
 /** Passes log lines to {@link System.Logger} on a thread of their own, because handlers may block. */
 final class Log {
-    static final Logger LOGGER = System.getLogger("flotilla");
+    static final Logger LOGGER = new SafeLogger(System.getLogger("flotilla"));
     static final Logger WORKFLOWS = System.getLogger("flotilla.workflow");
 
     private final ThreadFactory threads = Threads.platform("flotilla-log");
@@ -31,11 +31,7 @@ final class Log {
 
     /** Logs an exception of the user's code, whose methods may themselves throw. */
     static void failure(String message, Throwable error) {
-        try {
-            LOGGER.log(Level.WARNING, message, error);
-        } catch (Throwable e) {
-            LOGGER.log(Level.WARNING, message + ": " + error.getClass().getName());
-        }
+        LOGGER.log(Level.WARNING, message, error);
     }
 
     /** Waits for the thread to end, since servlet containers report it as a leak. Later lines are still written. */

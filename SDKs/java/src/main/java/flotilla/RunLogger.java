@@ -8,6 +8,10 @@ import java.util.function.BooleanSupplier;
 
 /** A logger that prefixes the workflow ID, and drops lines while a condition holds. */
 record RunLogger(Logger target, String workflowId, BooleanSupplier isMuted) implements Logger {
+    RunLogger {
+        target = new SafeLogger(target);
+    }
+
     @Override
     public String getName() {
         return target.getName();

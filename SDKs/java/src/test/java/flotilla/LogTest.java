@@ -1,10 +1,18 @@
 package flotilla;
 
+import static flotilla.Fixtures.node;
+import static flotilla.Fixtures.outputOf;
+import static flotilla.Fixtures.settled;
+import static flotilla.Fixtures.start;
+import static flotilla.Fixtures.workflow;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
+import java.util.logging.LogRecord;
 import java.util.logging.Logger;
+import java.util.logging.StreamHandler;
 import org.junit.jupiter.api.Test;
 
 class LogTest {
@@ -26,5 +34,34 @@ class LogTest {
         }
         log.close(Long.MAX_VALUE);
         assertFalse(thread.get().isAlive());
+    }
+
+    @Test
+    void aHandlerThatThrowsChangesNoRun() {
+        var broken = new StreamHandler() {
+            @Override
+            public void publish(LogRecord line) {
+                throw new IllegalStateException("the appender is down");
+            }
+        };
+        StepAction refuse = step -> {
+            throw new IllegalStateException("refused");
+        };
+        Workflow<Void, String> failing = workflow("failing", w -> {
+            w.step("refuse", refuse);
+            return null;
+        });
+        Logger logger = Logger.getLogger("flotilla");
+        logger.addHandler(broken);
+        try (Node node = node(failing).open()) {
+            assertEquals(RunStatus.FAILED, settled(start(node, failing)).status());
+            assertEquals("1", outputOf(w -> {
+                w.logger().log(Level.WARNING, "counting");
+                // The SDK logs that this Long becomes an Integer.
+                return w.step("count", Object.class, step -> 1L);
+            }));
+        } finally {
+            logger.removeHandler(broken);
+        }
     }
 }
