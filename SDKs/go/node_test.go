@@ -92,7 +92,30 @@ func TestAStepThatASignalBreaksJustBeforeCloseRunsAgain(t *testing.T) {
 	}
 }
 
+func TestAStepThatASignalBreaksRunsAgainAfterADrainThatOutlastsItsTimeout(t *testing.T) {
+	failure, died := exec.Command("sh", "-c", "kill $$").Run(), make(chan None)
+	with := func(step func(context.Context) error) *Workflow[None, None] {
+		return simple(func(w *Context) (None, error) {
+			return none, Do(w, "convert", step, Retry{Attempts: 1, AttemptTimeout: 2 * time.Second})
+		})
+	}
+	first := with(func(context.Context) error { close(died); return failure })
+	config := Config{Data: t.TempDir()}
+	node := openNode(t, config, first)
+	run, err := first.Start(limited(t), node, "run", none)
+	must(t, err)
+	<-died
+	// If the failure or a timeout were recorded, the run would end within this time.
+	drain, cancel := context.WithTimeout(context.Background(), 3500*time.Millisecond)
+	defer cancel()
+	_, _ = run.Result(drain)
+	must(t, node.Close())
+	next := with(func(context.Context) error { return nil })
+	must(t, second(next.Attach(openNode(t, config, next), "run").Result(limited(t))))
+}
+
 func TestAStepWhoseSubprocessDiesWithoutACloseFails(t *testing.T) {
+	HoldNoFailures(t)
 	_, err := runOnce(t, Config{}, func(w *Context) (None, error) {
 		return none, Do(w, "convert", func(context.Context) error { return exec.Command("sh", "-c", "kill $$").Run() })
 	})

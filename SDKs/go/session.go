@@ -32,6 +32,8 @@ type session struct {
 	stop   sync.Once
 	// stopSent is closed after STOP.
 	stopSent chan struct{}
+	// closeWithin is zero in a simulation, which no exit can harm.
+	closeWithin time.Duration
 	// running counts executions and work.
 	running sync.WaitGroup
 	// failedRuns holds the run IDs of the failed histories that a replayer was given.
@@ -68,6 +70,9 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 		config: config, catalog: catalog, logs: make(chan wire.Frame, logBacklog), stopSent: make(chan struct{}),
 		ready: make(chan struct{}), done: make(chan struct{}), ending: make(chan []byte, 1),
 		executions: map[uint64]*execution{}, works: map[uint32]*work{}, requests: map[uint32]chan wire.Frame{},
+	}
+	if hello["role"] != "simulation" {
+		s.closeWithin = closeWithin
 	}
 	catalog.session = s
 	options, err := encode(hello, "the configuration")

@@ -30,6 +30,7 @@ func TestAResultPassesThroughJSONInTheFirstExecutionToo(t *testing.T) {
 }
 
 func TestRegisteredErrorsSurviveWrappingRetriesReplayAndTheClient(t *testing.T) {
+	HoldNoFailures(t)
 	_, err := runOnce(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
 		err := Do(w, "sentinel", func(context.Context) error { return fmt.Errorf("shelf 3: %w", errSoldOut) })
 		fails(t, err, errSoldOut, "shelf 3: sold out")

@@ -18,8 +18,9 @@ import (
 // it keeps running.
 const abandonAfter = 2 * time.Second
 
-// closeWithin is how long a program may take from a signal to Close.
-const closeWithin = 3 * time.Second
+// closeWithin is how long a program may take from a signal to Close. A web server first drains its requests, usually
+// for up to this long. Tests lower it.
+var closeWithin = 30 * time.Second
 
 // signalText matches an *exec.ExitError for SIGHUP, SIGINT or SIGTERM. A shell exits with 128 plus the signal.
 var signalText = regexp.MustCompile(`signal: (hangup|interrupt|terminated)|exit status (129|130|143)\b`)
@@ -88,7 +89,9 @@ func (e *execution) isFromOtherContext(err error) bool {
 
 // awaitStop holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
 func (w *work) awaitStop() bool {
-	ctx, cancel := context.WithTimeout(w.ctx, closeWithin)
+	// This stops the attempt's timeouts, which would record a failure too.
+	w.session.conn.Send(wire.Frame{Kind: wire.Queued, Scope: w.frame.Call})
+	ctx, cancel := context.WithTimeout(w.ctx, w.session.closeWithin)
 	defer cancel()
 	select {
 	case <-w.session.stopSent:
