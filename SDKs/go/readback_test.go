@@ -44,6 +44,47 @@ func TestABigIntThatIsWrittenWithoutItsDigitsIsRefused(t *testing.T) {
 	})))
 }
 
+// euros is written as a float, and only through a pointer. 29 cents come back as 28.
+type euros struct{ Cents int }
+
+func (e *euros) MarshalJSON() ([]byte, error) { return json.Marshal(float64(e.Cents) / 100) }
+
+func (e *euros) UnmarshalJSON(data []byte) error {
+	var amount float64
+	err := json.Unmarshal(data, &amount)
+	e.Cents = int(amount * 100)
+	return err
+}
+
+func refusesResult[T any](t *testing.T, value T, text string) {
+	t.Helper()
+	node, run := start(t, Config{}, func(w *Context) (None, error) { return none, second(Step(w, "read", constant(value))) })
+	if status := settled(t, node).Status; status != "failed" {
+		t.Errorf("the run with a %T is %s", value, status)
+		return
+	}
+	fails(t, second(run.Result(limited(t))), ErrFailed, text)
+}
+
+func TestAResultWhoseMethodsNeedAPointerComesBackOrIsRefused(t *testing.T) {
+	returns(t, euros{200})(runOnce(t, Config{}, func(w *Context) (euros, error) { return Step(w, "read", constant(euros{200})) }))
+	refusesResult(t, euros{29}, "would not come back equal")
+	refusesResult(t, struct{ Price euros }{euros{29}}, "at .Price")
+	refusesResult(t, map[string]euros{"a": {200}}, "use pointers as values")
+}
+
+func TestAResultWithAnEmbeddedPointerThatJSONCannotSetIsRefused(t *testing.T) {
+	type base struct{ ID int }
+	type row struct{ *base }
+	type tagged struct {
+		*base `json:"base"`
+	}
+	refusesResult(t, []row{{&base{1}}}, "at [0].base: JSON cannot set")
+	refusesResult(t, tagged{&base{1}}, "at .base: JSON cannot set")
+	refusesResult(t, struct{ *big.Int }{big.NewInt(7)}, "at .Int: JSON cannot set")
+	returns(t, row{})(runOnce(t, Config{}, func(w *Context) (row, error) { return Step(w, "read", constant(row{})) }))
+}
+
 type (
 	tender interface{ isTender() }
 	coin   struct{ Cents int }

@@ -137,8 +137,13 @@ func encodeAndCompare[T any](s *session, value T, subject string) ([]byte, diffe
 	d := comparison{}.roundTrip(original, data)
 	if d.severity > retyped {
 		// encoding/json calls a method with a pointer receiver, such as big.Int's, only through a pointer.
-		if other, err := encode(&copied, subject); err == nil && (comparison{}).roundTrip(original, other).severity <= retyped {
-			return other, difference{}, nil
+		if other, err := encode(&copied, subject); err == nil {
+			found := comparison{}.roundTrip(original, other)
+			if found.severity <= retyped {
+				return other, difference{}, nil
+			} else if d.severity == undecodable && found.severity > undecodable {
+				d = difference{unreadable, found.path, found.text}
+			}
 		}
 	}
 	return data, d, nil
@@ -156,8 +161,8 @@ func (c comparison) roundTrip(value reflect.Value, data []byte) (d difference) {
 		}
 	}()
 	back := reflect.New(value.Type())
-	if err := unmarshal(data, back.Interface()); err != nil {
-		if d := findUnwritten(value); d.severity == changed {
+	if err := tryUnmarshal(data, back.Interface()); err != nil {
+		if d := findUnwritten(value); d.severity != unchanged {
 			return d
 		} else if isOfInterface(err) {
 			return difference{unreadable, "", err.Error() + "; use a concrete type, UnmarshalJSON or RegisterConverter"}
@@ -168,6 +173,16 @@ func (c comparison) roundTrip(value reflect.Value, data []byte) (d difference) {
 	return c.values(value, back.Elem())
 }
 
+// tryUnmarshal turns a panic into an error. encoding/json panics at some embedded pointers.
+func tryUnmarshal(data []byte, target any) (err error) {
+	defer func() {
+		if problem := recover(); problem != nil {
+			err = fmt.Errorf("panic: %v", problem)
+		}
+	}()
+	return unmarshal(data, target)
+}
+
 // isOfInterface reports whether decoding has failed because JSON does not say which type an interface holds.
 func isOfInterface(err error) bool {
 	var unfit *json.UnmarshalTypeError
@@ -175,40 +190,56 @@ func isOfInterface(err error) bool {
 }
 
 // findUnwritten looks for a part that is written as {}, so that no other type can read it either: an error, or a value
-// without an address that encodes only through a pointer, as a big.Int in a map does.
+// without an address that encodes only through a pointer, as a big.Int in a map does. Failing that, it looks for a part
+// that its own type can never read.
 func findUnwritten(v reflect.Value) (d difference) {
-	if !v.IsValid() || encodesItself(v) {
+	if !v.IsValid() {
+		return d
+	}
+	for i := 0; v.Kind() == reflect.Struct && i < v.NumField(); i++ {
+		if field := v.Type().Field(i); isUnsettable(v.Type(), field) && !v.Field(i).IsNil() {
+			d = difference{unreadable, "." + field.Name, "JSON cannot set this embedded pointer; embed the value, or name the field"}
+		}
+	}
+	if encodesItself(v) {
 		return d
 	}
 	if v.Type() == typeOf[error]() && v.CanInterface() && isWrittenEmpty(v.Interface()) {
 		return difference{changed, "", "JSON lacks the error; store its message, or tag it with `json:\"-\"`"}
 	}
 	if implements(v.Type(), marshalers) {
-		if shapeOf(v.Type()).isCustom && v.CanInterface() && isWrittenEmpty(v.Interface()) {
-			return difference{changed, "", "JSON cannot call the MarshalJSON of a value in a map or an any; use pointers as values"}
+		if shapeOf(v.Type()).isCustom && v.CanInterface() {
+			d = difference{unreadable, "", "JSON cannot call the MarshalJSON of a value in a map or an any; use pointers as values"}
+			if isWrittenEmpty(v.Interface()) {
+				d.severity = changed
+			}
 		}
 		return d
 	}
-	var place string
+	visit := func(part reflect.Value, place string) {
+		if found := findUnwritten(part); found.severity > d.severity {
+			d = difference{found.severity, place + found.path, found.text}
+		}
+	}
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		return findUnwritten(v.Elem())
 	case reflect.Map:
-		for entry := v.MapRange(); d.severity == unchanged && entry.Next(); {
-			d, place = findUnwritten(entry.Value()), "[key]"
+		for entry := v.MapRange(); d.severity < changed && entry.Next(); {
+			visit(entry.Value(), "[key]")
 		}
 	case reflect.Slice, reflect.Array:
-		for i := 0; d.severity == unchanged && i < v.Len(); i++ {
-			d, place = findUnwritten(v.Index(i)), fmt.Sprintf("[%d]", i)
+		for i := 0; d.severity < changed && i < v.Len(); i++ {
+			visit(v.Index(i), fmt.Sprintf("[%d]", i))
 		}
 	case reflect.Struct:
-		for i := 0; d.severity == unchanged && i < v.NumField(); i++ {
+		for i := 0; d.severity < changed && i < v.NumField(); i++ {
 			if field := v.Type().Field(i); isEncoded(field) && !isLeftOut(v.Type(), field) {
-				d, place = findUnwritten(v.Field(i)), "."+field.Name
+				visit(v.Field(i), "."+field.Name)
 			}
 		}
 	}
-	return difference{d.severity, place + d.path, d.text}
+	return d
 }
 
 func isWrittenEmpty(value any) bool {

@@ -102,6 +102,12 @@ func isEncoded(field reflect.StructField) bool {
 	return field.IsExported() || field.Anonymous && pointee(field.Type).Kind() == reflect.Struct
 }
 
+// isUnsettable reports whether a field is an embedded pointer that encoding/json writes, but leaves nil when it reads.
+func isUnsettable(owner reflect.Type, field reflect.StructField) bool {
+	return field.Anonymous && field.Type.Kind() == reflect.Pointer && isEncoded(field) && !isLeftOut(owner, field) &&
+		(!field.IsExported() || implements(field.Type.Elem(), unmarshalers) && implements(owner, unmarshalers))
+}
+
 // isLeftOut reports whether a field is no part of its struct's value.
 func isLeftOut(owner reflect.Type, field reflect.StructField) bool {
 	if field.Tag.Get("json") == "-" || field.Name == "_" || field.Type.Size() == 0 || pointee(field.Type).PkgPath() == "sync" {
