@@ -43,6 +43,7 @@ final class WorkerWatches: Sendable {
 extension NodeTasks {
     /// No worker can have returned to a node that has been silent for so long.
     private static let downTime: Duration = .seconds(2)
+    private static let electionTime: Duration = .seconds(3)
 
     /// Holds a watch until `wait` is over or `interruption` is fulfilled. If the connection has closed and the worker
     /// does not return within `window`, its tasks go to other workers.
@@ -61,7 +62,7 @@ extension NodeTasks {
         for delay in [max(window, WorkerWatches.returnTime), WorkerWatches.returnTime / 2] {
             try await loop.sleep(for: delay)
             guard !watches.has(key, at: loop.now) else { continue }
-            guard await !lacksQuorum() else { return }
+            guard try await regainsQuorum() else { return }
             let nodes = await liveNodes()
             // The worker may be on a node that does not answer, or is too old to know. The heartbeat timeout then decides.
             let replies = await askAll(FindWorker(key: key), of: nodes).map(\.reply)
@@ -79,6 +80,16 @@ extension NodeTasks {
             if let membership = try? await group.membership(), membership.leader == nil { return true }
         }
         return false
+    }
+
+    /// Waits for as long as an election takes.
+    private func regainsQuorum() async throws -> Bool {
+        let end = loop.now.advanced(by: Self.electionTime)
+        while await lacksQuorum() {
+            guard loop.now < end else { return false }
+            try await loop.sleep(for: StreamPipe.tickInterval)
+        }
+        return true
     }
 
     func liveNodes() async -> [NodeID] {

@@ -73,9 +73,13 @@ extension RunExecution {
     private func attributesKey(_ name: String) -> StepKey {
         while true {
             let step = count(name, counter: .steps)
-            guard let time = recorded.steps[step]?.recordedAt, followsRelease4,
-                state.withLock({ $0.hasPassedInOrder(time) })
-            else { return step }
+            guard let time = recorded.steps[step]?.recordedAt, followsRelease4 else { return step }
+            let marker = ReplayMarker(.dropped, RecordKey(.step, step))
+            if recorded.steps[marker.key] == nil {
+                guard state.withLock({ $0.hasPassedInOrder(time) }) else { return step }
+                record(marker)
+            }
+            claim(marker.call)
         }
     }
 

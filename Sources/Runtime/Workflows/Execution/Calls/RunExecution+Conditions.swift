@@ -72,7 +72,7 @@ extension RunExecution {
         }
         let watcher = Promise<Void>()
         defer { watchers.remove(watcher) }
-        let traits = PendingCall.Traits(overdue: try overdue(condition: key) { predicate() != nil })
+        let traits = PendingCall.Traits(overdue: try overdue(condition: key), mayBeOver: { predicate() != nil })
         let reply = try await schedule(record, .wait, traits: traits) { [self] in
             watchers.add(watcher, look)
             wait(record, as: key.ask, within: limit) { self.submit([Value](), as: key.step) }

@@ -49,6 +49,7 @@ extension RunExecution {
             if let known = recorded.messages?.asks[ask], known.outcome == nil {
                 state.withLock { if !$0.scheduler.position.isAdded(record) { $0.hasEndedLastWait = true } }
             }
+            if let time = takenAt(ask) { state.withLock { $0.scheduler.position.noteReceipt(ask, takenAt: time) } }
             // The time of an early wait would look like progress to the code that has made the later records.
             let isEarly = madeAt.map(noteNewReceipt) ?? false
             let verdict = try await verdict(on: receipt)

@@ -109,8 +109,8 @@ extension RunExecution {
             if run.relations?.children[child]?.end != nil { submit(.relation(.takeEnd(address, child: child))) }
         }
         let position = state.withLock { $0.scheduler.position.ofRecords }
-        let reply = try await schedule(record, .wait, watcher: PendingCall.Watcher(child: child, check: look)) {
-            [self] in
+        let watcher = PendingCall.Watcher(child: child, check: look)
+        let reply = try await schedule(record, .wait, watcher: watcher, traits: .init(mayBeOver: { true })) { [self] in
             guard !isOrphan(child) else {
                 note(
                     mismatch: "the fork waits for the child '\(id)', whose result only the source run gets; "

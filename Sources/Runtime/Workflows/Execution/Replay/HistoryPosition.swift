@@ -17,6 +17,8 @@ struct HistoryPosition {
     private(set) var ofAddedStep = Int64.min
     /// The time of the latest outcome of a wait for a message that was not the first wait of its name.
     private(set) var ofRepeatedWaits = Int64.min
+    /// The time of the latest outcome of a step that was the first of its name.
+    private(set) var ofFirstSteps = Int64.min
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
 
@@ -27,6 +29,7 @@ struct HistoryPosition {
     }
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
+        if kind == .step, place.key.occurrence == 0 { ofFirstSteps = max(ofFirstSteps, place.time) }
         guard !isAdded(RecordKey(place.kind, place.key)) else {
             if place.kind == .receipt || ConditionKey(step: place.key) != nil {
                 ofAllWaits = max(ofAllWaits, place.time)
@@ -41,6 +44,11 @@ struct HistoryPosition {
         ofWaits = max(ofWaits, place.time)
         if place.kind == .receipt, place.key.occurrence > 0 { ofRepeatedWaits = max(ofRepeatedWaits, place.time) }
         (ofAllWaits, ofAddedStep) = (ofWaits, .min)
+    }
+
+    /// A receipt has the time of its message. A strict run also records when it took a message that was waiting.
+    mutating func noteReceipt(_ ask: StepKey, takenAt time: Int64) {
+        if ask.occurrence > 0, !isAdded(RecordKey(.receipt, ask)) { ofRepeatedWaits = max(ofRepeatedWaits, time) }
     }
 
     /// Leaves out a record that its call took ahead of others, which may still be claimed.

@@ -158,8 +158,7 @@ extension RunExecution {
         }
         let key = ReplayMarker(.stale, RecordKey(.step, ask)).key
         let known: Int64? = try recorded.steps[key].map { try decode($0.value, "a position") }
-        let takenAt = recorded.steps[ReplayMarker(.received, RecordKey(.step, ask)).key]?.recordedAt
-        let isLate = takenAt.map { time in state.withLock { $0.matcher.isStrict && $0.hasPassedInOrder(time) } } == true
+        let isLate = takenAt(ask).map { time in state.withLock { $0.hasPassedInOrder(time) } } == true
         guard isPastHistory || isLate || known.map({ $0 <= position }) == true,
             state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.receipt, ask)) })
         else { return }
@@ -171,14 +170,23 @@ extension RunExecution {
             accepting: "delivers that message again")
     }
 
-    /// Decides whether a step may take a record from before the replay's position. A closure has no arguments to compare, so
+    /// When a strict run took the message of a wait, if that is recorded.
+    func takenAt(_ ask: StepKey) -> Int64? {
+        isStrict ? recorded.steps[ReplayMarker(.received, RecordKey(.step, ask)).key]?.recordedAt : nil
+    }
+
+    /// Decides whether a step may take its record. A closure has no arguments to compare, so
     /// only the order shows that it now follows more messages than it has handled.
     func checkBatch(of step: RecordKey, recordedAt time: Int64) throws {
-        let (isOvertaken, isAdded) = state.withLock { state in
-            let (position, fingerprint) = (state.scheduler.position, state.matcher.fingerprint(of: step))
-            return (time < position.ofRepeatedWaits && fingerprint == 0, position.isAdded(step))
+        let isOvertaken = state.withLock { state in
+            // A loop over a set may give each step its own name, and takes their records in any order.
+            time < state.scheduler.position.ofRepeatedWaits && state.scheduler.position.ofFirstSteps < time
+                && state.matcher.fingerprint(of: step) == 0
         }
-        guard isOvertaken, !step.key.hasKey, time > recorded.replayBaseline, followsRelease4 else { return }
+        guard isOvertaken, step.isEffect, !step.key.hasKey, time > recorded.replayBaseline, followsRelease4 else {
+            return
+        }
+        let isAdded = state.withLock { $0.scheduler.position.isAdded(step) }
         let marker = ReplayMarker(.overtaken, step)
         guard isStrict && recorded.steps[marker.key] == nil || isAdded else {
             notes?.note(loss: marker.warning ?? "")

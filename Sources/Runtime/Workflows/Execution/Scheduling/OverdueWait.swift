@@ -10,10 +10,10 @@ final class OverdueWait: Sendable {
 
     let deadline: Int64
     let outcome: Outcome
-    /// Returns the operation that ends the wait at a time, or nil if the wait was over before its deadline.
-    let end: @Sendable (Int64) -> WorkflowOperation?
+    /// Returns the operation that ends the wait at a time.
+    let end: @Sendable (Int64) -> WorkflowOperation
 
-    fileprivate init(deadline: Int64, outcome: Outcome, end: @escaping @Sendable (Int64) -> WorkflowOperation?) {
+    fileprivate init(deadline: Int64, outcome: Outcome, end: @escaping @Sendable (Int64) -> WorkflowOperation) {
         (self.deadline, self.outcome, self.end) = (deadline, outcome, end)
     }
 }
@@ -27,7 +27,7 @@ extension RunExecution {
         guard let deadline, start < .max, recorded.outcome(of: call) == nil, followsRelease4,
             deadline < max(recorded.lastPlace, environment.loop.wallNow.nanoseconds)
         else { return nil }
-        return try make(max(deadline, start + 1))
+        return try make(max(deadline, start + 1, recorded.startedAt))
     }
 
     func overdue(timer: StepKey) -> OverdueWait? {
@@ -46,14 +46,14 @@ extension RunExecution {
         }
     }
 
-    func overdue(condition: ConditionKey, holds: @escaping @Sendable () -> Bool) throws -> OverdueWait? {
+    func overdue(condition: ConditionKey) throws -> OverdueWait? {
         guard let known = recorded.messages?.asks[condition.ask], !recorded.isArchived(condition.step) else {
             return nil
         }
         return try overdue(RecordKey(.step, condition.step), from: known.recordedAt, until: known.deadline) {
             let (address, step, value) = (address, condition.step, try environment.codec.encode(Array("[]".utf8)))
             return OverdueWait(deadline: $0, outcome: .value(value)) {
-                holds() ? nil : .recordStep(address, step, value: value, at: $0)
+                .recordStep(address, step, value: value, at: $0)
             }
         }
     }
@@ -68,8 +68,9 @@ extension RunExecution {
             }
             executor.wake()
         }
-        guard let operation = wait.end(time) else { return finish(false) }
+        // Such a wait may have ended before the deadline, and has had no turn to record that.
+        guard !state.withLock({ $0.scheduler.checksOfNewWaits }).contains(where: { $0() }) else { return finish(false) }
         guard !isDryRun else { return finish(true) }
-        submit(operation, refused: { _ in finish(false) }, done: { _ in finish(true) })
+        submit(wait.end(time), refused: { _ in finish(false) }, done: { _ in finish(true) })
     }
 }

@@ -56,6 +56,8 @@ struct PendingCall {
         /// The call is an undo step, and the history lacks its start.
         var isNewUndo = false
         var overdue: OverdueWait?
+        /// Tells whether the wait may end as soon as it starts.
+        var mayBeOver: (@Sendable () -> Bool)?
     }
 
     /// Counts the calls in the order of their making.

@@ -247,6 +247,8 @@ extension ReplayScheduler {
 
     var hasCallsToStart: Bool { new.first.map { $0.value.key != .continuation } ?? false }
 
+    var checksOfNewWaits: [@Sendable () -> Bool] { new.elements.compactMap { calls[$0.value]?.traits.mayBeOver } }
+
     var firstDeadline: Int64? { deadlines.first?.key.time }
 
     /// Returns the work of the waits whose deadlines have passed.

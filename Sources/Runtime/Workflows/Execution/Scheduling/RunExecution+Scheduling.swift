@@ -185,10 +185,8 @@ extension RunExecution {
             state.matcher.noteReordering(at: position)
             return true
         }
-        if isLate, let known {
-            try checkPatches(before: record, recordedAt: known.place.time)
-            try checkBatch(of: record, recordedAt: known.place.time)
-        }
+        if isLate, let known { try checkPatches(before: record, recordedAt: known.place.time) }
+        if kind == .step, let known { try checkBatch(of: record, recordedAt: known.place.time) }
         return known
     }
 

@@ -46,6 +46,36 @@ import Testing
         }
     }
 
+    @Test("a strict run notices a larger batch although its messages came before the step")
+    func waitingMessages() async throws {
+        try await play(batches(of: 2, isStrict: true)) { simulation in
+            try await simulation.control("run", .pause)
+            try await send(3, simulation)
+            try await deploy(batches(of: 2, isStrict: true), simulation)
+            try await deploy(batches(of: 3, isStrict: true), simulation)
+            #expect(try await pauseReason(simulation).contains("was recorded before a message"))
+        }
+    }
+
+    @Test("a loop over a set with a message for each step does not look like a larger batch")
+    func reorderedLoop() async throws {
+        @Sendable func code(_ regions: [String]) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                for region in regions {
+                    try await world.step(region, context)
+                    _ = try await context.receive(Self.item)
+                }
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow.strict()]
+        }
+        try await play(code(["a", "b", "c"])) { simulation in
+            try await send(3, simulation)
+            try await deploy(code(["c", "b", "a"]), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+    }
+
     @Test("a strict run pauses before a message of a recorded batch joins the next one")
     func smaller() async throws {
         try await play(batches(of: 3, isStrict: true)) { simulation in

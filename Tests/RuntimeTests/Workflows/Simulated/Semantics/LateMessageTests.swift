@@ -24,11 +24,14 @@ import Testing
                 count.withLock { $0 += 1 }
             }
         }()
-        return try await context.condition("accepted", within: limit) { count.withLock { $0 > 0 } }
+        let holds: @Sendable () -> Bool = { count.withLock { $0 > 0 } }
+        if form == "condition" { return try await context.condition("accepted", within: limit, holds) }
+        return (try? await context.withTimeout(limit) { try await context.condition("accepted", holds) }) != nil
     }
 
     @Test(
-        "a message wins against a deadline only if it came first", arguments: ["limit", "timeout", "condition"],
+        "a message wins against a deadline only if it came first",
+        arguments: ["limit", "timeout", "condition", "both"],
         [false, true])
     func offer(form: String, isInTime: Bool) async throws {
         let code = [

@@ -185,6 +185,7 @@ import Testing
                 if hasFirst { try await context.setAttributes(["source": "web"]) }
                 _ = try await context.receive(Semantics.proceed)
                 try await context.setAttributes(["stage": "shipped"])
+                guard try await context.patched("new") else { throw Semantics.Declined() }
             }
             return [workflow]
         }
