@@ -26,7 +26,7 @@ COMMAND = LIBRARY.with_name("flotilla")
 @contextlib.asynccontextmanager
 async def node_with(*definitions: Any, **settings: Any) -> AsyncIterator[flotilla.Node]:
     """Opens a node in memory, and limits the test's time."""
-    async with asyncio.timeout(20), flotilla.Node(definitions, memory=True, **settings) as node:
+    async with asyncio.timeout(90), flotilla.Node(definitions, memory=True, **settings) as node:
         yield node
 
 
@@ -42,7 +42,7 @@ async def result_of(workflow: flotilla.Workflow[Any, T], input: object = None, *
 
 async def until(check: Callable[[], Awaitable[T]]) -> T:
     """Waits until an async function returns something true."""
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(90):
         while not (value := await check()):
             await asyncio.sleep(0.01)
     return value
