@@ -300,7 +300,7 @@ struct BodyWorkerTests {
             let error = await #expect(throws: WorkflowError.self) {
                 try await simulation.node(1).query("a", Self.said, true)
             }
-            #expect(error?.message.contains("worker run --workflows") == true)
+            #expect(error?.message.contains("no worker of queue") == true)
             try await SimulatedBodyWorkers().run(["w"], Self.workflows, in: simulation) {
                 try await simulation.wait(until: "it is paused") {
                     try await Self.info("a", simulation).status == .paused

@@ -158,8 +158,7 @@ extension RunExecution {
         }
         let key = ReplayMarker(.stale, RecordKey(.step, ask)).key
         let known: Int64? = try recorded.steps[key].map { try decode($0.value, "a position") }
-        let isLate = takenAt(ask).map { time in state.withLock { $0.hasPassedInOrder(time) } } == true
-        guard isPastHistory || isLate || known.map({ $0 <= position }) == true,
+        guard isPastHistory || isLate(ask) || known.map({ $0 <= position }) == true,
             state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.receipt, ask)) })
         else { return }
         if known == nil, !isDryRun {
@@ -168,6 +167,17 @@ extension RunExecution {
         throw pause(
             "the recorded wait \(ask) came earlier in the run than this code's, which would get its message again",
             accepting: "delivers that message again")
+    }
+
+    /// Whether a strict run took this wait's message before an outcome that the function has got already. A step that was left
+    /// out before that outcome may be one of a loop over a set.
+    private func isLate(_ ask: StepKey) -> Bool {
+        guard let time = takenAt(ask) else { return false }
+        return state.withLock { state in
+            state.hasPassedInOrder(time)
+                && state.unclaimed.firstEffect(after: .min)
+                    == state.unclaimed.firstEffect(after: state.scheduler.position.ofWaits)
+        }
     }
 
     /// When a strict run took the message of a wait, if that is recorded.
