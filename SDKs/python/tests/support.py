@@ -49,10 +49,11 @@ async def until(check: Callable[[], Awaitable[T]]) -> T:
 
 
 async def until_waiting(run: flotilla.Run[Any], count: int = 1) -> None:
-    """Waits until a run has so many waits."""
+    """Waits until a run has so many waits. Its wait for a workflow worker does not count."""
 
     async def check() -> bool:
-        return len((await run.describe())["waits"]) >= count
+        waits = (await run.describe())["waits"]
+        return sum((wait["reason"], wait["name"]) != ("worker", "") for wait in waits) >= count
 
     await until(check)
 

@@ -156,8 +156,8 @@ class WorkerTest {
         String address = stockNode();
         try (var old = registered(worker(address, pinnedOn("a")).build("a"))) {
             Run<String> run = get(old.start(pinnedOn(""), "old", null));
-            // The run has its build before the function begins.
-            eventually(() -> !get(run.describe()).json().get("waits").elements().isEmpty());
+            // The run has its build before the function begins, and at first it waits for a worker.
+            eventually(() -> get(run.describe()).json().get("waits").toString().contains("\"signal\""));
             assertEquals(Optional.of("a"), get(run.describe()).build());
         }
         try (var next = registered(worker(address, pinnedOn("b")).build("b"))) {
