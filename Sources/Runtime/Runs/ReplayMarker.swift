@@ -16,7 +16,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case contested
         /// All calls of this name take the records at their positions.
         case positional
-        /// The code no longer makes the call of this timer.
+        /// The code no longer makes the call of this timer, or of these attributes.
         case dropped
         /// The run was paused because no call took this record in time.
         case passed
