@@ -30,6 +30,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case drawn
         /// A step of this name took a record from before a message that the function had received.
         case overtaken
+        /// This step has followed several messages of one name. The value is the last of their waits.
+        case batch
+        /// A step of this name follows messages that its previous call had handled.
+        case overlapping
         /// The function has returned without messages of this name that earlier code had received.
         case unread
         /// The function has returned before this record.
@@ -58,7 +62,9 @@ package struct ReplayMarker: Hashable, Sendable {
 
     package init(_ kind: Kind, _ call: RecordKey) {
         (self.kind, self.call) = (kind, call)
-        if [.edited, .positional, .shifted, .drawn, .overtaken].contains(kind) { self.call.key.occurrence = 0 }
+        if [.edited, .positional, .shifted, .drawn, .overtaken, .overlapping].contains(kind) {
+            self.call.key.occurrence = 0
+        }
     }
 
     package var key: StepKey {

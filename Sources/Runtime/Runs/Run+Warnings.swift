@@ -51,6 +51,9 @@ extension ReplayMarker {
                 + "steps got another value than earlier ones"
         case .overtaken:
             "step '\(call.key.name)' was recorded before a message that this code receives first, so it has not handled that"
+        case .overlapping:
+            "step '\(call.key.name)' was recorded after messages that this code receives later, so its next call "
+                + "handles them again"
         case .unread:
             "the function returned without the last messages to '\(call.key.name)' that earlier code had received"
         case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
@@ -59,7 +62,7 @@ extension ReplayMarker {
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .retried, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale,
-            .tolerated, .idle, .received:
+            .tolerated, .idle, .received, .batch:
             nil
         }
     }

@@ -10,8 +10,9 @@ extension Run {
         source.steps.visit { key, step in
             guard key.isReplayState else { return }
             switch ReplayMarker(key)?.kind {
-            case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?: return
-            case .added?, .edited?, .shifted?, .drawn?, .ignoredMember?: if step.recordedAt >= moment { return }
+            case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?: return
+            case .added?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?:
+                if step.recordedAt >= moment { return }
             default: break
             }
             steps.insert(step, for: key)

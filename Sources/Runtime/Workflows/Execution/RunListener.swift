@@ -12,7 +12,7 @@ package protocol RunListener: Sendable {
     var isCatchingUp: Bool { get }
 
     func didRecord(_ record: RecordKey, _ outcome: RecordedOutcome)
-    /// Whether the function waits for the end of `child`, or for any message if that is nil.
+    /// Whether the function needs to know of the end of `child`, or of any message if that is nil.
     func watches(_ child: StepKey?) -> Bool
     /// A message has arrived, or `child` has ended.
     func didChange(_ run: Run, child: StepKey?)
@@ -52,10 +52,13 @@ extension RunExecution: RunListener {
     }
 
     package func watches(_ child: StepKey?) -> Bool {
-        state.withLock { !$0.isOver && $0.scheduler.watchers.watches(child) }
+        state.withLock {
+            !$0.isOver && ($0.scheduler.watchers.watches(child) || child != nil && !$0.mayHaveNewChildEnd)
+        }
     }
 
     package func didChange(_ run: Run, child: StepKey?) {
+        if child != nil { state.withLock { $0.mayHaveNewChildEnd = true } }
         for check in state.withLock({ $0.isOver ? [] : $0.scheduler.watchers.checks(for: child) }) { check(run) }
     }
 
@@ -63,6 +66,7 @@ extension RunExecution: RunListener {
         let unresolved = state.withLock { state in
             // The outcomes are not found in their order, so none is delivered before all are known.
             state.scheduler.beginRead()
+            state.mayHaveNewChildEnd = true
             state.scheduler.inbox.replace(by: run.messages)
             let sent = (recorded.relations?.outbox.elements ?? []).compactMap(\.value.step).map { RecordKey(.step, $0) }
             return state.scheduler.unresolved + state.scheduler.expected.sorted()

@@ -30,7 +30,7 @@ extension RunExecution {
         try checkReceipt(of: ask)
         let position = positionBeforeTimeouts
         let madeAt = recorded.messages?.asks[ask] == nil ? positionIfNew(record) : nil
-        let traits = PendingCall.Traits(overdue: hasEnd ? nil : overdue(ask: ask))
+        let traits = PendingCall.Traits(overdue: overdue(ask: ask))
         let reply = try await self.schedule(record, .wait, traits: traits) { [self] in
             let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
             if hasEnd { return waitForEnd(of: ask, within: left) }

@@ -110,7 +110,10 @@ extension RunExecution {
         }
         let position = state.withLock { $0.scheduler.position.ofRecords }
         let watcher = PendingCall.Watcher(child: child, check: look)
-        let reply = try await schedule(record, .wait, watcher: watcher, traits: .init(mayBeOver: { true })) { [self] in
+        let traits = PendingCall.Traits(mayBeOver: { [self] in
+            recorded.relations?.children[child]?.end != nil || state.withLock { $0.mayHaveNewChildEnd }
+        })
+        let reply = try await schedule(record, .wait, watcher: watcher, traits: traits) { [self] in
             guard !isOrphan(child) else {
                 note(
                     mismatch: "the fork waits for the child '\(id)', whose result only the source run gets; "

@@ -91,6 +91,7 @@ extension RunExecution {
         let record = RecordKey(.step, step)
         var hasOutcome = false
         defer { if call.arguments != nil || call.undoCause != nil { close(record, hasOutcome: hasOutcome) } }
+        let batch = call.arguments == nil ? try beginBatch(of: record) : nil
         let observation = executor.observation
         let position = positionIfNew(record)
         let addedAt = positionIfAdded(record)
@@ -106,6 +107,7 @@ extension RunExecution {
             }
             try await admit(step: record, traits, hasFingerprint: call.arguments != nil)
             let end = try await attempts(at: step, call, scope) { try await body($0, step) }
+            if let batch, case .outcome(.value) = end.0 { self.record(batch, of: record) }
             if case .cancelled = end.0 { restore(.atPosition) } else { restore(observation) }
             return end
         }

@@ -19,6 +19,8 @@ struct HistoryPosition {
     private(set) var ofRepeatedWaits = Int64.min
     /// The time of the latest outcome of a step that was the first of its name.
     private(set) var ofFirstSteps = Int64.min
+    /// The wait for a message that has ended last.
+    private(set) var lastWait: StepKey?
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
 
@@ -30,6 +32,7 @@ struct HistoryPosition {
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
         if kind == .step, place.key.occurrence == 0 { ofFirstSteps = max(ofFirstSteps, place.time) }
+        if place.kind == .receipt { lastWait = place.key }
         guard !isAdded(RecordKey(place.kind, place.key)) else {
             if place.kind == .receipt || ConditionKey(step: place.key) != nil {
                 ofAllWaits = max(ofAllWaits, place.time)

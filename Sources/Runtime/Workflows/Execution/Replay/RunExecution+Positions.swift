@@ -185,26 +185,6 @@ extension RunExecution {
         isStrict ? recorded.steps[ReplayMarker(.received, RecordKey(.step, ask)).key]?.recordedAt : nil
     }
 
-    /// Decides whether a step may take its record. A closure has no arguments to compare, so
-    /// only the order shows that it now follows more messages than it has handled.
-    func checkBatch(of step: RecordKey, recordedAt time: Int64) throws {
-        let isOvertaken = state.withLock { state in
-            // A loop over a set may give each step its own name, and takes their records in any order.
-            time < state.scheduler.position.ofRepeatedWaits && state.scheduler.position.ofFirstSteps < time
-                && state.matcher.fingerprint(of: step) == 0
-        }
-        guard isOvertaken, step.isEffect, !step.key.hasKey, time > recorded.replayBaseline, followsRelease4 else {
-            return
-        }
-        let isAdded = state.withLock { $0.scheduler.position.isAdded(step) }
-        let marker = ReplayMarker(.overtaken, step)
-        guard isStrict && recorded.steps[marker.key] == nil || isAdded else {
-            notes?.note(loss: marker.warning ?? "")
-            return warn(marker)
-        }
-        throw pause(marker.warning ?? "", accepting: "gives the call that record, so that it does not run")
-    }
-
     /// Pauses the run if its execution would end without messages that earlier code was collecting. They count as received,
     /// so nothing else would report them. An acceptance of another difference does not cover this.
     func checkDroppedMessages(isContinuing: Bool) throws {

@@ -26,6 +26,8 @@ struct ExecutionState {
     var patches: [ByteText: PatchAnswer] = [:]
     /// How children ended, because the function may ask again.
     var childEnds: [StepKey: [UInt8]] = [:]
+    /// A child may have ended since the history was read.
+    var mayHaveNewChildEnd = false
     /// The waits for children that began up to this position are on record.
     var awaitedChildAt = Int64.min
     /// The value of `StepKey.joiningSagas`, if this execution has recorded it.
@@ -37,6 +39,7 @@ struct ExecutionState {
     /// By name, the conditions that a record has ended although their predicates were false.
     var unmetConditions: [ByteText: StepKey] = [:]
     var lostRace: LostRace?
+    var batches = MessageBatches()
     var idle = IdlePositions()
     var movedBranches = MovedBranches()
     var tokens = TokenMask()

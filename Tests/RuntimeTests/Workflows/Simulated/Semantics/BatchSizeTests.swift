@@ -71,6 +71,7 @@ import Testing
         }
         try await play(code(["a", "b", "c"])) { simulation in
             try await send(3, simulation)
+            #expect(try await check(code(["a", "c", "b"]), simulation) == [])
             try await deploy(code(["c", "b", "a"]), simulation)
             #expect(try await pauseReason(simulation) == "running")
         }
@@ -82,6 +83,28 @@ import Testing
             try await send(3, simulation)
             try await deploy(batches(of: 2, isStrict: true), simulation)
             #expect(try await pauseReason(simulation).contains("would get its message again"))
+        }
+    }
+
+    @Test("a smaller batch is noticed although each message has woken the run", arguments: [false, true])
+    func smallerWithSlowMessages(isStrict: Bool) async throws {
+        try await play(batches(of: 3, isStrict: isStrict)) { simulation in
+            for _ in 1...3 {
+                try await deploy(batches(of: 3, isStrict: isStrict), simulation)
+                try await send(1, simulation)
+            }
+            #expect(try await check(batches(of: 3, isStrict: isStrict), simulation) == [])
+            let code = batches(of: 2, isStrict: isStrict)
+            #expect(try await check(code, simulation) == [.dropsRecord])
+            try await deploy(code, simulation)
+            try await send(1, simulation)
+            let text = try await isStrict ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("handles them again"))
+            #expect(world.effects.count == (isStrict ? 1 : 2))
+            try await accept(simulation)
+            try await deploy(code, simulation)
+            #expect(try await pauseReason(simulation) == "running")
+            #expect(world.effects.count == 2)
         }
     }
 
@@ -106,5 +129,37 @@ import Testing
             try await send(1, simulation)
             #expect(try await pauseReason(simulation).contains("was recorded before a message"))
         }
+    }
+
+    @Test("after a rollback, a batch that was full before the smaller one ran does not take its record")
+    func rollbackWithWaitingMessage() async throws {
+        try await play(batches(of: 4, continues: true)) { simulation in
+            try await send(3, simulation)
+            try await simulation.control("run", .pause)
+            try await send(1, simulation)
+            try await deploy(batches(of: 2, continues: true), simulation)
+            try await deploy(batches(of: 4, continues: true), simulation)
+            #expect(try await pauseReason(simulation).contains("was recorded before a message"))
+        }
+    }
+
+    @Test("a fork is not checked against the batches of the steps that it redoes")
+    func fork() async throws {
+        let workflow = Semantics.workflow { context in
+            try await world.step("open", context)
+            while true {
+                while try await context.receive(Self.item) != 0 {}
+                try await world.step("flush", context)
+            }
+        }
+        try await play([workflow]) { simulation in
+            for value in [1, 2, 0] { try await simulation.signal("run", Self.item, value) }
+            await simulation.advance(by: .seconds(2))
+            _ = try await simulation.ask { try await $0.fork("run", from: "open", id: "fork") }
+            for value in [1, 0] { try await simulation.signal("fork", Self.item, value) }
+            await simulation.advance(by: .seconds(2))
+            #expect(try await check([workflow], simulation) == [])
+        }
+        #expect(world.effects == ["open", "flush", "open", "flush"])
     }
 }

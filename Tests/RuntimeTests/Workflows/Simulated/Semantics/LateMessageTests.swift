@@ -1,5 +1,6 @@
 import Flotilla
 import FlotillaIO
+import FlotillaRouting
 import FlotillaSimulation
 import Testing
 
@@ -53,5 +54,41 @@ import Testing
             #expect(try await simulation.status() == .completed)
         }
         #expect(world.effects == [isInTime ? "accepted" : "expired"])
+    }
+
+    @Test("a late message loses while the run also waits for a child")
+    func besideChild() async throws {
+        let child = Semantics.workflow("child") { _ = try await $0.receive(Semantics.proceed) }
+        let parent = Semantics.workflow { context in
+            async let _ = context.child(child, input: NoInput()).result()
+            try await world.step(try await Self.isAccepted("limit", context) ? "accepted" : "expired", context)
+        }
+        try await play([parent, child]) { simulation in
+            try await simulation.control("run", .pause)
+            await simulation.advance(by: .seconds(20))
+            try await simulation.signal("run", Self.accept, 1)
+            try await simulation.control("run", .resume)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["expired"])
+    }
+
+    @Test("a late completion loses against the wait's limit if its awakeable has a longer one")
+    func awakeable() async throws {
+        let token = Lock("")
+        let code = Semantics.workflow { context in
+            let offer = try await context.awakeable("offer", as: Int.self, within: .seconds(100))
+            token.withLock { $0 = offer.token }
+            try await world.step(try await offer.value(within: .seconds(10)) != nil ? "accepted" : "expired", context)
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .pause)
+            await simulation.advance(by: .seconds(20))
+            try await simulation.node(1).running().router.complete(
+                token.withLock { $0 }, value: Array("1".utf8), reason: "", type: nil)
+            try await simulation.control("run", .resume)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["expired"])
     }
 }

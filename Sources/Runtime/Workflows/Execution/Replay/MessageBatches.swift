@@ -1,0 +1,82 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+/// Notices a deploy that changes how many messages a closure handles. A closure has no arguments to compare, so only
+/// the waits before it show that.
+struct MessageBatches {
+    /// The last wait of a batch, as a `batch` marker stores it.
+    struct End: Codable {
+        var mailbox: String
+        var occurrence: UInt64
+
+        init(_ wait: StepKey) { (mailbox, occurrence) = (wait.name.text, wait.occurrence) }
+    }
+
+    /// The last wait before the latest call of each step name.
+    private var previous: [ByteText: StepKey] = [:]
+    /// The first wait of the next batch, by mailbox.
+    private var starts: [ByteText: UInt64] = [:]
+    /// The names whose latest call has taken the record of a larger batch.
+    var shortened: Set<ByteText> = []
+
+    /// - Returns: whether several waits have ended since the last step, not counting a step that follows each of them.
+    mutating func noteCall(of step: StepKey, after wait: StepKey) -> Bool {
+        let last = previous.updateValue(wait, forKey: step.name)
+        if let last, last.name == wait.name, last.occurrence + 1 == wait.occurrence { return false }
+        return wait.occurrence > starts.updateValue(wait.occurrence + 1, forKey: wait.name) ?? 0
+    }
+}
+
+extension RunExecution {
+    /// Call this when the function calls a closure.
+    /// - Returns: the end of its batch, if that is to be recorded after the step's result.
+    func beginBatch(of step: RecordKey) throws -> MessageBatches.End? {
+        guard let wait = state.withLock({ $0.scheduler.position.lastWait }), step.isEffect, !step.key.hasKey,
+            followsRelease4
+        else { return nil }
+        let (isBatch, overlaps) = state.withLock {
+            ($0.batches.noteCall(of: step.key, after: wait), $0.batches.shortened.remove(step.key.name) != nil)
+        }
+        // Only a later call repeats messages. A loop over a set may give each step its own name, in any order.
+        if overlaps { try report(ReplayMarker(.overlapping, step), accepting: "gives that call those messages too") }
+        return isBatch ? MessageBatches.End(wait) : nil
+    }
+
+    /// The marker follows the result, because other code may run a step in doubt again with another batch.
+    func record(_ end: MessageBatches.End, of step: RecordKey) { submit(end, as: ReplayMarker(.batch, step).key) }
+
+    /// Decides whether a step may take its record.
+    func checkBatch(of step: RecordKey, recordedAt time: Int64) throws {
+        let position = state.withLock { state in
+            state.scheduler.position.lastWait != nil && state.matcher.fingerprint(of: step) == 0
+                ? state.scheduler.position : nil
+        }
+        guard let position, let wait = position.lastWait, step.isEffect, !step.key.hasKey,
+            time > recorded.replayBaseline, followsRelease4
+        else { return }
+        let end: MessageBatches.End? = try recorded.steps[ReplayMarker(.batch, step).key].map {
+            try decode($0.value, "the end of a batch")
+        }
+        let last = end.flatMap { $0.mailbox == wait.name.text ? $0.occurrence : nil } ?? wait.occurrence
+        if wait.occurrence < last {
+            state.withLock { _ = $0.batches.shortened.insert(step.key.name) }
+            notes?.note(loss: ReplayMarker(.overlapping, step).warning ?? "")
+        }
+        let isAdded = position.isAdded(step)
+        // A loop over a set takes the records of its first steps in any order.
+        guard time < position.ofRepeatedWaits && position.ofFirstSteps < time || isAdded && last < wait.occurrence
+        else { return }
+        try report(
+            ReplayMarker(.overtaken, step), pauses: isAdded,
+            accepting: "gives the call that record, so that it does not run")
+    }
+
+    private func report(_ marker: ReplayMarker, pauses: Bool = false, accepting: String) throws {
+        guard pauses || isStrict && recorded.steps[marker.key] == nil else {
+            notes?.note(loss: marker.warning ?? "")
+            return warn(marker)
+        }
+        throw pause(marker.warning ?? "", accepting: accepting)
+    }
+}
