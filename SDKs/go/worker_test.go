@@ -118,12 +118,6 @@ func TestSIGTERMHandsARunOverWithoutRepeatingItsStep(t *testing.T) {
 		// Nothing tells when Serve listens, so the parent repeats its signal, and this absorbs the others.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 		workflow := trip(func(ctx context.Context) (string, error) {
-			select {
-			case <-CurrentAttempt(ctx).Closing():
-				// The engine stops starting steps a moment after the program has learned of the close.
-				return "", errSoldOut
-			default:
-			}
 			fmt.Println("in the step")
 			<-CurrentAttempt(ctx).Closing()
 			return "first", nil

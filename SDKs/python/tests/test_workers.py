@@ -33,9 +33,6 @@ FIRST_WORKER = """
 
     @flotilla.step
     async def where(ending: str) -> str:
-        # The engine stops starting steps a moment after the program has learned of the close.
-        if flotilla.current_step().is_closing:
-            raise RuntimeError("closing")
         print("in the step")
         while not flotilla.current_step().is_closing:
             await asyncio.sleep(0.01)

@@ -23,6 +23,7 @@ final class HostLink: Sendable {
         var lastExecution: UInt64 = 0
         var works: [UInt32: Work] = [:]
         var lastWork: UInt32 = 0
+        var isShuttingDown = false
         var isClosed = false
     }
 
@@ -37,13 +38,15 @@ final class HostLink: Sendable {
 
     /// - Returns: nil if the host is gone.
     func add(_ make: (_ number: UInt64) -> HostedExecution) -> HostedExecution? {
-        state.withLock { state in
-            guard !state.isClosed else { return nil }
+        let (hosted, isShuttingDown) = state.withLock { state -> (HostedExecution?, Bool) in
+            guard !state.isClosed else { return (nil, false) }
             state.lastExecution += 1
             let hosted = make(state.lastExecution)
             state.executions[state.lastExecution] = hosted
-            return hosted
+            return (hosted, state.isShuttingDown)
         }
+        if isShuttingDown { hosted?.execution.noteShutdown() }
+        return hosted
     }
 
     func remove(_ number: UInt64) { _ = state.withLock { $0.executions.removeValue(forKey: number) } }
@@ -52,7 +55,11 @@ final class HostLink: Sendable {
 
     /// The host has sent `stop`. The failure of a step may be its next frame, before the node has begun to drain.
     func noteShutdown() {
-        for hosted in state.withLock({ Array($0.executions.values) }) { hosted.execution.noteShutdown() }
+        let executions = state.withLock { state in
+            state.isShuttingDown = true
+            return Array(state.executions.values)
+        }
+        for hosted in executions { hosted.execution.noteShutdown() }
     }
 
     /// The host is gone. Its executions stop as if the node had crashed, and nothing waits for its answers once it is

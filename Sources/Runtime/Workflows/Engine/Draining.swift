@@ -64,11 +64,11 @@ extension RunExecution {
         executor.wake()
     }
 
-    /// The node or the worker is stopping.
-    package func noteShutdown() { state.withLock { $0.lifecycle.isShuttingDown = true } }
+    /// The node or the worker is stopping, so no further step starts.
+    package func noteShutdown() { state.withLock { $0.scheduler.isShuttingDown = true } }
 
     var isDraining: Bool { state.withLock { $0.lifecycle.isDraining } }
-    var isShuttingDown: Bool { state.withLock { $0.lifecycle.isShuttingDown } }
+    var isShuttingDown: Bool { state.withLock { $0.scheduler.isShuttingDown } }
 
     /// The program may be closing its pools and connections, so a failure during a shutdown is not recorded. The step
     /// stays in doubt, and runs again as after a crash.

@@ -38,6 +38,8 @@ struct ReplayScheduler {
     private let semantics: SemanticsVersion
     /// Nothing is delivered and no step starts, while the running steps finish.
     var isFrozen = false
+    /// No step starts, because the program knows of a shutdown whose grace period has yet to begin.
+    var isShuttingDown = false
     /// The time of the latest delivered outcome.
     private(set) var deliveredUntil = Int64.min
     /// The same for steps and waits alone. Other records may be written behind, before their time is known.
@@ -89,7 +91,7 @@ extension ReplayScheduler {
             }
             // An earlier call that may pause the run is admitted first.
             if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing,
-                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty
+                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty, !isShuttingDown
             {
                 insert(key, kind, traits, nil, nil, nil, .started)
                 return .begin
@@ -391,7 +393,7 @@ extension ReplayScheduler {
         guard !isReplay else { return .settled }
         if cancellation.isRequested, let action = recordCancellation() { return action }
         guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : new.first,
-            !undoStarts.delays(number)
+            !undoStarts.delays(number), !isShuttingDown || calls[key]?.kind != .step
         else { return .none }
         return begin(key, number)
     }

@@ -10,8 +10,6 @@ struct Lifecycle {
     private(set) var isTerminated = false
     /// The owner releases the run when the execution has stopped.
     private(set) var isDraining = false
-    /// The node or the worker is stopping.
-    var isShuttingDown = false
     /// The function has returned, and its result is being recorded.
     var isFinishing = false
     var functionHasEnded = false

@@ -32,8 +32,6 @@ class WorkerTest {
         public static void main(String[] arguments) throws InterruptedException {
             Thread main = Thread.currentThread();
             Workflow<Void, String> trip = trip(step -> {
-                // The engine stops starting steps a moment after the program has learned of the close.
-                if (step.isClosing()) throw new IllegalStateException("closing");
                 eventually(() -> isServing(main));
                 System.out.println("in the step");
                 eventually(step::isClosing);
