@@ -6,20 +6,23 @@
 /// one with an `Idempotency-Key`, and GET, PUT and DELETE, are.
 package final class CurlSender: HTTPSender {
     private let loop: EventLoop
+    private let ownsLoop: Bool
     private let transfers: ConnectionPools
     private let route: OutgoingRoute
 
     /// - Parameters:
     ///   - certificates: nil trusts whom the system trusts.
+    ///   - loop: a running loop to use instead of a thread of its own. It must outlive the sender.
     /// - Throws: where the system gives no thread or descriptor.
     package static func start(
-        to addresses: AllowedAddresses = .publicOnly, certificates: HTTPClient.Certificates? = nil
+        to addresses: AllowedAddresses = .publicOnly, certificates: HTTPClient.Certificates? = nil,
+        on loop: EventLoop? = nil
     ) throws(LoopError) -> CurlSender {
-        try start(OutgoingRoute(to: addresses, certificates: certificates))
+        try start(OutgoingRoute(to: addresses, certificates: certificates), on: loop)
     }
 
-    package static func start(_ route: OutgoingRoute) throws(LoopError) -> CurlSender {
-        try start(route) { host, loop, completion in
+    package static func start(_ route: OutgoingRoute, on loop: EventLoop? = nil) throws(LoopError) -> CurlSender {
+        try start(route, on: loop) { host, loop, completion in
             NameLookup.start(host, on: loop) { found in completion(found.map { $0.map(\.host) }) }
         }
     }
@@ -28,23 +31,25 @@ package final class CurlSender: HTTPSender {
     ///   - lifetime: how long a connection gets new requests.
     ///   - lookUp: in place of the system's names.
     static func start(
-        _ route: OutgoingRoute, lifetime: Duration = .seconds(300), lookUp: @escaping CurlMulti.LookUp
+        _ route: OutgoingRoute, on shared: EventLoop? = nil, lifetime: Duration = .seconds(300),
+        lookUp: @escaping CurlMulti.LookUp
     ) throws(LoopError) -> CurlSender {
-        let loop = EventLoop(name: "flotilla-http")
-        try loop.start()
+        let loop = shared ?? EventLoop(name: "flotilla-http")
+        if shared == nil { try loop.start() }
         let files = route.certificates.map { [$0.authorities, $0.own?.certificate, $0.own?.key].compactMap(\.self) }
         return CurlSender(
-            loop, route, ConnectionPools(loop: loop, lifetime: lifetime, files: files ?? [], lookUp: lookUp))
+            loop, ownsLoop: shared == nil, route,
+            ConnectionPools(loop: loop, lifetime: lifetime, files: files ?? [], lookUp: lookUp))
     }
 
-    private init(_ loop: EventLoop, _ route: OutgoingRoute, _ transfers: ConnectionPools) {
-        (self.loop, self.route, self.transfers) = (loop, route, transfers)
+    private init(_ loop: EventLoop, ownsLoop: Bool, _ route: OutgoingRoute, _ transfers: ConnectionPools) {
+        (self.loop, self.ownsLoop, self.route, self.transfers) = (loop, ownsLoop, route, transfers)
     }
 
     /// Ends all requests with `failed`, closes every connection and ends the thread. Idempotent; requests that come later fail.
     package func shutdown() async {
         await loop.run { [transfers] in transfers.close() }
-        await loop.shutdown()
+        if ownsLoop { await loop.shutdown() }
     }
 
     package func send(_ request: OutgoingRequest) async throws(OutgoingError) -> OutgoingAnswer {

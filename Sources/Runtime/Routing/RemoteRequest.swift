@@ -37,15 +37,30 @@ package struct AnsweringNode: Sendable {
 
 /// How a feature answers one kind of request of other nodes.
 package struct NodeAnswer: Sendable {
+    package enum Handler: Sendable {
+        /// From the request's JSON to the reply's.
+        case task(@Sendable (_ body: [UInt8]) async throws -> [UInt8])
+        /// Takes a binary request on the loop, and must not block. The reply is empty.
+        case onLoop(@Sendable (_ body: [UInt8]) throws -> Void)
+    }
+
     package let name: String
-    /// From the request's JSON to the reply's.
-    package let answer: @Sendable (_ body: [UInt8]) async throws -> [UInt8]
+    let handler: Handler
+
+    package init(name: String, _ handler: Handler) { (self.name, self.handler) = (name, handler) }
+
+    package func answer(_ body: [UInt8]) async throws -> [UInt8] {
+        guard case .task(let answer) = handler else {
+            throw WorkflowError(.unexpectedAnswer, "the request '\(name)' is served only on the loop")
+        }
+        return try await answer(body)
+    }
 
     package init<Request: RemoteRequest>(
         to _: Request.Type, _ answer: @escaping @Sendable (Request) async throws -> Request.Reply
     ) {
         name = Request.name
-        self.answer = { try JSONCoding.encode(try await answer(try JSONCoding.decode(Request.self, from: $0))) }
+        handler = .task { try JSONCoding.encode(try await answer(try JSONCoding.decode(Request.self, from: $0))) }
     }
 }
 

@@ -32,6 +32,7 @@ package final class RequestServer: Sendable {
     /// Until the task is cancelled.
     package func run(_ node: AnsweringNode) async {
         await node.core.setRequestHandler { question in
+            if let reply = self.replyOnLoop(to: question, node) { return question.answer(reply.encoded) }
             guard self.admit() else { return question.answer(nil) }
             guard case .enqueued = self.inbox.yield(question) else { return self.refuse(question) }
         }
@@ -47,6 +48,21 @@ package final class RequestServer: Sendable {
         await node.core.setRequestHandler(nil)
         inbox.finish()
         for await question in questions { refuse(question) }
+    }
+
+    /// - Returns: nil if the request needs a task.
+    private func replyOnLoop(to question: NodeQuestion, _ node: AnsweringNode) -> ReplyEnvelope? {
+        do {
+            // The name comes first, so the bodies of other requests are not copied here.
+            var reader = ProtobufReader(question.body)
+            guard try reader.next() == 1, case .onLoop(let take)? = node.answers[try reader.string()]?.handler else {
+                return nil
+            }
+            try take(try RequestEnvelope(decoding: question.body).body)
+            return .value([])
+        } catch {
+            return .failed(RemoteFailure(error))
+        }
     }
 
     private func refuse(_ question: NodeQuestion) {

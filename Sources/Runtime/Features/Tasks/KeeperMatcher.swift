@@ -170,7 +170,7 @@ package struct KeeperMatcher: Sendable {
     package mutating func take(for worker: TaskWorker, within allowance: Allowance = Allowance()) -> [Waiting] {
         var (worker, taken, bytes) = (worker, [Waiting](), 0)
         while worker.slots > 0, taken.count < allowance.starts, hasRoom(worker.queue, allowance),
-            let (kind, waiting) = firsts(in: worker.queue).first(where: { worker.fits($0.kind) })
+            let (kind, waiting) = firsts(in: worker.queue).first(where: { worker.takes($0.waiting.offer, of: $0.kind) })
         {
             bytes += waiting.offer.bytes
             guard taken.isEmpty || bytes <= Self.bytesMax else { break }
@@ -236,7 +236,7 @@ package struct KeeperMatcher: Sendable {
     /// the one that has waited longest.
     private mutating func match(_ waiting: Waiting, _ kind: TaskKind) -> Match? {
         let questions = queues[waiting.offer.queue]?.questions.elements ?? []
-        let fitting = questions.filter { $0.value.slots > 0 && $0.value.fits(kind) }
+        let fitting = questions.filter { $0.value.slots > 0 && $0.value.takes(waiting.offer, of: kind) }
         guard let least = fitting.min(by: { ($0.value.running, $0.key) < ($1.value.running, $1.key) }) else {
             return nil
         }

@@ -17,6 +17,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     let links = Lock<[[UInt8]: LentBody.Link]>([:])
     let watches = WorkerWatches()
     let relay: StreamRelay
+    let loopExecutor: LoopTaskExecutor
     let peers: WorkerPeers
     /// The executions that wait for a workflow worker or have one, by a random number.
     let dispatched = Lock<[UInt64: LentBody]>([:])
@@ -59,6 +60,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         owned = OwnerTasks(loop: router.core.loop, node: node, random: router.random) { queue in
             directory.read { $0.queueLimits[queue]?.concurrency } != nil
         }
+        loopExecutor = LoopTaskExecutor(loop)
         relay = StreamRelay(node: node, loop: loop)
         peers = WorkerPeers(node: node, relay: relay, logger: logger, random: router.random)
         router.engines.tools.add(self)
@@ -81,7 +83,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
             answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
             answer(ListQueuedTasks.self), answer(FindWorker.self), answer(LoseWorker.self), answer(ExchangeStream.self),
-            answer(RelayStreams.self), answer(RegisterWorker.self), answer(ForgetWorker.self),
+            answer(RegisterWorker.self), answer(ForgetWorker.self),
+            NodeAnswer(name: Self.relayRequest, .onLoop { [weak self] in try self?.receive(relayed: $0) }),
         ]
     }
 

@@ -91,6 +91,8 @@ package struct TaskWorker: Codable, Hashable, Sendable {
     package var isStreaming: Bool?
     /// The tasks of the workflows whose runs stay on this worker's build.
     package var pinned: [String]?
+    /// The lowest priority that it takes now.
+    var priorityMin: Int?
 
     package init(id: String, queue: String, tasks: [String], slots: Int) {
         (self.id, self.queue, self.tasks, self.slots) = (id, queue, tasks, slots)
@@ -100,6 +102,8 @@ package struct TaskWorker: Codable, Hashable, Sendable {
         tasks.contains(kind.task) && kind.needs.labels.allSatisfy { labels[$0.key] == $0.value }
             && kind.needs.resources.allSatisfy { $0.value <= resources[$0.key] ?? 0 }
     }
+
+    func takes(_ offer: TaskOffer, of kind: TaskKind) -> Bool { offer.priority >= priorityMin ?? .min && fits(kind) }
 
     mutating func take(_ needs: TaskNeeds) {
         slots -= 1

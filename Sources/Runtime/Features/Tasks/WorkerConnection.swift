@@ -21,12 +21,12 @@ struct WorkerConnection: Sendable {
     private static let transientStatuses = [408, 429, 502, 503, 504]
 
     /// - Parameter hosts: such as "127.0.0.1:8001".
-    init(_ hosts: [String], _ options: ParsedOptions) throws {
+    init(_ hosts: [String], _ options: ParsedOptions, on loop: EventLoop?) throws {
         let client = APIClient(options)
         let scheme = client.certificates == nil ? "http://" : "https://"
         addresses = hosts.map { $0.contains("://") ? $0 : scheme + $0 }
         token = client.token
-        sender = try CurlSender.start(to: .all, certificates: client.certificates)
+        sender = try CurlSender.start(to: .all, certificates: client.certificates, on: loop)
     }
 
     func close() async { await sender.shutdown() }

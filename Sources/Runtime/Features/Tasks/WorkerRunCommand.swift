@@ -66,7 +66,8 @@ package enum WorkerRunCommand {
         let given = options.string("join") ?? Terminal.environment(APIClient.environmentName)
         let hosts = (given ?? APIClient.defaultAddress).split(separator: ",").map(String.init)
         guard !hosts.isEmpty else { throw options.fail("--join names no node") }
-        var connection = try WorkerConnection(hosts, options)
+        // Sharing the loop saves each request of a stream two changes of thread.
+        var connection = try WorkerConnection(hosts, options, on: bodies?.loop as? EventLoop)
         if let logger = embedding?.logger { connection.warn = { logger.warning($0) } }
         do {
             let commands = try commands(options, runsWorkflows: bodies != nil)

@@ -165,6 +165,45 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("callers of a stuck object take at most ten times the concurrency, and still leave it a slot")
+    func stuckObject() async throws {
+        let caller = Workflow("caller", version: 1) { (_: Int, context: WorkflowContext) in
+            try await context.call(Self.counter, "stuck", Self.add, 1)
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [caller, Self.counter], concurrency: 1, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(caller, id: "first", input: 0)
+                _ = try await simulation.result(of: "first", as: Int.self)
+                _ = try await simulation.control("object.counter/stuck", .pause)
+                for number in 0..<15 { _ = try await simulation.submit(caller, id: "\(number)", input: 0) }
+                await simulation.advance(by: .seconds(25))
+                #expect(running == 10)
+                _ = try await simulation.control("object.counter/stuck", .resume)
+                var counts: Set<Int> = []
+                for number in 0..<15 { counts.insert(try await simulation.result(of: "\(number)", as: Int.self)) }
+                #expect(counts == Set(2...16))
+            }
+        }
+    }
+
+    @Test("no step starts between the moment that a step sees the close and the grace period")
+    func noStepAfterClosing() async throws {
+        let code = Workflow<Int, Bool>("closing", version: 1) { _, context in
+            try await context.step("first") { $0.heart.execution.noteShutdown() }
+            return try await context.step("second") { $0.isClosing }
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [code], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(code, id: "a", input: 0)
+                await simulation.advance(by: .seconds(1))
+                workers.release("w")
+                #expect(try await simulation.result(of: "a", as: Bool.self) == false)
+            }
+        }
+    }
+
     @Test("an expired lease is not adopted: the step runs again under a higher token, and its first execution stops")
     func expiry() async throws {
         try await withRun(of: 100) { (simulation, owner) throws in

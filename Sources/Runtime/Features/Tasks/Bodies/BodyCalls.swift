@@ -71,7 +71,7 @@ struct BodyCalls: Sendable {
     private func begin(_ work: @escaping Work, _ number: Int, in group: inout DiscardingTaskGroup) {
         let isOver = Promise<Void>()
         open.withLock { $0[number] = isOver }
-        group.addTask {
+        group.addTask(executorPreference: PoolExecutor(environment.loop)) {
             async let _: Void = {
                 defer { isOver.fulfill(()) }
                 do {

@@ -28,6 +28,8 @@ final class LentBody: RemoteExecution {
     static let semanticsLabel = (name: "flotilla.semantics", value: "2")
     /// The same for workers that can read fingerprints.
     static let fingerprintsLabel = (name: "flotilla.fingerprints", value: "1")
+    /// An object's callers hold slots until it has answered.
+    static let objectPriority = TaskOffer.priorities.upperBound - 1
     /// A query waits so long for a worker.
     private static let queryPatience: Duration = .seconds(5)
 
@@ -201,8 +203,7 @@ final class LentBody: RemoteExecution {
         if run.hasFingerprints { offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value }
         offer.needs.labels[TaskWorker.buildLabel] =
             run.build ?? tasks.registration(of: run.type.name)?.currentBuild(of: run.type.version)
-        // An object's callers hold slots until it has answered.
-        if run.isObjectWithRecordedState(key) { offer.priority = TaskOffer.priorities.upperBound - 1 }
+        if run.isObjectWithRecordedState(key) { offer.priority = Self.objectPriority }
         if isQuery { offer.priority = TaskOffer.priorities.upperBound }
         return offer
     }
@@ -256,7 +257,8 @@ final class LentBody: RemoteExecution {
         let (number, isAlive) = peers.open(self, start, to: worker)
         if isAlive || start.isAdoption { link.noteContact() }
         link.redirect { peers.send($0, on: number, to: worker) }
-        await calls.answer(for: execution)
+        // Calls arrive on the loop, and proposals go there.
+        await withTaskExecutorPreference(tasks.loopExecutor) { await calls.answer(for: execution) }
         if execution?.isTerminated == true { link.send(.terminated) }
         guard !isQuery else { return peers.close(number, to: worker, with: .expired(lease: lease.id)) }
         peers.close(number, to: worker, with: .detached(link: number))

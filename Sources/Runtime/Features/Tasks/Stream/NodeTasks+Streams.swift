@@ -13,6 +13,8 @@ extension NodeTasks {
     static let pollWait: Duration = .seconds(2)
     /// Other workers get their share of a backlog between two polls.
     private static let slotsPerPoll = 250
+    /// Carries the segments of any number of workers between a gateway and another node.
+    static let relayRequest = "relaySegments"
 
     /// Answers a request of a worker's stream, on any node.
     package func exchange(stream request: StreamBatch) async throws -> StreamBatch {
@@ -65,7 +67,9 @@ extension NodeTasks {
                 }
             }
             for await lane in relay.newLanes.stream {
-                group.addTask { for await _ in lane.bell.rings { await self.flush(to: lane.node) } }
+                group.addTask(executorPreference: loopExecutor) {
+                    for await _ in lane.bell.rings { await self.flush(to: lane.node) }
+                }
             }
         }
     }
@@ -83,9 +87,19 @@ extension NodeTasks {
         for batch in batches { writer.message(1) { batch.write(to: &$0) } }
         let askedAt = loop.now
         do {
-            _ = try await ask(RelayStreams(batches: writer.bytes), of: other)
+            let request = RequestEnvelope(name: Self.relayRequest, group: nil, body: writer.bytes)
+            let reply = try await router.core.ask(other, request.encoded, timeout: .seconds(3))
+            if case .failed(let failure) = try ReplyEnvelope(decoding: reply) { throw failure.error }
         } catch {
             avoid(other, because: error, askedAt: askedAt)
+        }
+    }
+
+    func receive(relayed batches: [UInt8]) throws {
+        var reader = ProtobufReader(batches)
+        while try reader.next() != nil {
+            let batch = try StreamBatch(reader.message())
+            if batch.isForWorker { relay.post(batch) } else { peers.receive(batch) }
         }
     }
 
@@ -105,12 +119,13 @@ extension NodeTasks {
         let queue = request.key.queue
         switch (request.message, request.worker) {
         case (.hello, let worker?): return try await ask(RegisterWorker(worker: worker), keeperOf: queue)
-        case (.poll(let number, let slots, let running, let takesTrial), var worker?):
+        case (.poll(let number, let slots, let running, let takesTrial, let isFullOfCallers), var worker?):
             (worker.slots, worker.running, worker.resources[LentBody.trial]) = (slots, running, takesTrial ? 1 : 0)
             guard slots > 0 else {
                 _ = try await ask(HearWorker(worker: worker), keeperOf: queue)
                 return nil
             }
+            if isFullOfCallers { worker.priorityMin = LentBody.objectPriority }
             worker.slots = min(slots, Self.slotsPerPoll)
             let work = try await tasks(for: worker, wait: Self.pollWait)
             return .polled(number: number, leases: work.compactMap { TaskToken($0.token)?.lease })
@@ -137,22 +152,5 @@ struct ExchangeStream: TaskRequest {
 
     func perform(on tasks: NodeTasks) async throws -> LinkBytes {
         LinkBytes(try await tasks.exchange(stream: StreamBatch(decoding: batch)).encoded)
-    }
-}
-
-/// Carries the segments of any number of workers between a gateway and another node.
-struct RelayStreams: TaskRequest {
-    typealias Reply = Nothing
-    static let name = "relayStreams"
-    @Base64 var batches: [UInt8]
-    var patience: Duration { .seconds(3) }
-
-    func perform(on tasks: NodeTasks) async throws -> Nothing {
-        var reader = ProtobufReader(batches)
-        while try reader.next() != nil {
-            let batch = try StreamBatch(reader.message())
-            if batch.isForWorker { tasks.relay.post(batch) } else { tasks.peers.receive(batch) }
-        }
-        return Nothing()
     }
 }

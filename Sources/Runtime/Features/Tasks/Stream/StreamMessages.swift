@@ -9,7 +9,7 @@ enum WorkerMessage: Codable, Sendable {
     /// Registers the worker's workflows.
     case hello(TaskWorker)
     /// Asks the queue for executions. Without slots, it only says that the worker is alive.
-    case poll(number: UInt64, slots: Int, running: Int, takesTrial: Bool)
+    case poll(number: UInt64, slots: Int, running: Int, takesTrial: Bool, isFullOfCallers: Bool)
     /// The worker takes no more executions, until its next `hello`.
     case leave
     case call(link: UInt64, BodyCall)
@@ -85,8 +85,10 @@ private struct Frame {
 extension WorkerMessage {
     var encoded: [UInt8] {
         switch self {
-        case .poll(let number, let slots, let running, let takesTrial):
-            Frame(.poll, [number, UInt64(clamping: slots), UInt64(clamping: running), takesTrial ? 1 : 0]).encoded
+        case .poll(let number, let slots, let running, let takesTrial, let isFull):
+            Frame(
+                .poll, [number, UInt64(clamping: slots), UInt64(clamping: running), takesTrial ? 1 : 0, isFull ? 1 : 0]
+            ).encoded
         case .call(let link, .propose(let type, let version, let body)):
             Frame(.propose, [link, UInt64(type), UInt64(version)], body.wrappedValue).encoded
         case .hello, .leave, .call, .check: Frame(json: self).encoded
@@ -99,7 +101,7 @@ extension WorkerMessage {
         case .poll:
             self = .poll(
                 number: frame[0], slots: Int(Int32(clamping: frame[1])), running: Int(Int32(clamping: frame[2])),
-                takesTrial: frame[3] != 0)
+                takesTrial: frame[3] != 0, isFullOfCallers: frame[4] != 0)
         case .propose:
             let (type, version) = (UInt32(clamping: frame[1]), UInt32(clamping: frame[2]))
             self = .call(link: frame[0], .propose(type: type, version: version, body: LinkBytes(frame.bytes)))

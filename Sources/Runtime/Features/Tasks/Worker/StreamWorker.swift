@@ -205,7 +205,7 @@ final class StreamWorker: Sendable {
             state.session = Session(address: keeper, isWelcome: true, openPoll: slots > 0 ? state.lastPoll : nil)
             return .poll(
                 number: state.lastPoll, slots: slots, running: state.leases.concurrency - slots,
-                takesTrial: !state.leases.hasTrial)
+                takesTrial: !state.leases.hasTrial, isFullOfCallers: state.leases.isFullOfCallers)
         }
         if let message { client.send(message, to: keeper) }
     }

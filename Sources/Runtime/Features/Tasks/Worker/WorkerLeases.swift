@@ -32,6 +32,8 @@ struct WorkerLeases {
     private static let memoryTicks = 120
     private static let checkTicks = 4
     private static let blockedTicks = 4
+    /// At this multiple of its concurrency, a worker takes only objects and queries.
+    private static let overcommitMax = 10
     /// Each check costs the fleet a read.
     private static let checksPerTick = 100
 
@@ -50,7 +52,11 @@ struct WorkerLeases {
 
     /// Callers of objects and tasks cannot be evicted. They leave a tenth of the slots, or their objects would get none.
     private var capacity: Int { max(concurrency, blockedCount + max(1, concurrency / 10)) }
-    var freeSlots: Int { max(0, capacity - entries.count - reserved.count) }
+    private var takenSlots: Int { entries.count + reserved.count }
+    var isFullOfCallers: Bool { takenSlots >= Self.overcommitMax * concurrency }
+    var freeSlots: Int {
+        max(0, (isFullOfCallers ? capacity : min(capacity, Self.overcommitMax * concurrency)) - takenSlots)
+    }
     var executions: [WorkerExecution] { entries.sorted { $0.key < $1.key }.compactMap(\.value.execution) }
 
     subscript(link: Link) -> (lease: UInt64, execution: WorkerExecution?)? {
