@@ -108,6 +108,8 @@ struct OperatingTests {
             try await supervise(desk) {
                 try await desk.run(start + [third]).errors.contains("node 3 was removed from its fleet")
             }
+            let status = try await desk.run(["status", "--json", "--http", third]).output
+            #expect(status.contains("node_not_ready") && !status.contains("no_quorum"))
         }
     }
 

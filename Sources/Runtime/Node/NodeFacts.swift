@@ -44,6 +44,7 @@ extension NodeServices {
             if let inspections = answer.inspections { view.add(inspections, of: node) }
         }
         var facts = FleetFacts(view: view, machines: answers.compactMap(\.value.machine), queues: [])
+        facts.exclusion = core.removal.value.map { ("\(core.node)", $0) }
         let nodes = answers.filter { $0.value.machine != nil || $0.value.inspections != nil }.map(\.key)
         for feature in features { await feature.addFacts(to: &facts, asking: nodes) }
         return facts

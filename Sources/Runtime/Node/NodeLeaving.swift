@@ -58,8 +58,7 @@ extension NodeServices {
         let state = directory.state
         guard let own = state.nodes[node] else { return }
         let view = FleetView(state: state, observation: await core.observe(state))
-        let successors = state.nodes.values.filter { $0.node != node && (own.isDiskless || !$0.isDiskless) }
-        guard !view.isSilent(node), !successors.isEmpty, successors.allSatisfy({ view.isSilent($0.node) }) else {
+        guard !view.isSilent(node), !state.successors(of: own).isEmpty, view.liveSuccessors(of: own).isEmpty else {
             return
         }
         throw NodeError(
@@ -94,7 +93,7 @@ extension NodeServices {
         let state = directory.state
         guard let own = state.nodes[me] else { return "it is removed, but a group still needs its vote" }
         let others = state.nodes.values.filter { $0.node != me }
-        guard others.contains(where: { own.isDiskless || !$0.isDiskless }) else {
+        guard !state.successors(of: own).isEmpty else {
             guard state.departing.isEmpty else { return "other nodes are still leaving" }
             if own.isDraining { try await manage([.drainNode(me, isDraining: false)]) }
             guard others.isEmpty else { throw cannotLeave("no other node has a disk") }
@@ -103,7 +102,7 @@ extension NodeServices {
         }
         guard state.healsMembership else { throw cannotLeave("upgrade all nodes first") }
         let view = await view(state, asking: state.clusters(on: me))
-        let heirs = others.filter { !$0.isJoining && !view.isSilent($0.node) && (own.isDiskless || !$0.isDiskless) }
+        let heirs = view.liveSuccessors(of: own)
         guard !heirs.isEmpty else { return "no node that can take its data is reachable" }
         // The votes that are left must not give nodes without a disk a majority.
         let disks = heirs.count { !$0.isDiskless && !$0.isDraining }
@@ -123,5 +122,18 @@ extension NodeServices {
         }
         let answer = try await managementGroup.propose([operation.encoded], ownerEpoch: 0)
         return answer.code == 0 ? "its groups have not followed yet" : answer.refusalText
+    }
+}
+
+extension ManagementState {
+    /// The nodes whose storage is at least as durable as that of `own`.
+    fileprivate func successors(of own: ManagementStateMachine.Node) -> [ManagementStateMachine.Node] {
+        nodes.values.filter { $0.node != own.node && (own.isDiskless || !$0.isDiskless) }
+    }
+}
+
+extension FleetView {
+    fileprivate func liveSuccessors(of own: ManagementStateMachine.Node) -> [ManagementStateMachine.Node] {
+        state.successors(of: own).filter { !$0.isJoining && !isSilent($0.node) }
     }
 }

@@ -8,6 +8,7 @@ import FlotillaValues
 extension FleetFacts {
     /// All problems: the critical ones first, and otherwise in the order of their codes.
     package var problems: [FleetProblem] {
+        if let (node, reason) = exclusion { return [FleetProblem(.nodeNotReady, .critical, subject: node, reason)] }
         let all = FleetProblem.Code.allCases.flatMap(problems)
         return FleetProblem.Severity.allCases.flatMap { severity in all.filter { $0.severity == severity } }
     }

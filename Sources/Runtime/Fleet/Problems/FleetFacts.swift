@@ -21,6 +21,8 @@ package struct FleetFacts: Sendable {
     package var queues: [Queue]
     /// Why services have fewer ready instances than wanted, by name.
     package var serviceProblems: [String: String]
+    /// Set if the observing node is no member, so that the others do not answer it.
+    package var exclusion: (node: String, reason: String)?
 
     package init(
         view: FleetView, machines: [MachineStatus] = [], queues: [Queue] = [], serviceProblems: [String: String] = [:]
