@@ -99,7 +99,7 @@ def _members(problem: BaseException) -> dict[str, object]:
 
 def _warn_of_private(problem: BaseException, kept: dict[str, object]) -> None:
     for name in vars(problem):
-        if not (name in kept or _is_public(type(problem), name) or name.startswith(("__", "_flotilla"))):
+        if not (name in kept or _is_exposed(problem, name) or name.startswith(("__", "_flotilla"))):
             warn(f"{type(problem).__qualname__}.{name} is private, and does not come back; make it public if needed")
 
 
@@ -150,8 +150,20 @@ def _is_public(kind: type, name: str) -> bool:
     return name[0] != "_" or isinstance(getattr(kind, name[1:], None), property)
 
 
+def _is_exposed(problem: BaseException, name: str) -> bool:
+    """A property that masks its attribute does not make it public."""
+    if name[0] != "_":
+        return True
+    with contextlib.suppress(Exception):
+        if _is_public(type(problem), name):
+            item, shown = getattr(problem, name), getattr(problem, name[1:])
+            is_text = isinstance(item, str | bytes) or isinstance(shown, str | bytes)
+            return not is_text or shown is item or str(item) in str(shown)
+    return False
+
+
 def _public(problem: BaseException) -> dict[str, object]:
-    return {name: item for name, item in vars(problem).items() if _is_public(type(problem), name)}
+    return {name: item for name, item in vars(problem).items() if _is_exposed(problem, name)}
 
 
 def _slots(kind: type[BaseException]) -> Iterator[str]:
@@ -165,7 +177,8 @@ def _slots(kind: type[BaseException]) -> Iterator[str]:
 def _attributes(problem: BaseException) -> dict[str, object]:
     if dataclasses.is_dataclass(problem):
         return {field.name: getattr(problem, field.name, None) for field in dataclasses.fields(problem)}
-    slots = {name: item for name in _slots(type(problem)) if (item := getattr(problem, name, None)) is not None}
+    names = (name for name in _slots(type(problem)) if _is_exposed(problem, name))
+    slots = {name: item for name in names if (item := getattr(problem, name, None)) is not None}
     return slots | _public(problem) | {"args": problem.args}
 
 

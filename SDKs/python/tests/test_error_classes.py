@@ -354,6 +354,10 @@ async def test_the_attribute_behind_a_property_is_kept_and_other_losses_are_logg
         def code(self):
             return self._code
 
+        @property
+        def token(self):
+            return "***" + self._token[-2:]
+
     assert [(each.code, hasattr(each, "_token")) for each in await caught(Limited)] == [(429, False)] * 2
     assert "Limited._token is private" in caplog.text
     assert "Limited.lock comes back as None" in caplog.text
