@@ -14,8 +14,6 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.Executor;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -40,6 +38,7 @@ final class Execution {
     /** The context class loader of its threads is that of the workflow function. */
     final ClassLoader loader;
     final Map<Integer, Step> steps = new ConcurrentHashMap<>();
+    final StepThreads stepThreads = new StepThreads();
     volatile boolean isOver;
     volatile boolean isRunCancelled;
     volatile boolean isReplaying;
@@ -78,7 +77,6 @@ final class Execution {
 
     // Only the link's listener uses these.
     private List<Frame> events = new ArrayList<>(2);
-    private ExecutorService stepThreads;
     private int watchedHandOvers;
     private int blockedSeconds;
 
@@ -98,7 +96,7 @@ final class Execution {
             case Wire.CANCELLING -> isRunCancelled = true;
             case Wire.OVER -> {
                 isOver = true;
-                if (stepThreads != null) stepThreads.shutdown();
+                stepThreads.close();
                 if (isHeld.compareAndSet(false, true) || host.threads.withdraw(this)) advance();
             }
             case Wire.TURN -> {
@@ -109,11 +107,6 @@ final class Execution {
             }
             default -> events.add(frame);
         }
-    }
-
-    Executor stepThreads() {
-        if (stepThreads == null) stepThreads = Threads.forSteps();
-        return stepThreads;
     }
 
     void query(Work work) {
@@ -127,6 +120,7 @@ final class Execution {
 
     /** Called once a second. Reports workflow code that blocks, with the place where it does. */
     void watch() {
+        stepThreads.sweep();
         Fiber fiber = running;
         blockedSeconds = fiber != null && handOvers == watchedHandOvers ? blockedSeconds + 1 : 0;
         watchedHandOvers = handOvers;

@@ -31,7 +31,7 @@ record Step(String name, StepFunction<?> function, Retry retry, TypeRef<?> type)
     }
 
     void attempt(Execution execution, Work work) {
-        work.start(execution.stepThreads(), () -> work.run(
+        work.start(execution.stepThreads, () -> work.run(
                 () -> {
                     Thread.currentThread().setContextClassLoader(execution.loader);
                     Values values = execution.host.values;

@@ -4,7 +4,6 @@ import java.util.ArrayDeque;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.Executor;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -90,14 +89,6 @@ final class Threads implements Executor {
     /** Runs a task on a new thread, so that it shares no thread-local state with another caller's. */
     static void startAlone(Runnable task) {
         STEPS.newThread(task).start();
-    }
-
-    /**
-     * Returns platform threads outside the limit for the steps of one execution, so that they share no thread-local
-     * state with other code. They are slow to start, so they wait a moment for the next step.
-     */
-    static ExecutorService forSteps() {
-        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 200, TimeUnit.MILLISECONDS, new SynchronousQueue<>(), STEPS);
     }
 
     /** Starts a branch now or later. It must call {@link #release} when it ends. */
