@@ -52,8 +52,10 @@ class DecodingError(ValueError):
 
 def parse(payload: bytes) -> Any:
     """Parses JSON. An empty payload is None."""
-    if not payload:
+    if not payload or payload == b"null":
         return None
+    if payload.isdigit():
+        return int(payload)
     text = payload.decode()
     # `decode` looks for whitespace with two regular expressions, which take longer than a small value does.
     if text[0] > " ":

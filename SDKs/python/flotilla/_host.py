@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+import os
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -36,6 +37,8 @@ class Host(Connection):
         self.threads = Threads(threads)
         self.works: dict[int, Work] = {}
         self.has_new_tasks = False
+        #: Tells the forked child of a step from the step, without a system call before each one.
+        self.process = os.getpid()
         #: The tracebacks of the runs that failed here most recently, by workflow ID.
         self.tracebacks: dict[str, str] = {}
         #: The test kit's hook for new executions.

@@ -99,7 +99,7 @@ class Work:
         self.host.has_new_tasks = True
 
     async def _run(self, function: Callable[[], Any]) -> None:
-        self._has_started, process = True, os.getpid()
+        self._has_started = True
         try:
             if self.is_aborted and self._task is not None:
                 if not self.may_be_duplicate:
@@ -112,7 +112,7 @@ class Work:
             else:
                 self._cancelled_by_others(problem)
         except BaseException as problem:
-            if isinstance(problem, SystemExit) and os.getpid() != process:
+            if isinstance(problem, SystemExit) and os.getpid() != self.host.process:
                 _end_forked_child(problem)
             # The collector closes the coroutine of a task whose loop has ended.
             if isinstance(problem, GeneratorExit) and not self._is_current():
@@ -168,14 +168,14 @@ class Work:
 
     def run(self) -> None:
         """Runs the function on a thread of the pool."""
-        result, failure, context, process = None, None, self._context, os.getpid()
+        result, failure, context = None, None, self._context
         try:
             if self.is_aborted and not self.may_be_duplicate:
                 raise asyncio.CancelledError
             result = context.run(self._function)
         except BaseException as problem:
             failure = problem
-        if os.getpid() != process:
+        if os.getpid() != self.host.process:
             _end_forked_child(failure)
         # The loop may have closed meanwhile.
         with contextlib.suppress(RuntimeError):
