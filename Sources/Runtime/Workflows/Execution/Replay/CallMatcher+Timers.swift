@@ -66,6 +66,7 @@ extension CallMatcher {
         }
         var key = RecordKey(.sleep, cursor)
         let isAccepted = isAccepted(passing: key)
+        var sleepsAgain = false
         while true {
             while !timers.takenAhead.isEmpty, timers.takenAhead.remove(key) != nil { key.key.occurrence += 1 }
             guard let record = unclaimed[key], record.fingerprint != 0 else { break }
@@ -82,8 +83,13 @@ extension CallMatcher {
             let isRolledBack = record.fingerprint != fingerprint && (key == removed || isRolledBack(key))
             let isStale = isStale(record, at: position) || isRolledBack
             let hasLater = timer(fingerprint, after: key, since: position) != nil
+            // Code without an open call has slept ahead of it. After a rollback, those sleeps start over behind that call.
+            sleepsAgain =
+                isStale && has(.added, key) && (sleepsAgain || record.fingerprint == fingerprint)
+                && !Fingerprint.isTimeout(record.fingerprint, name: key.key.name)
             guard
-                has(.dropped, key) || isAccepted && (record.time < position || isRolledBack) || isStale && hasLater
+                sleepsAgain || has(.dropped, key) || isAccepted && (record.time < position || isRolledBack)
+                    || isStale && hasLater
                     || isOfFailedPath(record, at: position)
             else {
                 if isStale { return .pause(key) }

@@ -245,4 +245,25 @@ import Testing
             #expect(try await simulation.status(after: 100) == .completed)
         }
     }
+
+    @Test("a rollback completes a run whose sleeps have run ahead of a removed child")
+    func sleepsAheadOfChild() async throws {
+        let child = Semantics.workflow("child") { try await $0.sleep(for: .seconds(20)) }
+        @Sendable func code(hasChild: Bool) -> [any RegisterableWorkflow] {
+            let parent = Semantics.workflow { context in
+                guard context.executionNumber == 1 else { return }
+                if hasChild { _ = try await context.child(child, input: NoInput()).result() }
+                for length in [100, 200] { try await context.sleep(for: .milliseconds(length)) }
+                try await context.continueAsNew(NoInput())
+            }
+            return [parent, child]
+        }
+        try await play(code(hasChild: true)) { simulation in
+            try await deploy(code(hasChild: false), simulation)
+            #expect(try await pauseReason(simulation).contains("continues as new"))
+            try await deploy(code(hasChild: true), simulation)
+            await simulation.advance(by: .seconds(30))
+            #expect(try await pauseReason(simulation) == "completed")
+        }
+    }
 }
