@@ -204,6 +204,50 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("a timeout cancels its step while the worker closes")
+    func timeoutWhileClosing() async throws {
+        let code = Workflow<Int, Bool>("limited", version: 1) { _, context in
+            do {
+                try await context.withTimeout(.seconds(3)) { try await work("long", .seconds(9), context) }
+                return false
+            } catch let error as WorkflowError where error.code == .timedOut {
+                return true
+            }
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [code], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(code, id: "a", input: 0)
+                await simulation.advance(by: .seconds(1))
+                workers.release("w")
+                #expect(try await simulation.result(of: "a", as: Bool.self))
+            }
+        }
+        #expect(repeated == [])
+    }
+
+    @Test("a suspect that records a step, or runs for a minute, lets the next one in", arguments: [20, 1_000])
+    func suspects(seconds: Int) async throws {
+        let code = Workflow<Int, Int>("endless", version: 1) { _, context in
+            while true { try await work("long", .seconds(seconds), context) }
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [code], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                for id in ["a", "b"] { _ = try await simulation.submit(code, id: id, input: 0) }
+                for _ in 1...2 {
+                    try await simulation.wait(until: "both run", within: .seconds(30)) { running == 2 }
+                    await simulation.advance(by: .seconds(4))
+                    workers.kill("w")
+                    await simulation.advance(by: .seconds(15))
+                }
+                #expect(running == 1)
+                await simulation.advance(by: .seconds(min(seconds, 60) + 5))
+                #expect(running == 2)
+            }
+        }
+    }
+
     @Test("an expired lease is not adopted: the step runs again under a higher token, and its first execution stops")
     func expiry() async throws {
         try await withRun(of: 100) { (simulation, owner) throws in

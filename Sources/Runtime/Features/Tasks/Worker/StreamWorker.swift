@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -264,6 +265,12 @@ final class StreamWorker: Sendable {
     private func hear(_ news: BodyNews, on link: Link) {
         guard let (lease, known) = state.withLock({ $0.leases[link] }) else { return }
         do {
+            if case .recorded(let bytes) = news, state.withLock({ $0.leases.hasTrial }),
+                case let place = try RecordedOutcome(decoding: bytes).place, place.kind == .step,
+                !place.key.name.text.hasPrefix("$")
+            {
+                state.withLock { $0.leases.endTrial(of: lease) }
+            }
             guard case .terms(let terms) = news else { return try known?.hear(news) ?? () }
             guard known != nil || state.withLock({ $0.takesWork }) else { return drop(lease, saying: .releasedInOrder) }
             let execution = try known ?? WorkerExecution(terms, code)

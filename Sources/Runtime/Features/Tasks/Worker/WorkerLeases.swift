@@ -11,7 +11,6 @@ struct WorkerLeases {
         /// Nil between two owners.
         var link: Link?
         var epoch: UInt64
-        var isTrial: Bool
         /// Nil until the terms have arrived.
         var execution: WorkerExecution?
         var ticksWithoutOwner = 0
@@ -32,6 +31,8 @@ struct WorkerLeases {
     private static let memoryTicks = 120
     private static let checkTicks = 4
     private static let blockedTicks = 4
+    /// A minute, so that a suspect with an endless step does not starve the others.
+    private static let trialTicks = 240
     /// At this multiple of its concurrency, a worker takes only objects and queries.
     private static let overcommitMax = 10
     /// Each check costs the fleet a read.
@@ -39,7 +40,8 @@ struct WorkerLeases {
 
     let concurrency: Int
     private(set) var entries: [UInt64: Entry] = [:]
-    private(set) var hasTrial = false
+    /// The suspect that keeps other suspects away, with the tick of its start.
+    private var trial: (lease: UInt64, since: Int)?
     private var links: [Link: UInt64] = [:]
     /// The leases that the queue has announced and whose starts are on their way, with the tick of that.
     private var reserved: [UInt64: Int] = [:]
@@ -57,6 +59,7 @@ struct WorkerLeases {
     var freeSlots: Int {
         max(0, (isFullOfCallers ? capacity : min(capacity, Self.overcommitMax * concurrency)) - takenSlots)
     }
+    var hasTrial: Bool { trial.map { ticks - $0.since < Self.trialTicks } ?? false }
     var executions: [WorkerExecution] { entries.sorted { $0.key < $1.key }.compactMap(\.value.execution) }
 
     subscript(link: Link) -> (lease: UInt64, execution: WorkerExecution?)? {
@@ -74,14 +77,14 @@ struct WorkerLeases {
             guard start.epoch >= known.epoch else { return .ignored }
             if let old = known.link { links[old] = nil }
             entries[start.lease] = Entry(
-                link: link, epoch: start.epoch, isTrial: known.isTrial, execution: known.execution,
+                link: link, epoch: start.epoch, execution: known.execution,
                 waitingTicks: known.waitingTicks)
         } else if start.isAdoption || hasEnded(start.lease) {
             ended.insert(start.lease)
             return .declined(.released)
         } else if takesNew, entries.count < capacity, !(start.isTrial && hasTrial) {
-            entries[start.lease] = Entry(link: link, epoch: start.epoch, isTrial: start.isTrial)
-            hasTrial = hasTrial || start.isTrial
+            entries[start.lease] = Entry(link: link, epoch: start.epoch)
+            if start.isTrial { trial = (start.lease, ticks) }
         } else {
             ended.insert(start.lease)
             return .declined(.releasedInOrder)
@@ -92,6 +95,8 @@ struct WorkerLeases {
 
     mutating func begin(_ execution: WorkerExecution, of lease: UInt64) { entries[lease]?.execution = execution }
 
+    mutating func endTrial(of lease: UInt64) { if trial?.lease == lease { trial = nil } }
+
     mutating func detach(_ link: Link) { if let lease = links.removeValue(forKey: link) { entries[lease]?.link = nil } }
 
     @discardableResult
@@ -99,7 +104,7 @@ struct WorkerLeases {
         ended.insert(lease)
         guard let entry = entries.removeValue(forKey: lease) else { return nil }
         if let link = entry.link { links[link] = nil }
-        if entry.isTrial { hasTrial = false }
+        endTrial(of: lease)
         if entry.isBlocked { blockedCount -= 1 }
         return entry
     }

@@ -36,7 +36,7 @@ struct ReplayScheduler {
     /// No call starts, because the execution is a dry run.
     private let isReplay: Bool
     private let semantics: SemanticsVersion
-    /// Nothing is delivered and no step starts, while the running steps finish.
+    /// No step starts while the running ones finish. Nothing is delivered, except for timers during a shutdown.
     var isFrozen = false
     /// No step starts, because the program knows of a shutdown whose grace period has yet to begin.
     var isShuttingDown = false
@@ -377,9 +377,10 @@ extension ReplayScheduler {
         case settled
     }
 
-    mutating func next() -> Action {
+    /// - Parameter deliversTimers: even while the function is frozen.
+    mutating func next(deliversTimers: Bool = false) -> Action {
         cancellation.noteIdle()
-        guard !isFrozen else { return nextWhileFrozen() }
+        guard !isFrozen else { return nextWhileFrozen(deliversTimers: deliversTimers) }
         guard openReads == 0 else { return .none }
         defer { cancellation.version1.lastIdleCall = lastNumber }
         let first = isHoldingMessages ? ready.elements.first { $0.value.kind != .receipt } : ready.first
@@ -425,7 +426,13 @@ extension ReplayScheduler {
     }
 
     /// Only records still start, because a running step's own writes may be queued behind them.
-    private mutating func nextWhileFrozen() -> Action {
+    private mutating func nextWhileFrozen(deliversTimers: Bool) -> Action {
+        // A timeout has to reach the step that it cancels, and so do the outcomes before it.
+        if deliversTimers, openReads == 0, !cancellation.isPending, !isHoldingMessages, let first = ready.first,
+            ready.elements.contains(where: { $0.value.kind == .sleep }), hasStepsToFinish
+        {
+            return deliver(first.value)
+        }
         guard let (number, key) = new.elements.first(where: { calls[$0.value]?.kind == .record }) else {
             return hasStepsToFinish ? .none : .drained
         }

@@ -217,13 +217,13 @@ extension RunExecution: RunExecutorHost {
     package func functionIsIdle() -> Bool {
         let (action, foreign) = state.withLock { state -> (ReplayScheduler.Action, (any ForeignFunction)?) in
             if let foreign = state.foreign { return (.none, foreign.function) }
-            return (state.isOver ? .none : state.scheduler.next(), nil)
+            return (state.nextAction(), nil)
         }
         guard let foreign else { return perform(action) }
         let turn = foreign.advance()
         guard turn == .idle || turn == .running && mutated(.opensGate) else { return turn == .advanced }
         let next = state.withLock { state in
-            let next = state.isOver ? .none : state.scheduler.next()
+            let next = state.nextAction()
             if case .none = next { state.foreign?.isDelivering = false } else { state.foreign?.isDelivering = true }
             return next
         }

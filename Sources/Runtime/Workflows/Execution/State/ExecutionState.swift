@@ -52,6 +52,13 @@ struct ExecutionState {
 
     var isOver: Bool { lifecycle.isOver }
 
+    mutating func nextAction() -> ReplayScheduler.Action {
+        guard !isOver else { return .none }
+        // A run that is paused or held must not act. A frozen one that is not draining waits for its owner's restart.
+        let isHeld = lifecycle.mismatch != nil || lifecycle.isDraining && !scheduler.isShuttingDown
+        return scheduler.next(deliversTimers: !isHeld)
+    }
+
     /// The loop timer of the earliest deadline.
     struct Alarm {
         var token: TimerToken?
