@@ -8,6 +8,8 @@ package struct CallerToken: Sendable {
 
     /// The token, or "@" and the path of a file that has it; nil where nothing is said.
     private let text: String?
+    /// Stands in while the file is empty or missing, as it is when a shell rewrites it.
+    private let lastRead = Lock<String?>(nil)
 
     /// A token among the process's arguments is not shown there from now on.
     package init(_ options: ParsedOptions) {
@@ -18,9 +20,22 @@ package struct CallerToken: Sendable {
     /// Where the token stands; nil where it was given itself.
     package var file: String? { text.flatMap { $0.hasPrefix("@") ? String($0.dropFirst()) : nil } }
 
-    /// - Throws: where the file cannot be read, or holds no token; never with a part of it.
+    /// - Throws: if the file has never held a token. The error shows no part of it.
     package func headers() throws(CommandError) -> [(name: String, value: String)] {
-        guard var text, !text.isEmpty else { return [] }
+        guard let text, !text.isEmpty else { return [] }
+        var token: String
+        do {
+            token = try Self.read(text)
+            lastRead.withLock { [token] in $0 = token }
+        } catch {
+            guard let last = lastRead.withLock({ $0 }) else { throw error }
+            token = last
+        }
+        return [("Authorization", "Bearer \(token)")]
+    }
+
+    private static func read(_ text: String) throws(CommandError) -> String {
+        var text = text
         if text.hasPrefix("@") {
             text = String(decoding: try InputFile.readText(String(text.dropFirst())), as: UTF8.self)
         }
@@ -30,6 +45,6 @@ package struct CallerToken: Sendable {
                 "the value of --token or \(Self.environmentName) is not a token: expected one word, as printed by "
                     + "'flotilla token create'")
         }
-        return [("Authorization", "Bearer \(words[0])")]
+        return String(words[0])
     }
 }
