@@ -33,6 +33,7 @@ class Invocation(NamedTuple):
     context: Context
     #: Nothing reads the result of an undo step.
     result: Codec | None
+    at_most_once: bool
 
 
 class Attempt(Work):
@@ -63,6 +64,13 @@ class Attempt(Work):
         context.run(current.set, self)
         function, is_async = self.invocation.function, self.invocation.is_async
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
+
+    def decline(self) -> bool:
+        # The library drops a failure during a shutdown, unless the step is at most once or was cancelled.
+        if not self.host.is_stopping or self.invocation.at_most_once or self.is_aborted:
+            return False
+        super().fail(RuntimeError("the process closed before the step got a thread"))
+        return True
 
     def encode(self, result: object) -> tuple[bytes, int]:
         if (codec := self.invocation.result) is None:

@@ -147,6 +147,9 @@ class Connection:
         """Whether tasks were just started that may have frames to send in the next iteration of the loop."""
         return False
 
+    def did_begin_stop(self) -> None:
+        """The grace period has begun."""
+
     def did_close(self) -> None:
         """Releases what depended on the handle."""
 
@@ -203,6 +206,7 @@ class Connection:
             if not self.is_stopping:
                 self.is_stopping = True
                 self.send(frames.pack(frames.STOP))
+                self.did_begin_stop()
             await self.closed.wait()
         finally:
             self.close()

@@ -127,6 +127,9 @@ class Host(Connection):
         expects, self.has_new_tasks = self.has_new_tasks, False
         return expects
 
+    def did_begin_stop(self) -> None:
+        self.threads.decline_waiting()
+
     def did_close(self) -> None:
         for work in list(self.works.values()):
             work.abort(may_abandon=True)

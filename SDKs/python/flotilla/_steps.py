@@ -184,7 +184,9 @@ class Step(Generic[P, R]):
         """Keeps the arguments of a call for its attempts."""
         function = functools.partial(self.function, *args, **kwargs)
         context = contextvars.copy_context()
-        execution.invocations[number] = Invocation(self.name, function, self._is_async, self._retry, context, result)
+        execution.invocations[number] = Invocation(
+            self.name, function, self._is_async, self._retry, context, result, self._at_most_once
+        )
         if execution.trace is not None and not execution.is_over:
             shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
             execution.trace.append(f"{self.name}({', '.join(shown)})")

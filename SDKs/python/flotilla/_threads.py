@@ -29,6 +29,9 @@ class Job(Protocol):
     def set_queued(self, is_queued: bool) -> None:
         """It has to wait for a slot, or has got one."""
 
+    def decline(self) -> bool:
+        """Returns whether it has been left to another process, because this one is closing."""
+
     def raised(self, problem: BaseException) -> None:
         """No thread can be started."""
 
@@ -52,7 +55,7 @@ class Threads:
         """Runs a job now, or when a slot is free."""
         if len(self._busy) < self._limit:
             self._start(job)
-        else:
+        elif not job.decline():
             self._waiting.append(job)
             job.set_queued(True)
 
@@ -112,6 +115,10 @@ class Threads:
             self._start(job)
             if self._waiting and self._waiting[0] is job:
                 break
+
+    def decline_waiting(self) -> None:
+        """Lets the runs of waiting jobs move at once."""
+        self._waiting = deque(job for job in self._waiting if not job.decline())
 
     def retire(self, owner: int) -> None:
         """Ends the idle threads of an execution."""

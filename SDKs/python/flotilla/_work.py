@@ -94,6 +94,10 @@ class Work:
         """Stops or starts the clock of the attempt's timeouts."""
         self.host.send(frames.pack(frames.QUEUED if is_queued else frames.STARTED, 0, self.number))
 
+    def decline(self) -> bool:
+        """Only an attempt can be left to another process."""
+        return False
+
     def _start_task(self, function: Callable[[], Any], context: Context) -> None:
         self._task = self.host.loop.create_task(self._run(function), context=context)
         self.host.has_new_tasks = True
@@ -201,7 +205,7 @@ class Work:
                 self._task.cancel()
         elif may_abandon or self._is_interrupted:
             self.fail(asyncio.CancelledError())
-            if self.host.failure is None:
+            if self.host.failure is None and not self.host.is_stopping:
                 self.host.threads.abandon(self)
 
     def succeed(self, result: object) -> None:

@@ -354,3 +354,39 @@ def test_a_child_that_a_step_forks_while_serving_ends_at_its_first_sigterm(tmp_p
         asyncio.run(main())
     """
     assert python(code, tmp_path).stdout == f"{-signal.SIGTERM}\nclosed\n"
+
+
+async def test_a_closing_worker_starts_no_step_that_waits_for_a_thread(address: str) -> None:
+    begun = []
+
+    @flotilla.step
+    def occupy(number: int) -> None:
+        begun.append(number)
+        while number == 0 and not flotilla.current_step().is_closing:
+            time.sleep(0.01)
+
+    @flotilla.step
+    async def note() -> None:
+        submitted.set()
+
+    @flotilla.workflow
+    async def crowd() -> None:
+        await asyncio.gather(occupy(0), occupy(1), occupy(2), note())
+
+    submitted = asyncio.Event()
+    async with flotilla.Client(address) as client:
+        async with worker_with(address, crowd, threads=1):
+            run = await client.start(crowd)
+            await submitted.wait()
+        assert begun == [0]
+        async with worker_with(address, crowd, threads=1):
+            await run.result()
+    assert sorted(begun) == [0, 1, 2]
+
+
+async def test_a_worker_keeps_its_token_while_the_file_is_empty(address: str, tmp_path: Path) -> None:
+    (file := tmp_path / "token").write_text("made-up\n")
+    async with worker_with(address, trip, token=f"@{file}") as worker:
+        file.write_text("")
+        run = await worker.start(trip, "")
+        assert await run.result() == ["second", "second"]
