@@ -386,7 +386,7 @@ async def test_a_closing_worker_starts_no_step_that_waits_for_a_thread(address: 
 
 async def test_a_worker_keeps_its_token_while_the_file_is_empty(address: str, tmp_path: Path) -> None:
     (file := tmp_path / "token").write_text("made-up\n")
-    async with worker_with(address, trip, token=f"@{file}") as worker:
+    async with worker_with(address, trip, token=f"@{file}"), flotilla.Client(address) as client:
         file.write_text("")
-        run = await worker.start(trip, "")
+        run = await client.start(trip, "")
         assert await run.result() == ["second", "second"]
