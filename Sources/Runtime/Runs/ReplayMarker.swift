@@ -6,6 +6,8 @@ package struct ReplayMarker: Hashable, Sendable {
     package enum Kind: String, CaseIterable, Sendable {
         /// The call was new before the end of the history, and has started.
         case added
+        /// Code without this open call has continued, so its outcome is recorded after calls that follow it.
+        case bypassed
         /// A call of this name took the record at its position, although its fingerprint differs.
         case edited
         /// The record goes only to a call with its fingerprint.

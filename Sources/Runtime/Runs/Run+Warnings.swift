@@ -62,7 +62,7 @@ extension ReplayMarker {
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .retried, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale,
-            .tolerated, .idle, .received, .batch:
+            .tolerated, .idle, .received, .batch, .bypassed:
             nil
         }
     }

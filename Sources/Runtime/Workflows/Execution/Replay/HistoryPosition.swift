@@ -26,7 +26,9 @@ struct HistoryPosition {
 
     init(_ run: Run) {
         run.steps.visit { key, _ in
-            if let marker = ReplayMarker(key), marker.kind == .added { _ = markAdded(marker.call, limit: .max) }
+            guard let marker = ReplayMarker(key) else { return }
+            if marker.kind == .added { _ = markAdded(marker.call, limit: .max) }
+            if marker.kind == .bypassed { ignore(marker.call) }
         }
     }
 
@@ -54,7 +56,7 @@ struct HistoryPosition {
         if ask.occurrence > 0, !isAdded(RecordKey(.receipt, ask)) { ofRepeatedWaits = max(ofRepeatedWaits, time) }
     }
 
-    /// Leaves out a record that its call took ahead of others, which may still be claimed.
+    /// Leaves out a record that its call took ahead of others, which may still be claimed, or that came after them.
     mutating func ignore(_ record: RecordKey) { ignored.insert(record) }
 
     /// A marker does not tell a wait for a message from a step.

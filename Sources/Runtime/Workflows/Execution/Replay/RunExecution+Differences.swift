@@ -41,7 +41,10 @@ extension RunExecution {
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         try checkRace("starts \(call.kind) \(call.key)")
-        guard let later else { return markIfAccepted(call, madeAt: position) }
+        guard let later else {
+            markBypassedCalls()
+            return markIfAccepted(call, madeAt: position)
+        }
         // A loop over a set makes its keyed steps in any order.
         if let error = state.withLock({ $0.unclaimed.latestBranchError }), !call.key.hasKey || !later.key.hasKey {
             throw pause(afterBranchError: error, before: later)
@@ -81,6 +84,16 @@ extension RunExecution {
         }
         record(ReplayMarker(.added, call))
         return true
+    }
+
+    /// Call this when the function continues past the history. A rollback may restore the open calls that it has left out.
+    func markBypassedCalls() {
+        for outcome in state.withLock({ $0.unclaimed.takeOpenOutcomes() }).prefix(Self.addedCallsMax) {
+            let marker = ReplayMarker(.bypassed, RecordKey(.step, outcome))
+            guard recorded.steps[marker.key] == nil else { continue }
+            state.withLock { $0.scheduler.position.ignore(marker.call) }
+            record(marker)
+        }
     }
 
     /// Returns the replay's position if a call is not in the history, or was added to it by a deploy.

@@ -140,6 +140,7 @@ extension RunExecution {
         {
             record(Self.earlyReceipt)
         }
+        if !isEarly { markBypassedCalls() }
         return isEarly
     }
 

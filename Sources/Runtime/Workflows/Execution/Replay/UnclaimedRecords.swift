@@ -14,6 +14,8 @@ struct UnclaimedRecords {
     private var passedUntil = Int64.min
     /// The steps and children that a deploy has added. A saga may have to undo them after a rollback.
     private var addedEffects: [RecordKey: Int64] = [:]
+    /// The steps and children that have not ended, with the keys of their outcomes to come.
+    private var open: [RecordKey: [StepKey]] = [:]
     /// The records of undo steps.
     private var undos: [RecordKey: Int64] = [:]
     /// The timers of timeouts that have expired, with the times of that.
@@ -52,7 +54,7 @@ struct UnclaimedRecords {
 
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
-            && (interruptedAt == nil && failedBranch == nil || passed.isEmpty)
+            && open.isEmpty && (interruptedAt == nil && failedBranch == nil || passed.isEmpty)
     }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
@@ -128,6 +130,11 @@ struct UnclaimedRecords {
         for (_, message) in run.relations?.outbox.elements ?? [] {
             if let step = message.step { add(.step, step, message.createdAt) }
         }
+        for call in times.keys where call.isEffect {
+            let keys = ChildKey.isStart(call.key) ? [call.key, ChildKey.end(of: call.key)] : [call.key]
+            let missing = keys.filter { run.outcome(of: RecordKey(.step, $0)) == nil && !run.isArchived($0) }
+            if !missing.isEmpty { open[call] = missing }
+        }
         for (patch, time) in patches {
             let next = Self.earliest(
                 of: times.filter { $0.value > time && $0.key.kind != .receipt && patches[$0.key] == nil })
@@ -151,11 +158,15 @@ struct UnclaimedRecords {
 
     mutating func claim(_ record: RecordKey) {
         if !addedEffects.isEmpty { addedEffects[record] = nil }
+        if !open.isEmpty { open[record] = nil }
         guard !isEmpty || !passed.isEmpty else { return }
         if latestBranchError != nil, has(record) { latestBranchError = nil }
         (times[record], patches[record], passed[record]) = (nil, nil, nil)
         (undos[record], timeouts[record], values[record], exempt[record]) = (nil, nil, nil, nil)
     }
+
+    /// Returns the outcomes that unclaimed calls have yet to record, once.
+    mutating func takeOpenOutcomes() -> [StepKey] { exchange(&open, with: [:]).values.joined().sorted() }
 
     /// Whether a record is unclaimed, even if the position has passed it.
     func has(_ record: RecordKey) -> Bool { times[record] != nil || passed[record] != nil }

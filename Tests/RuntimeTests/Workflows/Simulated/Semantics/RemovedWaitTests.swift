@@ -266,4 +266,33 @@ import Testing
             #expect(try await pauseReason(simulation) == "completed")
         }
     }
+
+    @Test("a rollback completes a run that has got past a removed child of one branch", arguments: [false, true])
+    func waitsAheadOfChild(isStrict: Bool) async throws {
+        let child = Workflow<Int, NoInput>("child", version: 1) { seconds, context in
+            try await context.sleep(for: .seconds(seconds))
+            return NoInput()
+        }
+        @Sendable func code(hasChild: Bool) -> [any RegisterableWorkflow] {
+            let parent = Semantics.workflow { context in
+                try await withThrowingDiscardingTaskGroup { group in
+                    if hasChild { group.addTask { _ = try await context.child(child, input: 20).result() } }
+                    try await context.sleep(for: .seconds(3))
+                }
+                _ = try await context.receive(Semantics.proceed)
+                try await context.sleep(for: .seconds(1))
+                _ = try await context.child(child, input: 1).result()
+            }
+            return [isStrict ? parent.strict() : parent, child]
+        }
+        try await play(code(hasChild: true)) { simulation in
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try await deploy(code(hasChild: false), simulation)
+            await simulation.advance(by: .seconds(3))
+            #expect(try await pauseReason(simulation).contains("came earlier in the run"))
+            try await deploy(code(hasChild: true), simulation)
+            await simulation.advance(by: .seconds(30))
+            #expect(try await pauseReason(simulation) == "completed")
+        }
+    }
 }
