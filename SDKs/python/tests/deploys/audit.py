@@ -78,6 +78,10 @@ class Round:
         is_exempt = not has_record and not is_marked and self.has_moved(self.line(id).name)
         return "a call without a record looks like a changed argument" if is_exempt else None
 
+    def shifted(self, line: Line) -> str | None:
+        has_sleep = any(inner.kind == "sleep" for inner in walk([line]))
+        return "sleeps go by position" if has_sleep and self.has_moved("sleep") else None
+
     def unseen_side(self) -> str | None:
         new, old = self.program.sides
         if self.program.edit == "remove patch" and self.begun_under[new] == 1:
@@ -140,12 +144,12 @@ class Round:
                 self.violate(f"line {id} took the record of line {value}", self.taken_by_position(id, value))
                 self.borrowed[id] = value
             elif line.kind == "sleep" and value < self.called_at[id] + line.seconds - CLOCK_ERROR:
-                self.violate(f"line {id} woke early", "sleeps go by position" if self.has_moved("sleep") else None)
+                self.violate(f"line {id} woke early", self.shifted(line))
             elif line.kind in ("race", "wait", "as_completed") and self.winners.setdefault(id, value) != value:
                 old, new = (lines.get(id) for lines in self.program.lines)
                 is_edited = old != new and len(self.versions) > 1
                 if not is_edited and not any(inner.id in self.borrowed for inner in walk([line])):
-                    self.violate(f"line {id} had the outcome {self.winners[id]}, and then {value}")
+                    self.violate(f"line {id} had the outcome {self.winners[id]}, and then {value}", self.shifted(line))
 
     def on_error(self) -> None:
         self.is_error_early = not self.recorded <= self.reached
