@@ -53,13 +53,14 @@ extension NodeServices {
         }
     }
 
-    /// Refuses to remove a live node whose votes would go to an unreachable node, which may lack the latest writes.
+    /// Refuses to remove a live node whose votes would go to a diskless node, or to an unreachable one that may lack writes.
     func checkRemoval(of node: NodeID) async throws {
         let state = directory.state
         guard let own = state.nodes[node] else { return }
         let view = FleetView(state: state, observation: await core.observe(state))
-        guard !view.isSilent(node), !state.successors(of: own).isEmpty, view.liveSuccessors(of: own).isEmpty else {
-            return
+        guard !view.isSilent(node), state.nodes.count > 1, view.liveSuccessors(of: own).isEmpty else { return }
+        guard !state.successors(of: own).isEmpty else {
+            throw NodeError(.refused, "\(node) cannot be removed, because no other node has a disk; add one first")
         }
         throw NodeError(
             .refused,

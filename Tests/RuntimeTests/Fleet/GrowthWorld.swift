@@ -19,6 +19,8 @@ struct GrowthWorld {
     private(set) var leaders: [GroupID: NodeID] = [:]
     /// All operations that were planned.
     var planned: [ManagementOperation] = []
+    /// The voters of any cluster after any command, if most of them were diskless.
+    private(set) var disklessMajorities: Set<[NodeID]> = []
     private var caughtUp: [ClusterID: Set<NodeID>] = [:]
     private var now: Int64 = 0
     private var lastID: UInt64 = 0
@@ -28,14 +30,28 @@ struct GrowthWorld {
         try apply([.raiseFeatureLevel(FeatureLevel.release3), .createCommonCluster, .setPolicy(policy)])
     }
 
-    mutating func apply(_ command: [ManagementOperation]) throws { _ = try state.apply(command, time: now) }
+    /// The nodes with a disk have the lowest IDs.
+    init(disks: UInt64, diskless: UInt64) throws {
+        for id in 1...disks + diskless { try add(nodes: id...id, isDiskless: id > disks) }
+        try apply([.raiseFeatureLevel(FeatureLevel.release4), .createCommonCluster, .setPolicy(.init())])
+    }
+
+    mutating func apply(_ command: [ManagementOperation]) throws {
+        _ = try state.apply(command, time: now)
+        disklessMajorities.formUnion(
+            clusters.filter { !$0.spansFleet }.map(\.voters).filter { $0.count(where: state.isDiskless) * 2 > $0.count }
+        )
+    }
 
     /// - Parameter zones: assigned in turn.
-    mutating func add(nodes: ClosedRange<UInt64>, zones: [String] = [], types: [String] = ["w"]) throws {
+    mutating func add(
+        nodes: ClosedRange<UInt64>, zones: [String] = [], types: [String] = ["w"], isDiskless: Bool = false
+    ) throws {
         for id in nodes {
             let labels = zones.isEmpty ? [] : [NodeLabel("zone", zones[Int(id) % zones.count])]
             var node = ManagementBench.node(id, labels: labels)
-            (node.featureLevel, node.types) = (FeatureLevel.release3, types.map { WorkflowType($0, version: 1) })
+            (node.featureLevel, node.types) = (FeatureLevel.release4, types.map { WorkflowType($0, version: 1) })
+            node.isDiskless = isDiskless
             try apply([.registerNode(node)])
         }
     }

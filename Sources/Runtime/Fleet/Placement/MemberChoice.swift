@@ -14,9 +14,11 @@ package struct MemberChoice {
     private let domains: [NodeID: ByteText]
     /// The most members that a cluster should have in one domain: a minority, if there are enough domains.
     private let domainLimit: Int
+    let disks: DiskMajority
 
     package init(_ state: ManagementState, among candidates: Set<NodeID>? = nil) {
         self.state = state
+        disks = DiskMajority(state)
         let stay = state.nodes.values.filter { !$0.isDraining }.map(\.node)
         self.candidates = Set(stay).intersection(candidates ?? Set(stay))
         let key = ByteText(state.policy.spreadLabel)
@@ -41,14 +43,14 @@ package struct MemberChoice {
 
     /// 1 for a node without a disk, which outweighs everything else. With a limit of runs it is 0, because such clusters
     /// keep no learners, and the node would execute nothing.
-    func diskPenalty(of node: NodeID) -> Int { state.policy.followsNodes && state.isDiskless(node) ? 1 : 0 }
+    func diskPenalty(of node: NodeID) -> Int { disks.lacksDisk(node) ? 1 : 0 }
 
     /// 1 for a node with the role `learner`. It only breaks ties, because most nodes of a large fleet may have that role.
     func rolePenalty(of node: NodeID) -> Int {
         state.healsMembership && state.nodes[node]?.wantedRole == .learner ? 1 : 0
     }
 
-    /// As many as the policy wants, or the largest odd number that there are.
+    /// As many as the policy and the disks allow, or the largest odd number that there are.
     /// - Returns: nil if there are fewer than a cluster may begin with.
     package func founders(count: Int? = nil) -> [NodeID]? {
         var size = min(count ?? state.policy.targetClusterSize, candidates.count)
@@ -57,7 +59,8 @@ package struct MemberChoice {
         guard size >= max(1, least) else { return nil }
         var chosen: [NodeID] = []
         while chosen.count < size, let next = next(beside: chosen) { chosen.append(next) }
-        return chosen
+        let fewer = Array(chosen.prefix(disks.voterCount))
+        return count == nil && disks.holds(among: fewer) ? fewer : chosen
     }
 
     /// One more member beside those that there are.

@@ -45,9 +45,12 @@ package struct FleetObservation: Sendable {
 package struct FleetLoad {
     /// Nodes that are alive and stay, ascending.
     package let usable: [NodeID]
+    /// The usable nodes that have finished joining, so that their disks and zones are known.
+    let joined: [NodeID]
     private let usableNodes: Set<NodeID>
     package let lost: Set<NodeID>
     private let learnersStay: Bool
+    let disks: DiskMajority
     /// Those that are not sealed, by id.
     package let clusters: [ExecutionCluster]
     package private(set) var runs: [ClusterID: Int] = [:]
@@ -57,7 +60,9 @@ package struct FleetLoad {
         let nodes = state.nodes.values.sorted { $0.node < $1.node }
         lost = Set(nodes.map(\.node).filter { observation.isLost($0, state.policy) })
         usable = nodes.filter { [lost] in !$0.isDraining && !lost.contains($0.node) }.map(\.node)
+        joined = usable.filter { state.nodes[$0]?.isJoining == false }
         usableNodes = Set(usable)
+        disks = DiskMajority(state)
         learnersStay = state.policy.followsNodes
         clusters = state.clusters.sorted().map(\.value).filter { cluster in
             if case .sealed = cluster.phase { false } else { true }

@@ -10,9 +10,23 @@ extension RebalancePlanner {
     private func clusterCount(nodes: Int) -> Int { max(1, nodes / policy.targetClusterSize) }
 
     func missingCluster(_ load: FleetLoad) -> [ManagementOperation]? {
-        let nodes = load.usable.filter(observation.isReachable)
+        let nodes = load.joined.filter(observation.isReachable)
         guard load.clusters.count(where: \.isGeneral) < clusterCount(nodes: nodes.count) else { return nil }
-        return creation(MemberChoice(draft, among: Set(nodes)).founders())
+        let founders = MemberChoice(draft, among: Set(nodes)).founders()
+        return load.disks.holds(among: founders ?? []) ? creation(founders) : nil
+    }
+
+    /// Creates a cluster in the same command. Otherwise every node that starts a run in between would create one.
+    func migrationStart(_ load: FleetLoad) -> [ManagementOperation]? {
+        guard load.disks.applies else { return [.beginMigration] + (missingCluster(load) ?? []) }
+        // All members of the common cluster would become its voters.
+        let reachable = Set(load.joined.filter(observation.isReachable))
+        guard let voters = MemberChoice(draft, among: reachable).founders(), load.disks.holds(among: voters) else {
+            return nil
+        }
+        let learners = draft.nodes.keys.sorted().filter { !voters.contains($0) }
+        return [.beginMigration] + learners.map { .associateNode(ExecutionCluster.common, $0, .learner) }
+            + (missingCluster(load) ?? [])
     }
 
     /// Draining a cluster moves all of its runs, so lost nodes count until they are removed. An operator who creates a

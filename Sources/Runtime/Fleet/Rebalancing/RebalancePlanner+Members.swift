@@ -3,7 +3,7 @@ import FlotillaValues
 
 // The members of general clusters, if the policy follows the nodes. At rest each cluster has `targetClusterSize` voters, and
 // each node is in one cluster. The nodes that are left over are learners: they execute runs, and replace voters that leave.
-// A node is in several clusters only if nodes are lost, or if its zone is short of nodes.
+// A node is in several clusters only if nodes are lost, or if its zone is short of nodes. `DiskMajority` can change both.
 
 extension RebalancePlanner {
     // MARK: Repair
@@ -11,26 +11,38 @@ extension RebalancePlanner {
     /// Restores the number of voters.
     func voterChange(in cluster: ExecutionCluster, _ load: FleetLoad) -> [ManagementOperation]? {
         let leaver = leaver(of: cluster, load)
-        if cluster.voters.count > policy.targetClusterSize {
-            if let leaver { return departure(of: leaver, from: cluster, load) }
-            let voter = MemberChoice(draft, among: Set(load.usable)).surplus(of: cluster.voters, among: cluster.voters)
-            return voter.map { [.associateNode(cluster.id, $0, .learner)] }
-        }
+        if cluster.voters.count > load.disks.voterCount(of: cluster) { return shrinkage(of: cluster, leaver, load) }
         guard lacksVoter(cluster, load) else { return nil }
         let staying = cluster.voters.filter { $0 != leaver }
-        var choice = MemberChoice(draft, among: Set(load.usable))
-        guard cluster.learners.isEmpty else {
+        let admitted = load.joined.filter { load.disks.admits($0, to: cluster, replacing: leaver) }
+        var choice = MemberChoice(draft, among: Set(admitted))
+        guard choice.candidates.isDisjoint(with: cluster.learners) else {
             choice.candidates.formIntersection(cluster.learners.filter { isCaughtUp($0, in: cluster) })
             guard let learner = choice.next(beside: staying) else { return nil }
             return [.associateNode(cluster.id, learner, .voter)]
                 + (leaver.map { [.disassociateNode(cluster.id, $0)] } ?? [])
         }
-        if let spare = choice.next(beside: staying) { return [.associateNode(cluster.id, spare, .learner)] }
-        return leaver.flatMap { departure(of: $0, from: cluster, load) }
+        guard let spare = choice.next(beside: staying) else {
+            return leaver.flatMap { departure(of: $0, from: cluster, load) }
+        }
+        // Diskless learners may fill the cluster.
+        let extra = cluster.learners.suffix(max(0, cluster.members.count - policy.membersMax))
+        return extra.map { .disassociateNode(cluster.id, $0) } + [.associateNode(cluster.id, spare, .learner)]
+    }
+
+    private func shrinkage(of cluster: ExecutionCluster, _ leaver: NodeID?, _ load: FleetLoad) -> [ManagementOperation]?
+    {
+        let departure = leaver.flatMap { self.departure(of: $0, from: cluster, load) }
+        guard departure == nil, leaver == nil || load.disks.applies,
+            let voter = MemberChoice(draft, among: Set(load.usable)).surplus(of: cluster.voters, among: cluster.voters)
+        else { return departure }
+        let left = cluster.voters.filter { $0 != voter }
+        guard !load.disks.applies || left.count(where: observation.isReachable) * 2 > left.count else { return nil }
+        return [.associateNode(cluster.id, voter, .learner)]
     }
 
     private func lacksVoter(_ cluster: ExecutionCluster, _ load: FleetLoad) -> Bool {
-        cluster.voters.count < policy.targetClusterSize || leaver(of: cluster, load) != nil
+        cluster.voters.count < load.disks.voterCount(of: cluster) || leaver(of: cluster, load) != nil
     }
 
     private func isCaughtUp(_ node: NodeID, in cluster: ExecutionCluster) -> Bool {
@@ -48,8 +60,12 @@ extension RebalancePlanner {
 
     /// The learners of a cluster, except one that is about to vote.
     func reserve(of cluster: ExecutionCluster, _ load: FleetLoad, _ choice: MemberChoice) -> [NodeID] {
-        if lacksVoter(cluster, load) { return Array(cluster.learners.dropFirst()) }
-        let needed = cluster.learners.first { relieved(in: cluster, by: $0, choice) != nil }
+        let (isShort, leaver) = (lacksVoter(cluster, load), leaver(of: cluster, load))
+        let needed = cluster.learners.first {
+            isShort
+                ? draft.nodes[$0]?.isJoining == false && load.disks.admits($0, to: cluster, replacing: leaver)
+                : relieved(in: cluster, by: $0, choice) != nil
+        }
         return cluster.learners.filter { $0 != needed }
     }
 

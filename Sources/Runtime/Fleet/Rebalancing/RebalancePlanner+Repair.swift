@@ -20,7 +20,7 @@ extension RebalancePlanner {
         if let gone = cluster.learners.first(where: { !load.isUsable($0) }) {
             return [.disassociateNode(cluster.id, gone)]
         }
-        if policy.followsNodes, cluster.isGeneral { return voterChange(in: cluster, load) }
+        if policy.followsNodes, cluster.isGeneral || load.disks.applies { return voterChange(in: cluster, load) }
         let leaver = leaver(of: cluster, load)
         if let learner = cluster.learners.first {
             guard observation.caughtUp[cluster.id]?.contains(learner) == true else {
@@ -70,7 +70,7 @@ extension RebalancePlanner {
         let left = cluster.voters.filter { $0 != voter }
         let live = left.filter { !load.lost.contains($0) }
         guard live.count * 2 > left.count, left.count >= 3 || !load.lost.contains(voter) else { return nil }
-        return [.disassociateNode(cluster.id, voter)]
+        return load.disks.releases(voter, from: cluster) ? [.disassociateNode(cluster.id, voter)] : nil
     }
 
     private func mostLoaded(_ nodes: [NodeID], _ load: FleetLoad) -> NodeID? {

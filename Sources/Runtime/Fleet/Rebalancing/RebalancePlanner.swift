@@ -54,9 +54,8 @@ package struct RebalancePlanner {
         let load = FleetLoad(draft, observation)
         switch draft.mode {
         case .single:
-            guard load.usable.count >= policy.singleClusterBelow else { return nil }
-            // Otherwise every node that starts a run in between would create a cluster for it.
-            return [.beginMigration] + (policy.followsNodes ? missingCluster(load) ?? [] : [])
+            guard load.joined.count >= policy.singleClusterBelow else { return nil }
+            return policy.followsNodes ? migrationStart(load) : [.beginMigration]
         case .migrating:
             if !policy.followsNodes, let command = migration(load) { return command }
         case .twoTier: break

@@ -33,7 +33,7 @@ extension ManagementState {
         }
         let founders = Set(creation.founders)
         // A fleet that is smaller than a cluster should be may have one all the same.
-        let least = min(policy.clusterSizes.lowerBound, nodes.count)
+        let least = min(policy.clusterSizes.lowerBound, nodes.count, DiskMajority(self).voterCount)
         guard founders.count == creation.founders.count, founders.count >= max(1, least),
             founders.count <= policy.clusterSizes.upperBound
         else {

@@ -106,6 +106,30 @@ struct FleetMembershipTests {
         }
     }
 
+    @Test("the only disk cannot be removed beside diskless nodes")
+    func onlyDisk() async throws {
+        try await withFleet(of: 3) {
+            if $0.id != NodeID(1) { $0.data = .memory }
+        } _: { simulation in
+            let error = await #expect(throws: NodeError.self) { try await simulation.node(2).removeNode(NodeID(1)) }
+            #expect(error?.message.contains("no other node has a disk") == true)
+        }
+    }
+
+    @Test("a large fleet keeps its runs when all diskless nodes are lost at once", arguments: [1, 2])
+    func disklessNodesLost(disks: Int) async throws {
+        try await withFleet(of: 6) {
+            if $0.id.rawValue > disks { $0.data = .memory }
+        } _: { simulation in
+            let run = try await simulation.node(1).start(Self.quick, id: "before", input: 1)
+            try await simulation.setPolicy(on: 1) { $0.singleClusterBelow = 6 }
+            try await simulation.wait(until: "the fleet is large") { try await simulation.fleet(1).mode == .twoTier }
+            for node in disks + 1...6 { simulation.crash(node) }
+            #expect(try await simulation.node(1).start(Self.quick, id: "after", input: 2).result() == 2)
+            #expect(try await run.result() == 1)
+        }
+    }
+
     @Test("a wiped node is ready only when it votes again")
     func readyAfterPromotion() async throws {
         try await withFleet(of: 3) { simulation in
