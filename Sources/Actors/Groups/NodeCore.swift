@@ -333,6 +333,11 @@ public final class NodeCore: Sendable {
     /// The warning about connections from nodes of other fleets, if any. Loop only.
     public var strangersCallNow: String? { transport.assumeOnLoop { $0.strangersCall } }
 
+    /// Returns a member of a fleet that has connected while this node belonged to none.
+    package func earlyCaller() async -> (node: NodeID, address: String)? {
+        await onLoop { self.transport.assumeOnLoop { $0.earlyCaller } }
+    }
+
     /// - Parameter body: called on the loop with every tick.
     public func setTickHandler(_ body: @escaping @Sendable () -> Void) async {
         await onLoop { [scheduler] in scheduler.assumeOnLoop { $0.onTick = body } }

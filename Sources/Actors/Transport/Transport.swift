@@ -64,6 +64,8 @@ public actor Transport: LoopConfined {
     var requests = PendingNodeRequests()
     /// What an operator should know of a node of another cluster that takes this one for a member of its own.
     private(set) var strangersCall: String?
+    /// The latest member of a fleet that connected while this node belonged to none.
+    var earlyCaller: (node: NodeID, address: String)?
     /// The last reason why a peer did not want this node.
     var lastRefusal = ""
     private var neighbours: Set<NodeID>?
@@ -192,12 +194,12 @@ public actor Transport: LoopConfined {
 
     /// A founder that lost its data and was started as at its first time has founded a second cluster. Only the members of
     /// the first one know: they look for it here.
-    func strangerCalled(_ hello: Hello) {
+    func strangerCalled(_ node: NodeID, of cluster: UInt64, at address: String) {
         let isNews = strangersCall == nil
         strangersCall =
-            "\(hello.node) of cluster \(String(hello.cluster, radix: 16)) considers this node a member of its fleet: "
+            "\(node) of cluster \(String(cluster, radix: 16)) considers this node a member of its fleet: "
             + "if this node lost its data and bootstrapped a new fleet by mistake, stop it, empty its data "
-            + "directory and start it with --join \(hello.address), without --bootstrap"
+            + "directory and start it with --join \(address), without --bootstrap"
         if isNews { logger.error("a node of another fleet tried to connect", ["what": strangersCall ?? ""]) }
     }
 

@@ -92,6 +92,11 @@ extension Transport {
             case .refusal(let refusal):
                 if refusal.code == .rolledBack { rollBack(refusal) }
                 if refusal.code == .removed { removal.fulfill(refusal.message) }
+                // Certificates give a second fleet the ID of the first, so only this refusal tells them apart.
+                if refusal.code == .duplicateNode, registeredInstances == [me.node: me.instance], let peer = peers[node]
+                {
+                    strangerCalled(node, of: me.cluster, at: peer.address)
+                }
                 refused(id, refusal)
             case .hello, .joinRequest, .joinResponse: break
             }
@@ -195,6 +200,7 @@ extension Transport {
         if isJoining { return nil }
         // Members dial a new node as soon as it is registered, which can be before it has read the reply to its join.
         if me.cluster == 0 || hello.cluster == 0 {
+            if hello.cluster != 0 { earlyCaller = (hello.node, hello.address) }
             let newcomer = me.cluster == 0 ? me.node : hello.node
             return Refusal(code: .notReady, message: "\(newcomer) has not joined a fleet yet")
         }
@@ -206,7 +212,7 @@ extension Transport {
                     + "the other fleet, empty its data directory and start it with --join")
         }
         if hello.cluster != me.cluster {
-            if !link.isInitiator { strangerCalled(hello) }
+            if !link.isInitiator { strangerCalled(hello.node, of: hello.cluster, at: hello.address) }
             return Refusal(
                 code: .wrongCluster,
                 message: "\(hello.node) belongs to cluster \(String(hello.cluster, radix: 16)), "

@@ -134,6 +134,8 @@ public struct NodeConfiguration: Sendable {
     package var featureLevel = FeatureLevel.newest
     /// False for a fleet of one node that opens no port for peers.
     package var listensForPeers = true
+    /// How long a node listens for an existing fleet before it bootstraps one. It exceeds the peers' longest backoff.
+    package var bootstrapDelay: Duration = Backoff.delayMax + .milliseconds(250)
 
     /// Creates a configuration with default settings.
     /// - Parameters:

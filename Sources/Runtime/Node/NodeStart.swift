@@ -155,6 +155,7 @@ struct NodeStart {
         var recovered = store.recovered
         guard identity.cluster == 0 else { return recovered }
         if configuration.founds, try await !hasFleet(core) {
+            try await checkThatNoFleetCalls(core)
             let random = random.next() | 1
             identity.cluster = security?.identity.cluster ?? random
             recovered = try await store.found(identity, groups: Self.firstGroups, environment)
@@ -198,6 +199,22 @@ struct NodeStart {
             return true
         }
         return false
+    }
+
+    /// A first node that has lost its data knows no seed, but its old peers keep connecting to its address. It does not
+    /// join them unasked, because it may be another program on the port of a stopped member, and would replace that.
+    private func checkThatNoFleetCalls(_ core: NodeCore) async throws {
+        guard !configuration.listen.hasSuffix(":0") else { return }
+        let deadline = environment.loop.now.advanced(by: configuration.bootstrapDelay)
+        while environment.loop.now < deadline {
+            try await environment.loop.sleep(for: Backoff.delayMin)
+            guard let (node, address) = await core.earlyCaller() else { continue }
+            throw NodeError(
+                .joinRefused,
+                "this node has no data and would create a new fleet, but \(node) expects a member of its own fleet at "
+                    + "\(configuration.listen). If this is that member and its data is lost, start it with "
+                    + "--join \(address). Otherwise use the right data directory, or listen on another address")
+        }
     }
 
     // MARK: Joining

@@ -218,6 +218,53 @@ struct SecureNodeTests {
             for id in 1...3 as ClosedRange<UInt64> { try await nodes[id]!.running.value }
         }
     }
+
+    /// Calls `body` with the configuration of a first node that has stopped and lost its data, and its peer's address.
+    private func withWipedFirstNode(
+        isSecure: Bool, _ body: @Sendable (NodeConfiguration, String) async throws -> Void
+    ) async throws {
+        try await withCertificates { folder, _ in
+            let folder = isSecure ? folder : nil
+            let first = Node(configuration(1, folder), workflows: [])
+            let running = Task { try await first.run() }
+            defer { running.cancel() }
+            let address = try await first.addresses().peers
+            try await withNode(configuration(2, folder, join: [address]), workflows: []) { second in
+                running.cancel()
+                try await running.value
+                try await body(configuration(1, folder, listen: address), second.addresses().peers)
+            }
+        }
+    }
+
+    @Test("a wiped first node creates no second fleet, and names a node to join", arguments: [false, true])
+    func wipedFirstNode(isSecure: Bool) async throws {
+        try await withWipedFirstNode(isSecure: isSecure) { configuration, peer in
+            var configuration = configuration
+            configuration.bootstrapDelay = .seconds(60)
+            let error = await #expect(throws: NodeError.self) {
+                try await withNode(configuration, workflows: []) { _ in }
+            }
+            #expect(error?.code == .joinRefused && error?.message.contains("--join \(peer)") == true)
+        }
+    }
+
+    @Test("a second fleet with the first one's certificates stops being ready when that fleet connects")
+    func secondFleet() async throws {
+        try await withWipedFirstNode(isSecure: true) { configuration, peer in
+            var configuration = configuration
+            configuration.bootstrapDelay = .zero
+            let node = Node(configuration, workflows: [])
+            try await withThrowingDiscardingTaskGroup { group in
+                group.addTask { try await node.run() }
+                defer { group.cancelAll() }
+                while try await !node.status().warnings.contains(where: { $0.contains("--join \(peer)") }) {
+                    try await Task.sleep(for: .milliseconds(20))
+                }
+                #expect(try await !node.status().ready)
+            }
+        }
+    }
 }
 
 /// Says hello as some node, whatever its certificate says.

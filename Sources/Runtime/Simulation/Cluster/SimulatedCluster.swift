@@ -237,6 +237,7 @@ public final class SimulatedCluster: @unchecked Sendable {
             join: number == 1 ? [] : ["sim-1:7000"])
         configuration.logger = logger(number, process)
         configuration.limits.wallClockCheckInterval = Self.wallClockCheckInterval
+        configuration.bootstrapDelay = .zero
         configure?(&configuration)
         return configuration
     }
