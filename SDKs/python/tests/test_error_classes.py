@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import enum
 import pickle
 import threading
 from dataclasses import dataclass, field
@@ -361,3 +362,19 @@ async def test_the_attribute_behind_a_property_is_kept_and_other_losses_are_logg
     assert [(each.code, hasattr(each, "_token")) for each in await caught(Limited)] == [(429, False)] * 2
     assert "Limited._token is private" in caplog.text
     assert "Limited.lock comes back as None" in caplog.text
+
+
+async def test_the_attribute_behind_a_property_that_converts_it_is_kept():
+    class Status(enum.Enum):
+        REFUSED = "declined"
+
+    @flotilla.error
+    class Converted(Exception):
+        def __init__(self):
+            self._status = "declined"
+
+        @property
+        def status(self):
+            return Status(self._status)
+
+    assert [each.status for each in await caught(Converted)] == [Status.REFUSED] * 2
