@@ -40,6 +40,16 @@ import Testing
                 == change(.promote(ReplicaID(2)), .promote(ReplicaID(3))))
     }
 
+    @Test("of a disk and a diskless leader that are left, the disk gets the only vote")
+    func disklessLeader() {
+        var wanted = DesiredMembers([NodeID(1), NodeID(3)], votersMax: 2)
+        wanted.diskless = [NodeID(3)]
+        let plan = MembershipPlan(
+            configuration: configuration(voters: [1, 2, 3]), wanted: wanted, caughtUp: [], active: [ReplicaID(1)],
+            leader: ReplicaID(3))
+        #expect(plan.nextStep == .handOver(to: [ReplicaID(1)]))
+    }
+
     @Test("beyond the most voters, and where they may not vote, members stay learners")
     func limits() {
         let group = configuration(voters: [1, 2, 3], learners: [4, 5])

@@ -96,12 +96,13 @@ struct OperatingTests {
             await desk.cluster.kill(1)
             try FileManager.default.removeItem(atPath: "\(desk.directory)/node-1")
             try await desk.cluster.spawn(1)
-            let first = await desk.cluster.api(1).address
             let start = ["workflow", "start", "sample_words", "--input", "[]", "--http"]
+            // On a busy machine, the old peers can connect too late to keep it from starting.
             try await supervise(desk) {
-                try await desk.run(start + [first]).errors.contains("considers this node a member of its fleet")
+                let log = try String(contentsOfFile: desk.cluster.logPath(1), encoding: .utf8)
+                guard log.contains("start it with --join") else { return false }
+                return await !desk.cluster.api(1).isReady()
             }
-            #expect(await desk.cluster.api(1).isReady() == false)
             let second = await desk.cluster.api(2).address
             try await desk.flotilla("node", "remove", "3", "--http", second)
             let third = await desk.cluster.api(3).address

@@ -84,10 +84,10 @@ struct MembershipPlan {
         guard spares.isDisjoint(with: wanted.eligible) else { return next }
         let ready = spares.compactMap(configuration.replica(on:)).filter(caughtUp.contains).sorted()
         let candidates = inOrder(next.filter(isWanted)) + ready
-        let disks = candidates.filter { configuration.node(of: $0).map(wanted.diskless.contains) != true }
+        let disks = candidates.filter(hasDisk)
         // Every quorum must include a disk, if there is one.
         let most = disks.isEmpty ? next.count : min(next.count, 2 * disks.count - 1)
-        let left = (disks + candidates.filter { !disks.contains($0) }).prefix(most)
+        let left = disksFirst(candidates).prefix(most)
         guard left.count == next.count || ready.count == spares.count else { return next }
         return Array(left.dropLast(left.count.isMultiple(of: 2) ? 1 : 0))
     }
@@ -102,11 +102,19 @@ struct MembershipPlan {
         // Too few to take all places: whoever is to go stands in for them, and nobody's vote is given up.
         let isComplete = staying.count + joining.count >= wanted.voterCount
         let most = isComplete ? wanted.voterCount : max(wanted.voterCount, voters.count)
-        let candidates = staying + joining + inOrder(voters.filter { !mayVote($0) })
+        let candidates = disksFirst(staying + joining) + disksFirst(inOrder(voters.filter { !mayVote($0) }))
         let count = min(most, candidates.count)
         let oddCount = count.isMultiple(of: 2) ? count - 1 : count
         // An even number, of a group that began so, waits for one more where one is to come.
         return oddCount < min(voters.count, wanted.voterCount) ? [] : Array(candidates.prefix(oddCount))
+    }
+
+    private func hasDisk(_ replica: ReplicaID) -> Bool {
+        configuration.node(of: replica).map(wanted.diskless.contains) != true
+    }
+
+    private func disksFirst(_ replicas: [ReplicaID]) -> [ReplicaID] {
+        wanted.diskless.isEmpty ? replicas : replicas.filter(hasDisk) + replicas.filter { !hasDisk($0) }
     }
 
     /// The leader first, the silent last.

@@ -13,6 +13,8 @@ actor Rebalancer {
     private let services: NodeServices
     private var lastScene: RebalanceScene?
     private var plannedAt: MonotonicTime?
+    /// After an upgrade, diskless nodes declare themselves one by one. Until this time, the others may only seem to have disks.
+    private var disksKnownAt: MonotonicTime?
 
     /// How often the leader looks whether something has happened.
     static let checkInterval: Duration = .seconds(1)
@@ -34,6 +36,8 @@ actor Rebalancer {
         await askClusters(state, &observation)
         let scene = RebalanceScene(state, observation)
         let now = services.core.loop.now
+        if !state.healsMembership { disksKnownAt = now.advanced(by: NodeServices.featureLevelInterval * 5) }
+        if let disksKnownAt, now < disksKnownAt, state.nodes.values.contains(where: \.isDiskless) { return }
         let isDue = plannedAt.map { $0.advanced(by: state.policy.rebalancePeriod) <= now } ?? true
         guard isDue || scene != lastScene else { return }
         (lastScene, plannedAt) = (scene, now)

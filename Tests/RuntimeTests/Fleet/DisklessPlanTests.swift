@@ -5,6 +5,8 @@ import FlotillaSimulation
 import Testing
 
 @testable import FlotillaFleet
+@testable import FlotillaValues
+@testable import RuntimeTestSupport
 
 @Suite("Plans for a large fleet with diskless nodes", .timeLimit(.minutes(10)))
 struct DisklessPlanTests {
@@ -79,5 +81,42 @@ struct DisklessPlanTests {
             try world.settle()
             #expect(world.disklessMajorities == [], "seed \(seed)")
         }
+    }
+
+    @Test("a lost disk that no node can replace does not block the drain of a diskless voter")
+    func drainBesideLostDisk() throws {
+        var world = try GrowthWorld(disks: 2, diskless: 9)
+        try world.settle()
+        let voter = try #require(world.clusters.first?.voters.last)
+        world.lost = [NodeID(2)]
+        try world.apply([.drainNode(voter, isDraining: true)])
+        try world.settle()
+        #expect(world.state.clusters(on: voter).isEmpty && world.disklessMajorities.isEmpty)
+    }
+
+    @Test("every diskless node is in a cluster, also after a disk was away", arguments: [9, 14, 45] as [UInt64])
+    func fullClusters(diskless: UInt64) throws {
+        var world = try GrowthWorld(disks: 5, diskless: diskless)
+        for lost: Set<NodeID> in [[], [NodeID(2)], []] {
+            world.lost = lost
+            try world.settle()
+            #expect(!world.memberships.contains(0))
+        }
+        #expect(voters(world) == [[1, 2, 3, 4, 5]])
+    }
+
+    @Test("a pinned cluster moves its votes to disks, and keeps the nodes that have its workflow")
+    func pinned() throws {
+        var world = try GrowthWorld(disks: 3, diskless: 7)
+        var policy = world.state.policy
+        policy.idleTimeToLive = .seconds(86_400)
+        try world.settle()
+        let (id, founders) = (ManagementBench.cluster(99), [8, 9, 10].map { NodeID($0) })
+        try world.apply([
+            .setPolicy(policy),
+            .createCluster(ClusterCreation(cluster: id, founders: founders, pinnedType: ByteText("w"))),
+        ])
+        try world.settle()
+        #expect(voters(world) == [[1, 2, 3]] && world.state.clusters[id]?.learners == founders)
     }
 }

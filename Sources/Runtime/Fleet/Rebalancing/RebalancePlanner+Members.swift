@@ -25,9 +25,13 @@ extension RebalancePlanner {
         guard let spare = choice.next(beside: staying) else {
             return leaver.flatMap { departure(of: $0, from: cluster, load) }
         }
-        // Diskless learners may fill the cluster.
+        return admission(of: spare, to: cluster)
+    }
+
+    /// Adds a learner that is to vote, and makes room for it if diskless learners fill the cluster.
+    private func admission(of node: NodeID, to cluster: ExecutionCluster) -> [ManagementOperation] {
         let extra = cluster.learners.suffix(max(0, cluster.members.count - policy.membersMax))
-        return extra.map { .disassociateNode(cluster.id, $0) } + [.associateNode(cluster.id, spare, .learner)]
+        return extra.map { .disassociateNode(cluster.id, $0) } + [.associateNode(cluster.id, node, .learner)]
     }
 
     private func shrinkage(of cluster: ExecutionCluster, _ leaver: NodeID?, _ load: FleetLoad) -> [ManagementOperation]?
@@ -54,8 +58,9 @@ extension RebalancePlanner {
     func memberChange(_ load: FleetLoad) -> [ManagementOperation]? {
         let clusters = load.clusters.filter { $0.isGeneral && load.hasQuorum($0) }
         let choice = MemberChoice(draft, among: Set(load.usable))
-        return swapEnd(clusters, load, choice) ?? secondMembership(clusters, load, choice)
-            ?? swapStart(clusters, load, choice) ?? firstMembership(clusters, load)
+        let swapping = load.disks.applies ? load.clusters.filter { $0.isActive && load.hasQuorum($0) } : clusters
+        return swapEnd(swapping, load, choice) ?? secondMembership(clusters, load, choice)
+            ?? swapStart(swapping, load, choice) ?? firstMembership(clusters, load)
     }
 
     /// The learners of a cluster, except one that is about to vote.
@@ -72,7 +77,7 @@ extension RebalancePlanner {
     /// The voter that `node` should replace, or nil if no swap improves the fleet.
     ///
     /// In this order, a swap must move a vote to a disk, reduce crowding, even out the votes, or relieve a node with the role
-    /// `learner`. The same rule starts a swap and ends it, so no swap is undone.
+    /// `learner`. The same rule starts a swap and ends it, so no swap is undone. A pinned cluster swaps only for a disk.
     private func relieved(in cluster: ExecutionCluster, by node: NodeID, _ choice: MemberChoice) -> NodeID? {
         guard draft.nodes[node].map({ !$0.isJoining && !$0.isDraining }) == true else { return nil }
         let (voters, all) = (cluster.voters, cluster.voters + [node])
@@ -85,7 +90,7 @@ extension RebalancePlanner {
             choice.diskPenalty(of: voter), choice.crowding(of: voters), choice.places(of: voter),
             choice.rolePenalty(of: voter)
         )
-        return after < before ? voter : nil
+        return (cluster.isGeneral ? after < before : after.0 < before.0) ? voter : nil
     }
 
     private func isHealthy(_ cluster: ExecutionCluster, _ load: FleetLoad) -> Bool {
@@ -99,7 +104,7 @@ extension RebalancePlanner {
         guard clusters.allSatisfy({ reserve(of: $0, load, choice) == $0.learners }) else { return nil }
         let nodes = load.usable.filter(observation.isReachable)
             .sorted { (choice.places(of: $0), $0) < (choice.places(of: $1), $1) }
-        for cluster in clusters where isHealthy(cluster, load) && cluster.members.count <= policy.membersMax {
+        for cluster in clusters where isHealthy(cluster, load) && cluster.members.count <= capacity(load) {
             guard
                 choice.crowding(of: cluster.voters) > 0
                     || cluster.voters.contains(where: {
@@ -109,7 +114,7 @@ extension RebalancePlanner {
                     cluster.members[$0] == nil && relieved(in: cluster, by: $0, choice) != nil
                 })
             else { continue }
-            return [.associateNode(cluster.id, node, .learner)]
+            return admission(of: node, to: cluster)
         }
         return nil
     }
@@ -146,10 +151,13 @@ extension RebalancePlanner {
     private func firstMembership(_ clusters: [ExecutionCluster], _ load: FleetLoad) -> [ManagementOperation]? {
         guard let node = load.usable.first(where: { observation.isReachable($0) && generalClusters(on: $0) == 0 }),
             let smallest = clusters.min(by: { ($0.members.count, $0.id) < ($1.members.count, $1.id) }),
-            smallest.members.count < policy.membersMax
+            smallest.members.count < capacity(load)
         else { return nil }
         return [.associateNode(smallest.id, node, .learner)]
     }
+
+    /// If a few disks vote in all clusters, the diskless nodes also need the place that is otherwise kept for a swap.
+    private func capacity(_ load: FleetLoad) -> Int { policy.membersMax + (load.disks.applies ? 1 : 0) }
 
     private func generalClusters(on node: NodeID) -> Int { draft.clusters(on: node).count(where: \.isGeneral) }
 

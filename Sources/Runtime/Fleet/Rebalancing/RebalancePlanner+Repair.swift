@@ -48,7 +48,12 @@ extension RebalancePlanner {
 
     /// The voter that is to go: a lost one first, then one whose node is to leave.
     func leaver(of cluster: ExecutionCluster, _ load: FleetLoad) -> NodeID? {
-        cluster.voters.first { load.lost.contains($0) } ?? cluster.voters.first { draft.nodes[$0]?.isDraining == true }
+        let voters = cluster.voters
+        let leavers = voters.filter(load.lost.contains) + voters.filter { draft.nodes[$0]?.isDraining == true }
+        // A disk that no node can replace must not hold up the others.
+        return leavers.first { leaver in
+            load.joined.contains { !voters.contains($0) && load.disks.admits($0, to: cluster, replacing: leaver) }
+        } ?? leavers.first
     }
 
     /// A node that could join: for a replacement, or below three members, any; to grow further only one that has no

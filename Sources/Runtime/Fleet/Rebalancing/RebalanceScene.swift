@@ -24,6 +24,8 @@ package struct RebalanceScene: Hashable {
 
     /// Whether each node is to leave.
     private let nodes: [NodeID: Bool]
+    private let joining: Set<NodeID>
+    private let diskless: Set<NodeID>
     private let lost: Set<NodeID>
     private let finishingSteps: Set<ClusterID>
     private let clusters: [ClusterID: Cluster]
@@ -34,6 +36,8 @@ package struct RebalanceScene: Hashable {
         policy = state.policy
         let timeToLive = state.policy.idleTimeToLive.clampedNanoseconds
         nodes = state.nodes.mapValues(\.isDraining)
+        joining = Set(state.nodes.values.filter(\.isJoining).map(\.node))
+        diskless = Set(state.nodes.keys.filter(state.isDiskless))
         lost = Set(state.nodes.keys.filter { observation.isLost($0, state.policy) })
         finishingSteps = observation.finishingSteps
         slotVersion = state.slots.version

@@ -32,10 +32,11 @@ extension ManagementState {
         var desired = DesiredMembers(
             Array(cluster.members.keys), eligible: voters,
             votersMax: cluster.spansFleet ? DesiredMembers.defaultVotersMax : max(1, voters.count))
+        desired.diskless = Set(cluster.members.keys.filter(isDiskless))
         guard cluster.spansFleet, healsMembership else { return desired }
         let reluctance = nodes.filter { !$0.value.isJoining }
             .mapValues { ($0.isDiskless ? 2 : 0) + ($0.wantedRole == .learner ? 1 : 0) }
-        (desired.lost, desired.diskless) = (lost, Set(nodes.keys.filter(isDiskless)))
+        desired.lost = lost
         desired.preferences = VoterPreferences(
             declining: Set(nodes.values.filter { $0.isDraining || $0.isJoining }.map(\.node)), reluctance: reluctance)
         // Three good voters are better than five that include reluctant ones.

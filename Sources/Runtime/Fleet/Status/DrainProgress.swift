@@ -11,12 +11,14 @@ extension FleetView {
     }
 
     func drainStatus(of node: NodeID) -> String {
-        if let obstacle = drainObstacle(of: node) { return "drains: \(obstacle)" }
+        let obstacle = drainObstacle(of: node)
+        if state.nodes.count > 1, state.nodes.values.allSatisfy({ $0.isDiskless != ($0.node == node) }) {
+            return (obstacle == nil ? "is drained" : "drains")
+                + ", but has the fleet's only disk: add a node with a disk before you remove it"
+        }
+        if let obstacle { return "drains: \(obstacle)" }
         let kept = votes(of: node).map(\.group).joined(separator: " and ")
         let reason = state.healsMembership ? "no other node can take over" : "the fleet has nodes of an earlier version"
-        if state.nodes.count > 1, state.nodes.values.allSatisfy({ $0.isDiskless != ($0.node == node) }) {
-            return "is drained, but has the fleet's only disk: add a node with a disk before you remove it"
-        }
         return "is drained" + (kept.isEmpty ? "" : ", but still votes in \(kept), because \(reason)")
             + ": remove it with flotilla node remove \(node.rawValue)"
     }
