@@ -73,7 +73,7 @@ extension RunExecution {
     /// The program may be closing its pools and connections, so a failure during a shutdown is not recorded. The step
     /// stays in doubt, and runs again as after a crash.
     /// - Throws: `CancellationError` once the execution has stopped, if the failure is dropped.
-    func dropIfShuttingDown(_ error: any Error, of step: StepKey) async throws {
+    func dropIfShuttingDown(_ error: any Error, of step: StepKey, _ heart: StepHeart) async throws {
         guard isShuttingDown, (error as? WorkflowError)?.isPermanent != true else {
             return
         }
@@ -81,6 +81,8 @@ extension RunExecution {
             .info,
             "step \(step) of run \(key) has failed during the shutdown, and will run again: \(WorkflowFailure(error))",
             metadata)
+        // An error here must not reach the function as the step's failure.
+        try? await heart.flush()
         state.withLock { $0.scheduler.endGracePeriod(of: RecordKey(.step, step)) }
         executor.wake()
         await withUnsafeContinuation { waiter in _ = onStop { waiter.resume() } }

@@ -14,6 +14,8 @@ package final class StepHeart: Sendable {
         /// How often it told that, and which time is on record.
         var toldCount = 0
         var recordedCount = 0
+        /// `told` is valid only together with the attempt's failure.
+        var needsFailure = false
         var isRecording = false
         /// Nothing is recorded before.
         var recordsAgainAt: MonotonicTime
@@ -76,19 +78,28 @@ package final class StepHeart: Sendable {
                 state.beatAt = execution.environment.loop.now
             }
         }
-        _ = try await execution.propose(
-            .recordProgress(
-                execution.address, step, attempt: UInt32(clamping: attempt),
-                value: try execution.environment.codec.encode(due.value)))
+        _ = try await execution.propose(operation(recording: due.value))
         state.withLock { $0.recordedCount = max($0.recordedCount, due.count) }
     }
 
     /// Keeps how far the body is for the next attempt, on record with the failure of this one and not before.
     package func note(_ progress: [UInt8]) {
         state.withLock { state in
-            state.told = progress
+            (state.told, state.needsFailure) = (progress, true)
             state.toldCount += 1
         }
+    }
+
+    /// Records the last heartbeat of an attempt whose failure will not be recorded.
+    func flush() async throws {
+        guard let progress = unrecordedProgress, !state.withLock({ $0.needsFailure }) else { return }
+        _ = try await execution.proposeUncancellably(operation(recording: progress))
+    }
+
+    private func operation(recording progress: [UInt8]) throws -> WorkflowOperation {
+        .recordProgress(
+            execution.address, step, attempt: UInt32(clamping: attempt),
+            value: try execution.environment.codec.encode(progress))
     }
 
     /// Records how far an attempt had come that a pause or a termination has interrupted. It does not wait.

@@ -147,6 +147,27 @@ import Testing
         }
     }
 
+    @Test("a step that throws because its node closes continues from its last heartbeat")
+    func handover() async throws {
+        let log = Log()
+        let workflow = Workflow("copying", version: 1) { (_: Int, context: WorkflowContext) in
+            try await context.step("copy") { step in
+                if let block = try log.begin(step) { return block }
+                while !step.isClosing { try await step.clock.sleep(for: .milliseconds(100)) }
+                for block in 1...7 { try await step.heartbeat(block) }
+                throw Broken()
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [workflow]) { simulation in
+            _ = try await simulation.submit(workflow, id: "c", input: 0)
+            await simulation.advance(by: .seconds(2))
+            await simulation.stop(1)
+            simulation.restart(1)
+            try await simulation.wait(until: "the step has begun again") { log.begins.count == 2 }
+            #expect(log.begins.last?.from == 7)
+        }
+    }
+
     @Test("a heartbeat behind the end of its attempt, and too much progress, are refused by name")
     func refusals() async throws {
         let kept = Lock<StepContext?>(nil)

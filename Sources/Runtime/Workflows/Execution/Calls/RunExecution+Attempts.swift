@@ -60,7 +60,7 @@ extension RunExecution {
                 let reply = try await nextReply(to: RecordKey(.step, step))
                 return (reply, nil)
             case .failure(let error):
-                let reply = try await fail(error, of: step, effort, here.unrecordedProgress, call, until: deadline)
+                let reply = try await fail(error, of: step, effort, here, call, until: deadline)
                 guard case .begin = reply else { return (reply, error) }
             }
         }
@@ -167,7 +167,7 @@ extension RunExecution {
     /// An attempt has failed.
     /// - Returns: `begin` for another one.
     private func fail(
-        _ error: any Error, of step: StepKey, _ effort: StepEffort, _ progress: [UInt8]?, _ call: StepCall,
+        _ error: any Error, of step: StepKey, _ effort: StepEffort, _ heart: StepHeart, _ call: StepCall,
         until deadline: Int64?
     ) async throws -> PendingCall.Reply {
         if Task.isCancelled {
@@ -178,7 +178,7 @@ extension RunExecution {
             // The body hears of it in this backoff.
             return try await nextAttempt(at: step, soon)
         }
-        if call.runs != .atMostOnce { try await dropIfShuttingDown(error, of: step) }
+        if call.runs != .atMostOnce { try await dropIfShuttingDown(error, of: step, heart) }
         var error = error
         if call.runs == .atMostOnce, call.policy != nil, (error as? WorkflowError)?.code == .stepTimedOut {
             error = Self.unknownOutcome(of: step, "timed out")
@@ -186,7 +186,7 @@ extension RunExecution {
         let left = deadline.map { $0 - environment.loop.wallNow.nanoseconds }
         let pause = call.policy?.backoff(after: error, Int(effort.attempt), within: left, random: environment.random)
         var failed = failure(error, effort, pause)
-        failed.progress = try progress.map { try environment.codec.encode($0) }
+        failed.progress = try heart.unrecordedProgress.map { try environment.codec.encode($0) }
         guard pause != nil else { return try await end(step, with: failed) }
         if keepsRetrying(step), effort.attempt == recorded.attempts[step].map({ $0.effort.attempt + 1 }) ?? 1 {
             record(ReplayMarker(.inDoubt, RecordKey(.step, step)))
