@@ -41,13 +41,7 @@ extension Run {
 
     /// A replay compares a step's start with other records, so it needs a position of its own.
     private mutating func placeOfStart(_ context: ApplyContext) -> Int64 {
-        guard context.featureLevel >= FeatureLevel.release4 else { return context.time }
-        let (previous, next) = (lastPlace, place(context))
-        // The start does not clear a suspect, or the runs beside it would be blamed first.
-        for (index, death) in (traps?.deaths ?? []).enumerated() where death.place == previous {
-            traps?.deaths[index].place = next
-        }
-        return next
+        context.featureLevel >= FeatureLevel.release4 ? placeWithoutProgress(context) : context.time
     }
 }
 

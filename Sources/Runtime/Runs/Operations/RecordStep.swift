@@ -76,9 +76,10 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             // The owner that says it again has the value.
             if run.isArchived(step) { return OperationResult(wasDone: true) }
             guard let owner = run.recordingNode else { preconditionFailure("running run \(run.runID) has no owner") }
+            let isInner = run.traps != nil && time == nil && InnerKey.isInner(step)
+            let place = isInner ? run.placeWithoutProgress(context) : try run.place(context, earlier: time)
             var record = Run.Step(
-                value: value, epoch: context.ownerEpoch, recordedAt: try run.place(context, earlier: time),
-                owner: owner, effort: effort)
+                value: value, epoch: context.ownerEpoch, recordedAt: place, owner: owner, effort: effort)
             record.fingerprint = fingerprint
             run.steps.insert(record, for: step)
             run.attempts.remove(step)

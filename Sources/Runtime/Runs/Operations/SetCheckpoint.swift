@@ -49,7 +49,7 @@ extension WorkflowOperation.SetCheckpoint: ReplicatedOperation {
                 throw Refused(
                     .checkpointOutOfOrder, "checkpoint \(checkpoint) of run \(run.runID) comes before number \(count)")
             }
-            place = run.place(context)
+            place = run.placeWithoutProgress(context)
             run.checkpoints.insert(
                 Run.Checkpoint(count: count + 1, value: value, recordedAt: place), for: checkpoint.name)
             return OperationResult()

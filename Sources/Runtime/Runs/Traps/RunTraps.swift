@@ -91,6 +91,21 @@ package struct RunTraps: Hashable, Sendable {
 }
 
 extension Run {
+    /// The time of a record that can precede each crash anew. It does not clear a suspect, or the runs beside it would be blamed.
+    mutating func placeWithoutProgress(_ context: ApplyContext) -> Int64 {
+        let (previous, next) = (lastPlace, place(context))
+        guard let deaths = traps?.deaths, context.featureLevel >= FeatureLevel.release4 else { return next }
+        for (index, death) in deaths.enumerated() where death.place == previous { traps?.deaths[index].place = next }
+        return next
+    }
+
+    /// A receipt has no time of its own, but clears a suspect unless a step is running beside it.
+    mutating func noteReceipt(_ context: ApplyContext) {
+        guard traps != nil, progress.isEmpty, context.featureLevel >= FeatureLevel.release4 else { return }
+        traps?.deaths = []
+        if traps == RunTraps() { traps = nil }
+    }
+
     /// Why the run was paused or terminated, as users see it.
     var interventionReason: String? {
         intervention.map { traps == nil ? $0.reason : StoredWording.traps.display($0.reason) }

@@ -217,6 +217,31 @@ struct BodyWorkerTests {
         }
     }
 
+    @Test("neither a step's emits nor incoming signals clear a suspect", arguments: [true, false])
+    func noisySuspect(emits: Bool) async throws {
+        let workers = SimulatedBodyWorkers()
+        let work = Workflow("work", version: 1) { (traps: Bool, context: WorkflowContext) in
+            try await context.step("work") { step in
+                if traps, emits { try await context.emit("starting") }
+                try await step.clock.sleep(for: .seconds(4))
+                if traps { workers.kill(SimulatedBodyWorkers.name ?? "") }
+                try await step.clock.sleep(for: .seconds(20))
+                return 0
+            }
+        }
+        try await Self.withNodes([work]) { simulation in
+            try await workers.run(["w"], [work], in: simulation) {
+                for id in ["bad", "good"] { _ = try await simulation.submit(work, id: id, input: id == "bad") }
+                for number in 1...50 {
+                    if !emits { try await simulation.signal("bad", Semantics.proceed, number) }
+                    await simulation.advance(by: .seconds(3))
+                }
+                #expect(try await Self.info("bad", simulation).status == .paused)
+                #expect(try await Self.info("good", simulation).status == .completed)
+            }
+        }
+    }
+
     @Test("a step whose start is recorded only on its second worker stays a suspect, so its neighbour is not paused")
     func lateStart() async throws {
         let (workers, hasBegun) = (SimulatedBodyWorkers(), Lock(false))

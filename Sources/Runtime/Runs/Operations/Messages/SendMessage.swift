@@ -88,7 +88,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
         }
         if let sequence = outdated ?? nil { state.assign(sequence) }
         let added = state.update(key) { run in
-            let place = run.place(context)
+            let place = run.placeWithoutProgress(context)
             return run.withMessages { messages in
                 let added = messages.add(
                     RunMessages.Message(

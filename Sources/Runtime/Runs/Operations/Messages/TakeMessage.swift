@@ -55,6 +55,7 @@ extension MessageOperation.Take: ReplicatedOperation {
                 // The place of a message is its arrival, whenever the body asks for it.
                 let place = run.lastPlace == 0 ? context.time : message.sentAt
                 run.withMessages { $0.take(next, for: ask, at: place) }
+                run.noteReceipt(context)
                 result.messages = MessageResult(receipt: run.messages?.receipt(of: ask))
             } else if isDue {
                 guard let deadline = run.messages?.end(of: ask), context.time >= deadline else {
