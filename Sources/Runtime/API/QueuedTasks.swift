@@ -32,7 +32,8 @@ package struct QueuedTasks: Codable, Hashable, Sendable {
 
     /// Says that the queue has workers, but none for this task. Nil otherwise.
     package var unknownTask: String? {
-        hasWorkers == true && isKnown == false ? task.map { "no worker knows the task '\($0)'" } : nil
+        hasWorkers == true && isKnown == false
+            ? task.map { "no worker knows the \(step.isEmpty ? "workflow" : "task") '\($0)'" } : nil
     }
 }
 
