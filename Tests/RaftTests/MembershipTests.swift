@@ -36,6 +36,23 @@ import Testing
         #expect(cluster.failure == nil)
     }
 
+    @Test("replicas that restart after a joint change do not need the former voter")
+    func restartAfterChange() {
+        let cluster = Cluster(voters: 1, learners: 2)
+        cluster.elect(1)
+        cluster.change(1, ConfigurationChange([.promote(replica(2)), .promote(replica(3))]))
+        cluster.settle()
+        cluster.tickAll(2)
+        cluster.isolate([1])
+        for id in ids(2...3) {
+            cluster.crash(id)
+            cluster.restart(id)
+        }
+        cluster.tickAll(80)
+        #expect([2, 3].contains { cluster[$0].status.role == .leader })
+        #expect(cluster.failure == nil)
+    }
+
     @Test("a group founded by its first entry gives it to those that join")
     func foundingEntry() {
         let cluster = Cluster(voters: 1)

@@ -53,6 +53,8 @@ import Testing
         #expect(cluster[1].lastIndex > target)
         #expect(!cluster[1].isVoter(other))
         cluster.crash(leader)
+        // The write of that commit index is lost too.
+        cluster.replicas[leader]!.disk.hardState.commit = index(target.rawValue - 1)
         cluster.network = []
         cluster.restart(leader)
         cluster.settle()

@@ -126,6 +126,7 @@ public struct Raft: ~Copyable, Sendable {
         outbox = Outbox(
             term: restored.hardState.term, vote: restored.hardState.vote,
             status: Status(role: .follower, term: restored.hardState.term, leader: nil))
+        outbox.writtenCommit = log.commit
 
         // Entries that were known to be committed are missing: the disk lost what it had acknowledged.
         var missing = restored.hardState.commit > log.lastIndex ? restored.hardState.commit : nil

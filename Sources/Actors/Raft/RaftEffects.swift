@@ -44,11 +44,12 @@ extension Raft {
         return effects
     }
 
-    /// A rise of the commit index alone is no reason: it is learned again from the next leader.
-    private var needsWrite: Bool {
+    private var needsWrite: Bool { writesState || outbox.hasWaitingAnswers }
+
+    /// A rise of the commit index is a reason only for a configuration. Otherwise the next leader repeats it.
+    private var writesState: Bool {
         log.hasUnwritten || term != outbox.writtenTerm || vote != outbox.writtenVote
-            || outbox.restore != nil
-            || outbox.hasWaitingAnswers
+            || outbox.restore != nil || outbox.owesCommit
     }
 
     private mutating func takePersist() -> Persist? {
@@ -56,9 +57,6 @@ extension Raft {
             !outbox.messagesWhenDurable.isEmpty && !outbox.outstanding.isEmpty
             && !mutated(.promisesBesideOutstandingWrites)
         guard needsWrite || waits else { return nil }
-        let writesState =
-            log.hasUnwritten || term != outbox.writtenTerm || vote != outbox.writtenVote
-            || outbox.restore != nil
         var persist = Persist(
             hardState: writesState ? hardState : nil, entries: log.takeUnwritten(),
             snapshot: outbox.restore,
@@ -68,6 +66,7 @@ extension Raft {
                 snapshotIndex: outbox.restore?.index ?? .zero))
         swap(&persist.messagesWhenDurable, &outbox.messagesWhenDurable)
         if mutated(.writesEntriesWithoutCommit) { persist.hardState?.commit = log.offset }
+        if let written = persist.hardState { (outbox.writtenCommit, outbox.owesCommit) = (written.commit, false) }
         outbox.writtenTerm = term
         outbox.writtenVote = vote
         outbox.handedOut(persist.receipt)

@@ -70,6 +70,8 @@ extension Raft {
     /// - Returns: the current configuration. An invalid change has no effect.
     public mutating func applyConfiguration(_ change: ConfigurationChange?) -> Configuration {
         guard let change else { return configuration }
+        // Otherwise a restart returns to the previous voters, who may be gone by then.
+        if log.commit > outbox.writtenCommit { outbox.owesCommit = true }
         return applyConfiguration {
             (next: inout ConfigurationChanger) throws(ConfigurationChanger.Problem) in try next.apply(change)
         }
