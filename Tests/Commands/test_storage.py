@@ -1,6 +1,6 @@
 """flotilla storage, on the data of stopped nodes."""
 
-from fleet import CommandTest, Fleet, ids, new_directory
+from fleet import CommandTest, Fleet, ids, new_directory, two_cluster_fleet
 from processes import run
 
 
@@ -40,3 +40,10 @@ class Storage(CommandTest):
         self.until_equal(lambda: ids(survivor.json("node", "list")["nodes"]), [300])
         survivor.run("workflow", "signal", "open", "word", "--value", '"c"')
         self.assertEqual(survivor.result("open"), ["a", "b", "c"])
+
+    def test_a_rescue_does_not_give_up_other_clusters_unasked(self):
+        fleet = two_cluster_fleet(self.addCleanup)
+        data = fleet[300].data
+        fleet.stop(300)
+        self.assertIn("--abandon-clusters", run("storage", "rescue", data, "--accept-loss", status=1).errors)
+        self.assertIn("continues without", run("storage", "rescue", data, "--accept-loss", "--abandon-clusters").output)

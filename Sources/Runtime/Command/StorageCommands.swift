@@ -1,8 +1,10 @@
 import FlotillaAPI
 import FlotillaActors
+import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRuns
+import FlotillaValues
 
 /// `flotilla storage ...`: what is done to a data directory while its node is stopped.
 enum StorageCommands {
@@ -54,12 +56,18 @@ enum StorageCommands {
             "flotilla storage rescue",
             summary: "Lets a stopped node continue alone. Use it after a majority of the nodes is permanently lost.",
             arguments: ["DIR"],
-            options: [.flag("accept-loss", "execute the rescue; without this, only show the plan")])
+            options: [
+                .flag("accept-loss", "execute the rescue; without this, only show the plan"),
+                .flag(
+                    "abandon-clusters", "in a large fleet, give up all runs of the clusters that this node is not in"),
+            ])
     ) { options in
         let (directory, isForced) = (options.arguments[0], options.has("accept-loss"))
         try RestoredDirectory.checkIsFinished(directory, files: PosixFileSystem())
-        let groups = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: isForced)
+        let groups = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: false)
         guard !groups.isEmpty else { return Terminal.writeLine("This node is already the only member of its groups.") }
+        if !options.has("abandon-clusters") { try checkCoverage(of: groups) }
+        if isForced { _ = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: true) }
         for group in groups {
             let lost = group.lost.map { "\($0.rawValue)" }.joined(separator: ", ")
             Terminal.writeLine("\(group.group): continues without node \(lost)")
@@ -74,6 +82,15 @@ enum StorageCommands {
         Terminal.writeLine(
             "Start this node as usual. Then run 'flotilla node remove' for "
                 + nodes.joined(separator: ", ") + ", and add new nodes with empty data directories.")
+    }
+
+    /// A rescue keeps only this node's replicas, and only a small fleet has all runs on each node.
+    private static func checkCoverage(of groups: [StorageRescue.Group]) throws {
+        guard Set(groups.map(\.group)) != [ManagementState.group, .common] else { return }
+        throw CommandError(
+            "nothing was changed. This node may not be in all execution clusters of its fleet. A rescue loses all runs of "
+                + "the others, even if they are healthy. Clusters keep working without the management group, so let "
+                + "their runs finish first. To give them up, add --abandon-clusters")
     }
 
     private static let migrate = Subcommand(
