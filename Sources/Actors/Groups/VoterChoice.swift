@@ -6,6 +6,7 @@ package struct VoterPreferences: Hashable, Sendable {
     package var declining: Set<NodeID>
     /// A vote moves to a member with a lower number. The default is 0.
     package var reluctance: [NodeID: Int]
+    package var zones = VoterZones()
 
     package init(declining: Set<NodeID>, reluctance: [NodeID: Int]) {
         (self.declining, self.reluctance) = (declining, reluctance)
@@ -54,8 +55,17 @@ package struct VoterChoice {
         guard mayGrow, joining.count == 2, grown.allSatisfy({ fitness($0) == .fit && !silent.contains($0) }),
             // A reluctant third voter is worth it, because one voter tolerates no failure.
             next.count == 1 ? median(grown) <= median(next) : joining.allSatisfy({ reluctance($0) <= median(next) })
-        else { return inOrder(next) }
+        else { return inOrder(Set(next) == Set(voters) ? spreadVoters : next) }
         return inOrder(grown)
+    }
+
+    /// The voters after one swap for another zone. That is not urgent, so it waits until all of them are healthy.
+    private var spreadVoters: [NodeID] {
+        guard !ready.isEmpty, !voters.contains(where: isGone), let zones = wanted.preferences?.zones,
+            let swap = zones.swaps(of: inOrder(voters).reversed(), for: inOrder(ready))
+                .first(where: { fitness($0.spare) == .fit && reluctance($0.spare) <= reluctance($0.voter) })
+        else { return voters }
+        return voters.filter { $0 != swap.voter } + [swap.spare]
     }
 
     private func fitness(_ node: NodeID) -> Fitness {

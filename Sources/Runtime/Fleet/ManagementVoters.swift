@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaRaft
 
 /// Who should vote in the management group: a pure function of the replicated state and of what the leader sees. Once
@@ -14,7 +15,7 @@ package struct ManagementVoters {
 
     /// The operations of one command; empty if the voters are as they should be, or nobody can take a place now.
     package var changes: [ManagementOperation] {
-        let changes = replacements + [growth, shrinkage].compactMap(\.self)
+        let changes = replacements + [growth, shrinkage, spread].compactMap(\.self)
         return changes.first { change in
             var next = state
             return (try? next.apply(change, time: observation.now)) != nil
@@ -75,6 +76,18 @@ package struct ManagementVoters {
         return (unfit + last + (hasDisk ? diskless : []) + yielding).map {
             [.changeNodeRole(substitute, .voter), .changeNodeRole($0, .learner)]
         }
+    }
+
+    /// Takes a vote from a zone that has the majority, unless `replacements` would give it back.
+    private var spread: [ManagementOperation]? {
+        let (zones, voters) = (state.zones, voters.filter { $0 != leader } + voters.filter { $0 == leader })
+        guard state.healsMembership, !zones.crowded(voters).isEmpty, voters.allSatisfy(observation.isReachable),
+            !zones.swaps(of: voters, for: Array(state.mayVote)).isEmpty
+        else { return nil }
+        let swap = zones.swaps(of: voters, for: substitutes).first { voter, spare in
+            (asks(spare) || !asks(voter)) && (state.isDiskless(voter) || !state.isDiskless(spare))
+        }
+        return swap.map { [.changeNodeRole($0.spare, .voter), .changeNodeRole($0.voter, .learner)] }
     }
 
     /// Two more at once, or one where the number is even: a voter that was removed left it so.

@@ -61,7 +61,8 @@ extension NodeServices {
         machines.holdChanges.ring()
         for await _ in machines.holdChanges.rings {
             let isDraining = machines.isDraining
-            engines.setHeld(machines.isHeld || isDraining, keepsLeases: !machines.isHeld)
+            engines.setHeld(
+                machines.isHeld || isDraining || hasStoppedSteps.withLock { $0 }, keepsLeases: !machines.isHeld)
             if drain != (isDraining, true) { drain = (isDraining, await engines.setDrained(isDraining)) }
             if !drain.isSettled {
                 do { try await core.loop.sleep(for: Self.drainInterval) } catch { return }

@@ -74,9 +74,10 @@ extension NodeServices {
 
     /// Returns only if this is the last node. Otherwise the peers confirm the end.
     private func drainAndRemove(note: (String) -> Void) async throws {
+        let hadPeers = directory.read { $0.nodes.count > 1 || !$0.departing.isEmpty }
         while true {
             do {
-                guard let obstacle = try await stepTowardsLeaving() else { return }
+                guard let obstacle = try await stepTowardsLeaving() else { break }
                 note(obstacle)
             } catch let error as GroupError {
                 // The node's own replica may have left the management group by now.
@@ -84,6 +85,8 @@ extension NodeServices {
             }
             try await core.loop.sleep(for: Self.drainInterval)
         }
+        // The others learn of their removal from this node, when they reconnect.
+        if hadPeers { try await core.loop.sleep(for: Backoff.delayMax * 2) }
     }
 
     /// - Returns: what the node waits for, or nil if it stays as the last node.
@@ -110,15 +113,17 @@ extension NodeServices {
         guard own.isDiskless || !others.contains(where: \.isDiskless) || disks >= (others.count < 3 ? 1 : 2) else {
             return "nodes without a disk would have a majority; add a node with a disk, or remove those first"
         }
+        // If all nodes leave at once, the one with the lowest ID waits, and keeps the data.
+        guard heirs.contains(where: { !$0.isDraining || $0.node < me || own.isDiskless && !$0.isDiskless }) else {
+            // A large fleet's clusters do not move to a draining node.
+            if own.isDraining, state.mode != .single { try await manage([.drainNode(me, isDraining: false)]) }
+            return "all other nodes are draining"
+        }
         var operation = ManagementOperation.drainNode(me, isDraining: true)
         if own.isDraining {
             if let obstacle = view.drainObstacle(of: me) { return obstacle }
             // The steps of a paused run have no owner, and still record their results.
             guard engines.executionCount == 0 else { return "it is still executing steps" }
-            // If all nodes leave at once, the one with the lowest ID waits, and keeps the data.
-            guard heirs.contains(where: { !$0.isDraining || $0.node < me || own.isDiskless && !$0.isDiskless }) else {
-                return "all other nodes are draining"
-            }
             operation = .removeNode(me, instance: identity.instance)
         }
         let answer = try await managementGroup.propose([operation.encoded], ownerEpoch: 0)

@@ -99,7 +99,7 @@ extension NodeServices {
         if let warning = machines.checkpoints.warning { status.warnings.append(warning) }
         status.warnings += machines.migrationWarnings.withLock { $0.values.sorted() }
         if let warning = engines.payloadWarning { status.warnings.append(warning) }
-        if let warning = view.policyWarning { status.warnings.append(warning) }
+        status.warnings += [view.policyWarning, view.voterWarning].compactMap(\.self)
         status.warnings += features.flatMap(\.warnings)
         if let security { status.warnings += security.warnings(at: core.loop.wallNow) }
         status.warnings += damagedFiles.map {

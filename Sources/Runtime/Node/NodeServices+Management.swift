@@ -42,7 +42,9 @@ extension NodeServices {
                 leader: self.core.node)
             let changes = voters.changes
             guard !changes.isEmpty else { return }
-            self.logger.info("changing the voters of the management group", ["changes": "\(changes)"])
+            self.logger.info(
+                "changing the voters of the management group",
+                ["changes": changes.map(\.summary).joined(separator: "; ")])
             try await self.manage(changes)
         }
     }

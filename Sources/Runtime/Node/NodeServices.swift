@@ -54,6 +54,8 @@ final class NodeServices: Sendable {
     let wasMember = Lock(false)
     /// Succeeds when peers confirm that this node was removed.
     let removal = Waitable<Void>()
+    /// Set once a stopping node's steps have ended. It starts none in the clusters that it joins while it leaves.
+    let hasStoppedSteps = Lock(false)
 
     /// When the node was first found to have caught up with its groups.
     let caughtUpAt = Lock<MonotonicTime?>(nil)
@@ -222,6 +224,9 @@ final class NodeServices: Sendable {
     func drain() async {
         guard !environment.isKilled() else { return }
         await engines.drain(hasPeers: directory.read { $0.nodes.count } > 1, unless: environment.isKilled)
+        guard configuration.leavesOnStop else { return }
+        hasStoppedSteps.withLock { $0 = true }
+        machines.holdChanges.ring()
     }
 
     /// Hands over and ends. Works while the task is cancelled.
@@ -360,6 +365,10 @@ final class NodeServices: Sendable {
     /// replica that it was: the management state sees to that.
     private func reasonToWait(_ question: NodeCore.JoinQuestion) async throws -> String? {
         try await managementGroup.barrier()
+        // A refused proposal for each retry would fill the log.
+        if let reason = directory.read({ $0.pendingDeparture(of: question.node) }) {
+            return ManagementRefused.display(reason)
+        }
         guard let known = directory.read({ $0.nodes[question.node] }),
             known.instance != question.instance
         else { return nil }

@@ -225,22 +225,22 @@ struct NodeStart {
                 .joinRefused, "this node belongs to no fleet yet: specify a node to join, or bootstrap a new fleet")
         }
         let deadline = environment.loop.now.advanced(by: Self.joinTimeLimit)
-        var lastReason = ""
+        var reasons: [String: String] = [:]
         while environment.loop.now < deadline {
             for seed in configuration.join {
                 switch await core.join(at: seed, httpAddress: configuration.http ?? "") {
                 case .member(let cluster): return cluster
                 case .refused(let reason): throw NodeError(.joinRefused, reason)
                 case .tryAgain(let reason):
-                    if reason != lastReason {
+                    if reasons.updateValue(reason, forKey: seed) != reason {
                         configuration.logger.info("cannot join yet", ["seed": seed, "reason": reason])
                     }
-                    lastReason = reason
                 }
             }
             try await environment.loop.sleep(until: environment.loop.now.advanced(by: Self.joinRetryInterval))
         }
         let seeds = configuration.join.joined(separator: ", ")
-        throw NodeError(.joinRefused, "could not join through \(seeds) within \(Self.joinTimeLimit): \(lastReason)")
+        let reason = Set(reasons.values).sorted().joined(separator: "; ")
+        throw NodeError(.joinRefused, "could not join through \(seeds) within \(Self.joinTimeLimit): \(reason)")
     }
 }

@@ -51,6 +51,8 @@ package struct FleetLoad {
     package let lost: Set<NodeID>
     private let learnersStay: Bool
     let disks: DiskMajority
+    /// For each group without a leader, the number of removed nodes that its own configuration may still count on.
+    private var removedMembers: [GroupID: Int] = [:]
     /// Those that are not sealed, by id.
     package let clusters: [ExecutionCluster]
     package private(set) var runs: [ClusterID: Int] = [:]
@@ -66,6 +68,9 @@ package struct FleetLoad {
         learnersStay = state.policy.followsNodes
         clusters = state.clusters.sorted().map(\.value).filter { cluster in
             if case .sealed = cluster.phase { false } else { true }
+        }
+        for (node, groups) in state.departing where state.healsMembership && state.nodes[node] == nil {
+            for group in groups.keys where observation.leaders[group] == nil { removedMembers[group, default: 0] += 1 }
         }
         for cluster in clusters {
             guard case .draining(let successor?) = cluster.phase else {
@@ -94,7 +99,7 @@ package struct FleetLoad {
 
     /// Whether a majority of its voters is alive, so that it can change at all.
     package func hasQuorum(_ cluster: ExecutionCluster) -> Bool {
-        cluster.voters.count { !lost.contains($0) } * 2 > cluster.voters.count
+        cluster.voters.count { !lost.contains($0) } * 2 > cluster.voters.count + (removedMembers[cluster.group] ?? 0)
     }
 
     /// The usable nodes that carry more than `share` above the mean, the busiest first.

@@ -26,6 +26,7 @@ package struct RebalanceScene: Hashable {
     private let nodes: [NodeID: Bool]
     private let joining: Set<NodeID>
     private let diskless: Set<NodeID>
+    private let removed: [NodeID: [GroupID: UInt64]]
     private let lost: Set<NodeID>
     private let finishingSteps: Set<ClusterID>
     private let clusters: [ClusterID: Cluster]
@@ -38,6 +39,7 @@ package struct RebalanceScene: Hashable {
         nodes = state.nodes.mapValues(\.isDraining)
         joining = Set(state.nodes.values.filter(\.isJoining).map(\.node))
         diskless = Set(state.nodes.keys.filter(state.isDiskless))
+        removed = state.departing.filter { state.nodes[$0.key] == nil }
         lost = Set(state.nodes.keys.filter { observation.isLost($0, state.policy) })
         finishingSteps = observation.finishingSteps
         slotVersion = state.slots.version

@@ -39,6 +39,7 @@ extension ManagementState {
         desired.lost = lost
         desired.preferences = VoterPreferences(
             declining: Set(nodes.values.filter { $0.isDraining || $0.isJoining }.map(\.node)), reluctance: reluctance)
+        desired.preferences?.zones = zones
         // Three good voters are better than five that include reluctant ones.
         let ranks = reluctance.filter { !lost.contains($0.key) }.values.sorted()
         if ranks.count >= 3, reluctance.values.count(where: { $0 <= ranks[2] }) < 5, ranks.last != ranks[2] {

@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaRaft
 
 // Replicas that are to go. What management wants is not what is: until a group's own configuration holds no replica on a
@@ -32,6 +33,13 @@ extension ManagementState {
     package var departedInstances: [NodeID: Set<UInt64>] {
         removed.filter { departing[$0.node] == nil || nodes[$0.node] != nil }
             .reduce(into: [:]) { $0[$1.node, default: []].insert($1.instance) }
+    }
+
+    /// Why a removed node's ID cannot be registered yet.
+    package func pendingDeparture(of node: NodeID) -> String? {
+        guard nodes[node] == nil, let groups = departing[node], !mutated(.forgetsDepartures) else { return nil }
+        return "\(groups.keys.sorted().map(\.description).joined(separator: ", ")) may still count on what the "
+            + "\(node) that was removed had acknowledged; try again, and see that they have a majority"
     }
 
     /// Those that are not confirmed, of a group.

@@ -39,7 +39,7 @@ extension ManagementState {
             throw ManagementRefused(.unknownNode, "\(recovery.survivor) is not in \(cluster.id)")
         }
         let members = cluster.spansFleet ? Set(cluster.members.keys) : Set(recovery.members + [recovery.survivor])
-        guard members.count <= policy.membersMax || cluster.spansFleet else {
+        guard members.count <= policy.membersMax + (healsMembership ? 1 : 0) || cluster.spansFleet else {
             throw ManagementRefused(
                 .invalidSize, "a cluster has \(policy.membersMax) members at most, not \(members.count)")
         }

@@ -20,6 +20,20 @@ extension ManagementState {
 
     func isDiskless(_ node: NodeID) -> Bool { nodes[node]?.isDiskless == true }
 
+    var zones: VoterZones {
+        let key = ByteText(policy.spreadLabel)
+        return VoterZones(nodes.compactMapValues { $0.labels.first { $0.key == key }?.value.text })
+    }
+
+    /// Warns if the role `learner` leaves a fleet that could tolerate a failure with one voter.
+    package var voterWarning: String? {
+        guard leastVoters > 1, voters.count == 1, nodes.values.count(where: { $0.wantedRole != .learner }) < 3 else {
+            return nil
+        }
+        return "only \(voters[0]) votes in the management group, which tolerates no failure of it: "
+            + "run at least three nodes without --role learner"
+    }
+
     /// Those that the policy lets vote. A node that asks to be a learner does not, unless it is named.
     package var mayVote: Set<NodeID> {
         let staying = nodes.values.filter { !$0.isDraining && $0.wantedRole != .learner }

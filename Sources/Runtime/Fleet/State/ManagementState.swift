@@ -160,12 +160,7 @@ package struct ManagementState: Sendable {
             throw ManagementRefused(
                 .duplicateNode, "\(node.node) is a member with another data directory; remove it, or choose another id")
         }
-        if known == nil, let groups = departing[node.node], !mutated(.forgetsDepartures) {
-            throw ManagementRefused(
-                .nodeDeparting,
-                "\(groups.keys.sorted().map(\.description).joined(separator: ", ")) may still count on what the "
-                    + "\(node.node) that was removed had acknowledged; try again, and see that they have a majority")
-        }
+        if let reason = pendingDeparture(of: node.node) { throw ManagementRefused(.nodeDeparting, reason) }
         guard node.featureLevel >= featureLevel else {
             throw ManagementRefused(
                 .featureLevelUnsupported,

@@ -130,6 +130,43 @@ struct FleetMembershipTests {
         }
     }
 
+    @Test("no zone keeps the majority of a small fleet's groups")
+    func zones() async throws {
+        try await withFleet(of: 3) {
+            $0.labels = ["zone": ["a", "a", "a", "b", "c", "c"][Int($0.id.rawValue) - 1]]
+        } _: { simulation in
+            for _ in 1...3 { try await simulation.untilReady(simulation.addNode(workflows: [Self.quick])) }
+            try await simulation.wait(until: "zone a has a minority", within: .seconds(15)) {
+                try await simulation.node(4).status().groups.allSatisfy { group in
+                    group.voters.count { $0 <= 3 } * 2 < group.voters.count && group.outgoingVoters.isEmpty
+                }
+            }
+        }
+    }
+
+    @Test("the status warns if learners leave the management group one voter")
+    func singleVoter() async throws {
+        try await withFleet(of: 3) {
+            if $0.id == NodeID(3) { $0.managementRole = .learner }
+        } _: { simulation in
+            let warnings = try await simulation.node(3).status().warnings
+            #expect(warnings.contains { $0.contains("only node 1 votes") })
+        }
+    }
+
+    @Test("removing the dead majority of one cluster leaves the other cluster as it is")
+    func removalWithoutQuorum() async throws {
+        try await withFleet(of: 10) { simulation in
+            try await simulation.wait(until: "the fleet is large") { try await simulation.fleet(1).mode == .twoTier }
+            for node in 6...8 { simulation.crash(node) }
+            await simulation.advance(by: .seconds(10))
+            for node: UInt64 in 6...8 { try await simulation.node(1).removeNode(NodeID(node)) }
+            await simulation.advance(by: .seconds(65))
+            #expect(try await simulation.fleet(1).clusters(on: NodeID(1)).map(\.isActive) == [true])
+            for node in 1...5 { #expect(try await simulation.node(node).status().ready) }
+        }
+    }
+
     @Test("a wiped node is ready only when it votes again")
     func readyAfterPromotion() async throws {
         try await withFleet(of: 3) { simulation in

@@ -96,13 +96,13 @@ struct NodeDrainTests {
         }
     }
 
-    @Test("if all nodes leave at once, one keeps the data")
-    func allLeave() async throws {
-        try await withBusyFleet(of: 3) {
+    @Test("if all nodes leave at once, one keeps the data", arguments: [3, 10])
+    func allLeave(nodes: Int) async throws {
+        try await withBusyFleet(of: nodes) {
             $0.leavesOnStop = true
         } _: { simulation in
             await withDiscardingTaskGroup { group in
-                for number in 1...3 { group.addTask { await simulation.stop(number) } }
+                for number in 1...nodes { group.addTask { await simulation.stop(number) } }
             }
             #expect(simulation.takeFailure(of: 1) == nil)
             simulation.restart(1)
