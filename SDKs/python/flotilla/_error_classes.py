@@ -159,15 +159,15 @@ def _is_exposed(problem: BaseException, name: str) -> bool:
         if _is_public(type(problem), name):
             item, shown = getattr(problem, name), getattr(problem, name[1:])
             is_text = isinstance(item, str | bytes) or isinstance(shown, str | bytes)
-            return not is_text or shown is item or _text(item) in _text(shown)
+            return not is_text or shown is item or any(one in other for one in _texts(item) for other in _texts(shown))
     return False
 
 
-def _text(item: object) -> str:
-    """Returns the same text for the forms between which a property may convert."""
+def _texts(item: object) -> list[str]:
+    """Returns the forms between which a property may convert."""
     if isinstance(item, enum.Enum):
-        item = item.value
-    return (item.decode(errors="replace") if isinstance(item, bytes) else str(item)).strip().casefold()
+        return [*_texts(item.name), *_texts(item.value), str(item).casefold()]
+    return [(item.decode(errors="replace") if isinstance(item, bytes) else str(item)).strip().casefold()]
 
 
 def _public(problem: BaseException) -> dict[str, object]:

@@ -371,10 +371,14 @@ async def test_the_attribute_behind_a_property_that_converts_it_is_kept():
     @flotilla.error
     class Converted(Exception):
         def __init__(self):
-            self._status = "declined"
+            self._status, self._named = "declined", "REFUSED"
+
+        @property
+        def named(self):
+            return Status[self._named]
 
         @property
         def status(self):
             return Status(self._status)
 
-    assert [each.status for each in await caught(Converted)] == [Status.REFUSED] * 2
+    assert [{each.status, each.named} for each in await caught(Converted)] == [{Status.REFUSED}] * 2

@@ -66,12 +66,12 @@ enum StorageCommands {
         try RestoredDirectory.checkIsFinished(directory, files: PosixFileSystem())
         let groups = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: false)
         guard !groups.isEmpty else { return Terminal.writeLine("This node is already the only member of its groups.") }
-        if !options.has("abandon-clusters") { try checkCoverage(of: groups) }
-        if isForced { _ = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: true) }
         for group in groups {
             let lost = group.lost.map { "\($0.rawValue)" }.joined(separator: ", ")
             Terminal.writeLine("\(group.group): continues without node \(lost)")
         }
+        if !options.has("abandon-clusters") { try checkCoverage(of: groups) }
+        if isForced { _ = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: true) }
         let nodes = Set(groups.flatMap(\.lost)).sorted().map { "\($0.rawValue)" }
         guard isForced else {
             throw CommandError(

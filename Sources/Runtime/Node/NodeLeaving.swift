@@ -108,9 +108,10 @@ extension NodeServices {
         let view = await view(state, asking: state.clusters(on: me))
         let heirs = view.liveSuccessors(of: own)
         guard !heirs.isEmpty else { return "no node that can take its data is reachable" }
-        // The votes that are left must not give nodes without a disk a majority.
-        let disks = heirs.count { !$0.isDiskless && !$0.isDraining }
+        // The votes that are left must not give nodes without a disk a majority. Of disks that leave at once, the lower IDs stay.
+        let disks = heirs.count { !$0.isDiskless && (!$0.isDraining || $0.node < me) }
         guard own.isDiskless || !others.contains(where: \.isDiskless) || disks >= (others.count < 3 ? 1 : 2) else {
+            if own.isDraining { try await manage([.drainNode(me, isDraining: false)]) }
             return "nodes without a disk would have a majority; add a node with a disk, or remove those first"
         }
         // If all nodes leave at once, the one with the lowest ID waits, and keeps the data.

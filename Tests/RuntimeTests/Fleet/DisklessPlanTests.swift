@@ -119,4 +119,27 @@ struct DisklessPlanTests {
         try world.settle()
         #expect(voters(world) == [[1, 2, 3]] && world.state.clusters[id]?.learners == founders)
     }
+
+    @Test("three voters are in three zones")
+    func zones() throws {
+        var world = try GrowthWorld(disks: 0, diskless: 11)
+        try world.add(nodes: 12...15, zones: ["a", "a", "b", "c"])
+        try world.settle()
+        #expect(voters(world).allSatisfy { $0.count == 3 && $0.suffix(2) == [14, 15] })
+    }
+
+    @Test("a recovery gives the diskless members no vote")
+    func recovery() throws {
+        var world = try GrowthWorld(disks: 3, diskless: 7)
+        try world.settle()
+        world.lost = [NodeID(2), NodeID(3)]
+        for cluster in world.clusters {
+            let members = cluster.learners + [NodeID(1)]
+            try world.apply([
+                .recoverCluster(.init(cluster: cluster.id, incarnation: 2, survivor: NodeID(1), members: members))
+            ])
+        }
+        try world.settle()
+        #expect(voters(world) == [[1]] && world.disklessMajorities.isEmpty)
+    }
 }

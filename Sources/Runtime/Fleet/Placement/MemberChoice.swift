@@ -34,7 +34,7 @@ package struct MemberChoice {
         }
         self.places = places
         let (size, count) = (
-            state.policy.targetClusterSize, max(1, Set(self.candidates.compactMap { domains[$0] }).count)
+            disks.voterCount, max(1, Set(self.candidates.compactMap { domains[$0] }).count)
         )
         domainLimit = max(size / 2, (size + count - 1) / count)
     }

@@ -51,6 +51,7 @@ package struct FleetLoad {
     package let lost: Set<NodeID>
     private let learnersStay: Bool
     let disks: DiskMajority
+    private let observation: FleetObservation
     /// For each group without a leader, the number of removed nodes that its own configuration may still count on.
     private var removedMembers: [GroupID: Int] = [:]
     /// Those that are not sealed, by id.
@@ -64,7 +65,7 @@ package struct FleetLoad {
         usable = nodes.filter { [lost] in !$0.isDraining && !lost.contains($0.node) }.map(\.node)
         joined = usable.filter { state.nodes[$0]?.isJoining == false }
         usableNodes = Set(usable)
-        disks = DiskMajority(state)
+        (disks, self.observation) = (DiskMajority(state), observation)
         learnersStay = state.policy.followsNodes
         clusters = state.clusters.sorted().map(\.value).filter { cluster in
             if case .sealed = cluster.phase { false } else { true }
@@ -99,7 +100,10 @@ package struct FleetLoad {
 
     /// Whether a majority of its voters is alive, so that it can change at all.
     package func hasQuorum(_ cluster: ExecutionCluster) -> Bool {
-        cluster.voters.count { !lost.contains($0) } * 2 > cluster.voters.count + (removedMembers[cluster.group] ?? 0)
+        guard let removed = removedMembers[cluster.group] else {
+            return cluster.voters.count { !lost.contains($0) } * 2 > cluster.voters.count
+        }
+        return cluster.voters.count(where: observation.isReachable) * 2 > cluster.voters.count + removed
     }
 
     /// The usable nodes that carry more than `share` above the mean, the busiest first.

@@ -34,7 +34,9 @@ extension RebalancePlanner {
     func surplusCluster(_ load: FleetLoad) -> [ManagementOperation]? {
         let working = load.clusters.filter { $0.isGeneral && load.hasQuorum($0) }
         guard working.count > clusterCount(nodes: draft.nodes.values.count { !$0.isDraining }),
-            working.allSatisfy(isEstablished), observation.finishingSteps.isEmpty
+            working.allSatisfy(isEstablished), observation.finishingSteps.isEmpty,
+            // A cluster's dead voters count as lost only after a timeout.
+            working.allSatisfy({ observation.leaders[$0.group] != nil })
         else { return nil }
         let smallest = working.min { (load.runs(of: $0), $1.id) < (load.runs(of: $1), $0.id) }
         return smallest.map { [.drainCluster($0.id, into: nil)] }

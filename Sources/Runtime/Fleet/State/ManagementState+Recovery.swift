@@ -46,12 +46,18 @@ extension ManagementState {
         let joining = members.filter { cluster.members[$0] == nil }.sorted()
         for node in joining { try checkUsable(node) }
         let leaving = cluster.members.keys.filter { !members.contains($0) }.sorted()
+        let disks = DiskMajority(self)
+        let learners =
+            cluster.spansFleet || members.allSatisfy(disks.lacksDisk)
+            ? [] : members.filter { disks.lacksDisk($0) && $0 != recovery.survivor }
         _ = clusters.update(cluster.id) { cluster in
             cluster.incarnation = recovery.incarnation
             cluster.survivor = recovery.survivor
             // Nobody begins with the first configuration any more.
             cluster.members = Dictionary(
-                uniqueKeysWithValues: members.map { ($0, .init(role: .voter, isFounder: false)) })
+                uniqueKeysWithValues: members.map {
+                    ($0, .init(role: learners.contains($0) ? .learner : .voter, isFounder: false))
+                })
             // The new incarnation's log may end before what was heard of the old one's.
             cluster.reportedThrough = .zero
         }

@@ -158,12 +158,28 @@ struct FleetMembershipTests {
     func removalWithoutQuorum() async throws {
         try await withFleet(of: 10) { simulation in
             try await simulation.wait(until: "the fleet is large") { try await simulation.fleet(1).mode == .twoTier }
+            await simulation.advance(by: .seconds(35))
             for node in 6...8 { simulation.crash(node) }
-            await simulation.advance(by: .seconds(10))
-            for node: UInt64 in 6...8 { try await simulation.node(1).removeNode(NodeID(node)) }
+            for node: UInt64 in 6...8 {
+                await simulation.advance(by: .seconds(4))
+                try await simulation.node(1).removeNode(NodeID(node))
+            }
             await simulation.advance(by: .seconds(65))
-            #expect(try await simulation.fleet(1).clusters(on: NodeID(1)).map(\.isActive) == [true])
+            #expect(try await simulation.fleet(1).clusters.members.map(\.value.isActive) == [true, true])
             for node in 1...5 { #expect(try await simulation.node(node).status().ready) }
+        }
+    }
+
+    @Test("of three disks that leave at once beside diskless nodes, two stay and do not drain")
+    func disksLeave() async throws {
+        try await withFleet(of: 5) {
+            if $0.id.rawValue > 3 { $0.data = .memory }
+        } _: { simulation in
+            await withDiscardingTaskGroup { group in
+                for number in 1...3 { group.addTask { try? await simulation.node(number).leave() } }
+            }
+            let disks = try await simulation.fleet(4).nodes.values.filter { !$0.isDiskless }
+            #expect(disks.map(\.isDraining) == [false, false])
         }
     }
 
