@@ -247,7 +247,7 @@ struct QueueTests {
             await QueueSamples.expect(.invalidInput) {
                 try await node.start(QueueSamples.quick, id: "x", input: 1, options: .init(queue: "none"))
             }
-            try await node.start(QueueSamples.quick, id: "x", input: 1)
+            _ = try await node.start(QueueSamples.quick, id: "x", input: 1).result()
             for input in 2...4 {
                 let run = try await node.start(
                     QueueSamples.quick, id: "x", input: input, options: .init(reuseID: .always))
