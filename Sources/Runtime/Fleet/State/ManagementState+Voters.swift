@@ -25,8 +25,13 @@ extension ManagementState {
         return VoterZones(nodes.compactMapValues { $0.labels.first { $0.key == key }?.value.text })
     }
 
-    /// Warns if the role `learner` leaves a fleet that could tolerate a failure with one voter.
+    /// Warns if the management group tolerates fewer failures than its nodes suggest.
     package var voterWarning: String? {
+        let voters = voters
+        if voters.count(where: isDiskless) * 2 > voters.count, !voters.allSatisfy(isDiskless) {
+            return "nodes without a disk have the majority of the management group, which is lost if they restart "
+                + "together: add a node with a disk"
+        }
         guard leastVoters > 1, voters.count == 1, nodes.values.count(where: { $0.wantedRole != .learner }) < 3 else {
             return nil
         }

@@ -183,6 +183,19 @@ struct FleetMembershipTests {
         }
     }
 
+    @Test("the status warns if a removal gives diskless nodes the majority")
+    func disklessMajority() async throws {
+        try await withFleet(of: 4) {
+            if $0.id.rawValue > 2 { $0.data = .memory }
+        } _: { simulation in
+            await simulation.advance(by: .seconds(3))
+            simulation.crash(2)
+            try await simulation.node(1).removeNode(NodeID(2))
+            let warnings = try await simulation.node(1).status().warnings
+            #expect(warnings.contains { $0.contains("without a disk have the majority") })
+        }
+    }
+
     @Test("a wiped node is ready only when it votes again")
     func readyAfterPromotion() async throws {
         try await withFleet(of: 3) { simulation in
