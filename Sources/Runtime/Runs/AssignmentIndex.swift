@@ -46,7 +46,7 @@ package struct AssignmentIndex: Sendable {
     package private(set) var dormant: [Need: OrderedMap<Wake, Void>] = [:]
 
     /// The dormant run that wakes first.
-    package var firstWake: Wake? { dormant.values.lazy.compactMap(\.first?.key).min() }
+    package var firstWake: Wake? { dormant.values.lazy.compactMap { $0.first?.key }.min() }
 
     mutating func insert(_ run: Run, _ key: RunKey) {
         if run.status == .parked {

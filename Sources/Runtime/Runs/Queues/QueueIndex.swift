@@ -77,7 +77,7 @@ package struct QueueLine: Sendable {
 
     /// The run whose turn it is, among the keys that are below the limit.
     func next(perKey: Int?) -> UInt64? {
-        heads.lazy.filter { $0.key < perKey ?? .max }.compactMap(\.value.first?.key).min()?.sequence
+        heads.lazy.filter { $0.key < perKey ?? .max }.compactMap { $0.value.first?.key }.min()?.sequence
     }
 
     func first(of key: ByteText) -> UInt64? { head(of: key)?.sequence }

@@ -58,7 +58,7 @@ extension NodeTasks: WorkflowDispatcher {
     }
 
     var waitingRuns: [WaitingRuns] {
-        let offers = dispatched.withLock { $0 }.values.compactMap(\.waiting?.offer)
+        let offers = dispatched.withLock { $0 }.values.compactMap { $0.waiting?.offer }
         return offers.reduce(into: [:]) { $0[$1, default: 0] += 1 }.map { WaitingRuns(offer: $0, count: $1) }
     }
 
