@@ -140,7 +140,7 @@ import Testing
 @Suite struct MemoryTests {
     @Test("a core takes few bytes besides its lists: a node may have thousands")
     func size() {
-        #expect(MemoryLayout<Raft>.size <= 744)
+        #expect(MemoryLayout<Raft>.size <= 736)
     }
 
     @Test("a list of membership changes that are all in force takes no memory")

@@ -11,9 +11,9 @@ struct Outbox: Sendable {
     /// Term and vote as they were handed out last.
     var writtenTerm: Term
     var writtenVote: ReplicaID?
-    var writtenCommit = LogIndex.zero
     /// A configuration was applied whose commit may not have been written.
     var owesCommit = false
+    var writtenCommit = LogIndex.zero
     var reportedStatus: Status
     /// What this replica tells itself when writes are durable, oldest first: first those that belong to writes which
     /// were handed out, then those that the next write takes along. A write is wanted for them even if it is empty.

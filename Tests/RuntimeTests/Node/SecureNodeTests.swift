@@ -254,7 +254,7 @@ struct SecureNodeTests {
         try await withWipedFirstNode(isSecure: true) { configuration, peer in
             var configuration = configuration
             configuration.bootstrapDelay = .zero
-            let node = Node(configuration, workflows: [])
+            let node = Node(configuration, workflows: [Self.doubling])
             try await withThrowingDiscardingTaskGroup { group in
                 group.addTask { try await node.run() }
                 defer { group.cancelAll() }
@@ -262,6 +262,10 @@ struct SecureNodeTests {
                     try await Task.sleep(for: .milliseconds(20))
                 }
                 #expect(try await !node.status().ready)
+                let error = await #expect(throws: WorkflowError.self) {
+                    _ = try await node.start(Self.doubling, id: "a", input: 1)
+                }
+                #expect(error?.message.contains("considers this node a member of its fleet") == true)
             }
         }
     }

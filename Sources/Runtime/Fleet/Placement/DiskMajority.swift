@@ -2,7 +2,7 @@ import FlotillaRaft
 
 /// Keeps the majority of each cluster's votes on disks, in a fleet that has nodes with and without one.
 ///
-/// A diskless voter that restarts is lost for good, so a majority of them would take the cluster's runs with it.
+/// A diskless voter that restarts is permanently lost, so a majority of them would take the cluster's runs with it.
 struct DiskMajority {
     /// A joining node has not said yet whether it has a disk.
     private let disks: Set<NodeID>

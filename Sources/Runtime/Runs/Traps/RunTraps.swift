@@ -91,7 +91,7 @@ package struct RunTraps: Hashable, Sendable {
 }
 
 extension Run {
-    /// The time of a record that can precede each crash anew. It does not clear a suspect, or the runs beside it would be blamed.
+    /// The time of a record that can repeat before each crash. It does not clear a suspect, or the runs beside it would be blamed.
     mutating func placeWithoutProgress(_ context: ApplyContext) -> Int64 {
         let (previous, next) = (lastPlace, place(context))
         guard let deaths = traps?.deaths, context.featureLevel >= FeatureLevel.release4 else { return next }

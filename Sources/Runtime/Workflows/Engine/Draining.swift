@@ -81,8 +81,13 @@ extension RunExecution {
             .info,
             "step \(step) of run \(key) has failed during the shutdown, and will run again: \(WorkflowFailure(error))",
             metadata)
-        // An error here must not reach the function as the step's failure.
-        try? await heart.flush()
+        do {
+            try await heart.flush()
+        } catch {
+            // The function must not see this as the step's failure.
+            environment.logger.log(
+                .warning, "the last heartbeat of step \(step) of run \(key) may not be recorded: \(error)", metadata)
+        }
         state.withLock { $0.scheduler.endGracePeriod(of: RecordKey(.step, step)) }
         executor.wake()
         await withUnsafeContinuation { waiter in _ = onStop { waiter.resume() } }
