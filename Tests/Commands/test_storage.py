@@ -41,9 +41,15 @@ class Storage(CommandTest):
         survivor.run("workflow", "signal", "open", "word", "--value", '"c"')
         self.assertEqual(survivor.result("open"), ["a", "b", "c"])
 
-    def test_a_rescue_does_not_give_up_other_clusters_unasked(self):
+    def test_a_rescue_needs_no_further_option_on_a_member_of_all_clusters(self):
         fleet = two_cluster_fleet(self.addCleanup)
         data = fleet[300].data
         fleet.stop(300)
+        self.assertIn("Start this node", run("storage", "rescue", data, "--accept-loss").output)
+
+    def test_a_rescue_does_not_give_up_other_clusters_unasked(self):
+        fleet = two_cluster_fleet(self.addCleanup)
+        data = fleet.add(400).wait_until_ready().data
+        fleet.stop(400)
         self.assertIn("--abandon-clusters", run("storage", "rescue", data, "--accept-loss", status=1).errors)
         self.assertIn("continues without", run("storage", "rescue", data, "--accept-loss", "--abandon-clusters").output)

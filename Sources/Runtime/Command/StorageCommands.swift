@@ -70,7 +70,7 @@ enum StorageCommands {
             let lost = group.lost.map { "\($0.rawValue)" }.joined(separator: ", ")
             Terminal.writeLine("\(group.group): continues without node \(lost)")
         }
-        if !options.has("abandon-clusters") { try checkCoverage(of: groups) }
+        if !options.has("abandon-clusters") { try checkCoverage(of: directory) }
         if isForced { _ = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: true) }
         let nodes = Set(groups.flatMap(\.lost)).sorted().map { "\($0.rawValue)" }
         guard isForced else {
@@ -85,12 +85,13 @@ enum StorageCommands {
     }
 
     /// A rescue keeps only this node's replicas, and only a small fleet has all runs on each node.
-    private static func checkCoverage(of groups: [StorageRescue.Group]) throws {
-        guard Set(groups.map(\.group)) != [ManagementState.group, .common] else { return }
+    private static func checkCoverage(of directory: String) throws {
+        let missing = try ManagementState.clusters(missingFrom: directory, files: PosixFileSystem())
+        guard !missing.isEmpty else { return }
         throw CommandError(
-            "nothing was changed. This node may not be in all execution clusters of its fleet. A rescue loses all runs of "
-                + "the others, even if they are healthy. Clusters keep working without the management group, so let "
-                + "their runs finish first. To give them up, add --abandon-clusters")
+            "nothing was changed. This node has no replica of cluster \(missing.map(\.id.text).joined(separator: ", ")). "
+                + "A rescue loses all runs there, even in a healthy cluster. Clusters keep working without the "
+                + "management group, so let their runs finish first. To give them up, add --abandon-clusters")
     }
 
     private static let migrate = Subcommand(

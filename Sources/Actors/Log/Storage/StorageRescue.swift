@@ -4,7 +4,7 @@ public import FlotillaRaft
 /// Lets a stopped node continue alone after a majority was permanently lost.
 ///
 /// The node becomes the only voter of all its groups, including the management group, and keeps its whole log. Other
-/// nodes can then join it again.
+/// nodes can then join it again. In a large fleet, the runs of the execution clusters that it is not in are lost.
 ///
 /// The rescued fleet has a new identity, so it never connects to the other nodes or accepts them. If a majority of those
 /// is still alive, they continue as a separate fleet, and both fleets run the open workflows.

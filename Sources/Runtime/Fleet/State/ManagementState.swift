@@ -203,7 +203,7 @@ package struct ManagementState: Sendable {
         nodes[node] = nil
         services.offers[node] = nil
         recordRemoval(of: known)
-        settleVoters()
+        settleVoters(afterDisk: !known.isDiskless)
         return true
     }
 
