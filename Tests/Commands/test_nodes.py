@@ -3,7 +3,7 @@
 import json
 
 from fleet import IDS, CommandTest, Fleet, FleetTest, ids
-from processes import eventually
+from processes import eventually, run
 
 
 class Status(FleetTest):
@@ -54,6 +54,20 @@ class Status(FleetTest):
 class Membership(CommandTest):
     def setUp(self):
         self.fleet = Fleet(self.addCleanup)
+
+    def test_a_node_that_returns_on_a_new_address_finds_a_leader_that_has_joined_meanwhile(self):
+        self.fleet.stop(300)
+        for node_id in (400, 500, 600):
+            self.fleet.add(node_id).wait_until_ready()
+        for node_id in IDS:
+            self.fleet[400].run("node", "drain", node_id)
+        self.until_equal(lambda: sorted(self.fleet[400].json("status")["groups"][0]["voters"]), [400, 500, 600])
+        moved = self.fleet.add(300)
+        self.until_equal(lambda: self.fleet[400].json("node", "list")["nodes"][2]["address"], moved.address)
+
+    def test_a_first_node_that_leaves_on_stop_must_know_the_others(self):
+        options = ("--id", 1, "--memory", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+        self.assertIn("second fleet", run("node", "run", *options, "--bootstrap", "--leave-on-stop", status=1).errors)
 
     def until_nodes(self, member, expected):
         for node in self.fleet:

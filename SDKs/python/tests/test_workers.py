@@ -390,3 +390,35 @@ async def test_a_worker_keeps_its_token_while_the_file_is_empty(address: str, tm
         file.write_text("")
         run = await client.start(trip, "")
         assert await run.result() == ["second", "second"]
+
+
+async def test_a_worker_outlasts_a_refusal_that_does_not_come_from_a_node(address):
+    refusals, began, is_over = [], asyncio.Event(), asyncio.Event()
+
+    async def copy(reader, writer, client=None):
+        with contextlib.suppress(OSError), contextlib.closing(writer):
+            while data := await reader.read(65_536):
+                if client and b"/stream " in data and began.is_set() and not refusals:
+                    refusals.append(data)
+                    client.write(b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+                    return is_over.set()
+                writer.write(data)
+
+    async def relay(reader, writer):
+        answers, node = await asyncio.open_connection(*address.rsplit(":", 1))
+        await asyncio.gather(copy(reader, node, writer), copy(answers, writer))
+
+    @flotilla.step(at_most_once=True)
+    async def work() -> None:
+        began.set()
+        await is_over.wait()
+
+    @flotilla.workflow
+    async def proxied() -> None:
+        await work()
+        await echo(1)
+
+    async with await asyncio.start_server(relay, "127.0.0.1", 0) as proxy:
+        join = f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
+        async with flotilla.WorkflowWorker([proxied], join=join, queue="shop") as worker:
+            await (await worker.start(proxied)).result(timeout=PATIENCE)

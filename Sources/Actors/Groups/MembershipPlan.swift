@@ -45,7 +45,10 @@ struct MembershipPlan {
     private var voters: [ReplicaID] { configuration.voters }
 
     private var voterChange: Step? {
-        let next = withoutRemoved(preferredVoters ?? nextVoters)
+        let chosen = preferredVoters ?? nextVoters
+        let lost = chosen.compactMap(configuration.node(of:)).count(where: wanted.lost.contains)
+        // Lost heirs cannot take over, and a removed voter does not wait for them.
+        let next = withoutRemoved(lost * 2 > chosen.count ? voters : chosen)
         guard !next.isEmpty, Set(next) != Set(voters) else { return nil }
         // Otherwise the joint configuration could not be left.
         let alive = next.count { $0 == leader || active.contains($0) }

@@ -202,6 +202,13 @@ public final class NodeCore: Sendable {
         }
     }
 
+    /// The addresses of the nodes that have a connection with this one.
+    package func connectedPeers() async -> [NodeID: String] {
+        await onLoop { [transport] in
+            transport.assumeOnLoop { $0.peers.compactMapValues { $0.link == nil ? nil : $0.address } }
+        }
+    }
+
     /// Sets the seed addresses of fleet nodes that this node knows nothing else about.
     public func setSeeds(_ addresses: [String]) {
         loop.execute { [transport] in transport.assumeOnLoop { $0.setSeeds(addresses) } }
@@ -332,6 +339,13 @@ public final class NodeCore: Sendable {
 
     /// The warning about connections from nodes of other fleets, if any. Loop only.
     public var strangersCallNow: String? { transport.assumeOnLoop { $0.strangersCall } }
+
+    /// Where that node listens, while it keeps calling. On the loop.
+    package var strangersAddress: String? {
+        transport.assumeOnLoop { $0.lastStranger }.flatMap {
+            $0.time.duration(to: loop.now) < .seconds(30) ? $0.address : nil
+        }
+    }
 
     /// Returns a member of a fleet that has connected while this node belonged to none.
     package func earlyCaller() async -> (node: NodeID, address: String)? {

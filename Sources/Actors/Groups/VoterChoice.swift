@@ -50,6 +50,14 @@ package struct VoterChoice {
             else { continue }
             (next, spares) = (swapped, spares.dropFirst())
         }
+        let disks = next.count { !wanted.diskless.contains($0) && !isGone($0) }
+        if disks > 0, next.count(where: wanted.diskless.contains) * 2 > next.count,
+            voters.count(where: wanted.diskless.contains) * 2 < voters.count
+        {
+            // Fewer voters are better than a majority that one restart can erase.
+            let live = inOrder(next.filter { !isGone($0) }).sorted { reluctance($0) < reluctance($1) }
+            return inOrder(Array(live.prefix(2 * disks - 1)))
+        }
         let joining = spares.prefix(2)
         let grown = next + joining
         guard mayGrow, joining.count == 2, grown.allSatisfy({ fitness($0) == .fit && !silent.contains($0) }),

@@ -64,6 +64,7 @@ public actor Transport: LoopConfined {
     var requests = PendingNodeRequests()
     /// What an operator should know of a node of another cluster that takes this one for a member of its own.
     private(set) var strangersCall: String?
+    private(set) var lastStranger: (address: String, time: MonotonicTime)?
     /// The latest member of a fleet that connected while this node belonged to none.
     var earlyCaller: (node: NodeID, address: String)?
     /// The last reason why a peer did not want this node.
@@ -196,6 +197,7 @@ public actor Transport: LoopConfined {
     /// the first one know: they look for it here.
     func strangerCalled(_ node: NodeID, of cluster: UInt64, at address: String) {
         let isNews = strangersCall == nil
+        lastStranger = (address, loop.now)
         strangersCall =
             "\(node) of cluster \(String(cluster, radix: 16)) considers this node a member of its fleet: "
             + "if this node lost its data and bootstrapped a new fleet by mistake, stop it, empty its data "

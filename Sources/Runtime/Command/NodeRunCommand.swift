@@ -51,7 +51,7 @@ enum NodeRunCommand {
             ).under("Fleet membership"),
             .value(
                 "join", "HOST:PORT,...",
-                "nodes of the fleet to join; ignored if the data already belongs to a fleet"
+                "nodes of the fleet to join; a member uses them only to find peers that have moved"
             ).under("Fleet membership"),
             .value(
                 "role", "voter|learner",

@@ -108,7 +108,12 @@ extension Node {
 
     /// Starts to move a node's runs, votes and cluster memberships to other nodes, or cancels that. `fleet()` shows the progress.
     public func drainNode(_ node: NodeID, isDraining: Bool = true) async throws {
-        try await running().manage([.drainNode(node, isDraining: isDraining)])
+        let services = try await running()
+        if isDraining, await services.isAlone(node, in: services.directory.state) {
+            // The groups must notice that silence first, or they would give their only vote to that node.
+            try await services.core.loop.sleep(for: FleetStatus.silenceLimit * 3)
+        }
+        try await services.manage([.drainNode(node, isDraining: isDraining)])
     }
 
     /// Changes who votes in the management group. All changes count together: an odd number has to be left.

@@ -31,6 +31,9 @@ extension NodeServices {
     }
 
     func leave() async throws {
+        if configuration.founds, configuration.join.isEmpty, directory.read({ $0.nodes.count }) > 1 {
+            logger.warning("give this node --join before its next start, or it will create a second fleet")
+        }
         let obstacle = Lock("the management group does not respond")
         let limit = configuration.limits.stepGracePeriod + Self.leaveTimeLimit
         try await withThrowingTaskGroup(of: Void.self) { group in
@@ -58,7 +61,9 @@ extension NodeServices {
         let state = directory.state
         guard let own = state.nodes[node] else { return }
         let view = FleetView(state: state, observation: await core.observe(state))
-        guard !view.isSilent(node), state.nodes.count > 1, view.liveSuccessors(of: own).isEmpty else { return }
+        guard !view.isSilent(node), state.nodes.count > 1,
+            await view.liveSuccessors(of: own).isEmpty ? true : isAlone(node, in: state)
+        else { return }
         guard !state.successors(of: own).isEmpty else {
             throw NodeError(.refused, "\(node) cannot be removed, because no other node has a disk; add one first")
         }
@@ -66,6 +71,23 @@ extension NodeServices {
             .refused,
             "\(node) cannot be removed, because no node that can take its data is reachable; start one of those nodes, "
                 + "or add a new one")
+    }
+
+    /// Whether the only other node fails to answer. One that has just died, or was dead at this start, is not silent yet.
+    func isAlone(_ node: NodeID, in state: ManagementState) async -> Bool {
+        guard state.nodes.count == 2, let other = state.nodes.keys.filter({ $0 != node }).min(), other != identity.node
+        else { return false }
+        return (try? await router.perform(InspectGroups(groups: []), on: other)) == nil
+    }
+
+    /// Waits briefly until the last node has a removed node's votes, because the operator may stop that one next.
+    func awaitHandover(from node: NodeID) async throws {
+        let end = core.loop.now.advanced(by: .seconds(5))
+        while directory.read({ $0.nodes.count == 1 && $0.departing[node] != nil }), core.removal.value == nil,
+            core.loop.now < end
+        {
+            try await core.loop.sleep(for: Self.drainInterval)
+        }
     }
 
     private func cannotLeave(_ reason: String) -> NodeError {
@@ -107,7 +129,9 @@ extension NodeServices {
         guard state.healsMembership else { throw cannotLeave("upgrade all nodes first") }
         let view = await view(state, asking: state.clusters(on: me))
         let heirs = view.liveSuccessors(of: own)
-        guard !heirs.isEmpty else { return "no node that can take its data is reachable" }
+        guard !heirs.isEmpty, await !isAlone(me, in: state) else {
+            return "no node that can take its data is reachable"
+        }
         // The votes that are left must not give nodes without a disk a majority. Of disks that leave at once, the lower IDs stay.
         let disks = heirs.count { !$0.isDiskless && (!$0.isDraining || $0.node < me) }
         guard own.isDiskless || !others.contains(where: \.isDiskless) || disks >= (others.count < 3 ? 1 : 2) else {

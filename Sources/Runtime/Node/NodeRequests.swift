@@ -61,7 +61,7 @@ extension Node {
         let answer = try await group.propose(
             [ManagementOperation.removeNode(node, instance: nil).encoded], ownerEpoch: 0)
         switch ManagementStateMachine.Refusal(rawValue: answer.code) {
-        case nil: return
+        case nil: try await running().awaitHandover(from: node)
         case .unknownNode: throw NodeError(.unknownNode, "\(node) is not a member of this fleet")
         case .lastNode: throw NodeError(.unknownNode, "\(node) is the last node of this fleet; it cannot be removed")
         default: throw NodeError(.invalidConfiguration, answer.refusalText)
@@ -99,7 +99,8 @@ extension NodeServices {
         if let warning = machines.checkpoints.warning { status.warnings.append(warning) }
         status.warnings += machines.migrationWarnings.withLock { $0.values.sorted() }
         if let warning = engines.payloadWarning { status.warnings.append(warning) }
-        status.warnings += [view.policyWarning, view.voterWarning].compactMap(\.self)
+        status.warnings += [view.policyWarning, await voterWarning(of: status.groups, view)].compactMap(\.self)
+        if directory.mistake == nil, let call = await core.onLoop({ self.callOfSeed }) { status.warnings.append(call) }
         status.warnings += features.flatMap(\.warnings)
         if let security { status.warnings += security.warnings(at: core.loop.wallNow) }
         status.warnings += damagedFiles.map {
@@ -117,6 +118,19 @@ extension NodeServices {
             && expected.isSubset(of: executing) && needed.isSubset(of: led)
         if status.ready, awaitsVote(in: status.groups, view) { status.ready = false }
         return status
+    }
+
+    /// The groups themselves may have fewer voters than management wants.
+    private func voterWarning(of groups: [NodeStatus.Group], _ view: ManagementState) async -> String? {
+        guard view.voterWarning == nil, view.nodes.count >= 3, let group = groups.first(where: { $0.voters.count == 1 })
+        else { return view.voterWarning }
+        let observation = await core.observe(view)
+        guard view.mayVote.count(where: { observation.isReachable($0) && view.nodes[$0]?.isDiskless == false }) < 3,
+            !view.nodes.values.allSatisfy(\.isDiskless)
+        else { return nil }
+        return
+            "only node \(group.voters[0]) votes in group \(group.group), so an acknowledged write may be on its disk "
+            + "alone: start or add nodes until three with disks may vote"
     }
 
     /// Whether a single voter is about to share its votes with this node. Until then, stopping that voter loses the quorum.

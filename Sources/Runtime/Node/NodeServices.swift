@@ -209,12 +209,19 @@ final class NodeServices: Sendable {
             if isMember || count == 0 || last == nil { last = now }
             return last.map { $0.duration(to: now) > Self.removalPatience } ?? false
         }
-        let call = count <= 1 ? core.strangersCallNow : nil
+        // A founder that would have joined that node, had it been up, has split its fleet.
+        let call =
+            count <= 1 ? core.strangersCallNow : configuration.founds && configuration.leavesOnStop ? callOfSeed : nil
         let mistake =
             isRemoved
             ? "\(identity.node) was removed from its fleet: stop it; it can rejoin with an empty data directory and "
                 + "--join" : call
         directory.setMistake(mistake ?? core.removal.value)
+    }
+
+    /// Set if a node at one of the `join` addresses belongs to another fleet. On the loop.
+    var callOfSeed: String? {
+        core.strangersAddress.map(configuration.join.contains) == true ? core.strangersCallNow : nil
     }
 
     /// A node that starts may not have heard yet that it is a member.
@@ -269,12 +276,29 @@ final class NodeServices: Sendable {
     // MARK: Children
 
     private func keepRegistered() async {
-        await register()
+        await withDiscardingTaskGroup { group in
+            group.addTask { await self.findPeers() }
+            await register()
+            group.cancelAll()
+        }
         // Older members cannot read that a node is diskless, so it says that after the upgrade.
         guard configuration.dataDirectory == nil else { return }
         while directory.read({ $0.nodes[identity.node]?.isDiskless }) == false {
             do { try await core.loop.sleep(for: Self.featureLevelInterval) } catch { return }
             if directory.read({ $0.healsMembership }) { return await register() }
+        }
+    }
+
+    /// A leader that joined while this node was down dials its old address, so this node has to find that leader.
+    private func findPeers() async {
+        while (try? await core.loop.sleep(for: .seconds(2))) != nil {
+            let connected = await core.connectedPeers()
+            guard !connected.isEmpty else { continue }
+            let node = connected.keys.sorted()[Int(environment.random() % UInt64(connected.count))]
+            for peer in (try? await router.perform(ListPeers(), on: node)) ?? []
+            where connected[NodeID(peer.node)] == nil {
+                core.addPeers([NodeID(peer.node): peer.address])
+            }
         }
     }
 

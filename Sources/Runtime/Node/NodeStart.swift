@@ -154,6 +154,12 @@ struct NodeStart {
     ) async throws -> RecoveredLog {
         var recovered = store.recovered
         guard identity.cluster == 0 else { return recovered }
+        guard !configuration.founds || !configuration.leavesOnStop || !configuration.join.isEmpty else {
+            throw NodeError(
+                .invalidConfiguration,
+                "a first node with --leave-on-stop would create a second fleet at its next start: give it "
+                    + "--bootstrap, and --join with the addresses that the other nodes will have")
+        }
         if configuration.founds, try await !hasFleet(core) {
             try await checkThatNoFleetCalls(core)
             let random = random.next() | 1

@@ -48,6 +48,7 @@ package struct KnownRequests: Sendable {
         known.add(InspectGroups.self)
         known.add(InspectNode.self)
         known.add(InspectMachine.self)
+        known.add(ListPeers.self)
         known.add(ReportRuns.self)
         known.add(ProposeToGroup.self)
         known.add(ProposeEachToGroup.self)

@@ -48,6 +48,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case stale
         /// The value lists the branches of this map that failed.
         case tolerated
+        /// A branch has thrown an error of its own. The name is a digest of its type.
+        case thrown
+        /// A strict run was paused for a likely bug. The name is a digest of its kind.
+        case suspected
         /// The function has waited at the position in the name, although it made no call there.
         case idle
         /// A strict run has taken a message for this wait. The receipt itself has the time of the message.

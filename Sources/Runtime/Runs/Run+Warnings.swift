@@ -1,3 +1,4 @@
+import FlotillaRaft
 import FlotillaValues
 
 extension Run {
@@ -15,8 +16,14 @@ extension Run {
             return
                 "calls of \(marker.call.kind) '\(marker.call.key.name)' were added, moved or changed among the recorded ones"
         }
+        let lost =
+            status == .running ? traps?.deaths.count { $0.place == lastPlace && $0.node == DeathReport.worker } ?? 0 : 0
+        let suspicion =
+            lost < RunTraps.suspiciousDeaths
+            ? [] : ["the run has lost \(lost) workers without progress; each worker starts one such suspect a minute"]
         let all =
-            unreceivedMessages.map { box, count in
+            suspicion
+            + unreceivedMessages.map { box, count in
                 "the run finished without receiving \(count) of its messages to \(box.kind) '\(box.name)'"
             } + markers.sorted { $0.time < $1.time }.compactMap { warning($0.marker) }
         guard all.count > Self.warningsMax else { return all }
@@ -62,7 +69,7 @@ extension ReplayMarker {
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .retried, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale,
-            .tolerated, .idle, .received, .batch, .bypassed:
+            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected:
             nil
         }
     }

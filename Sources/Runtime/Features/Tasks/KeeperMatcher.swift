@@ -55,6 +55,8 @@ package struct KeeperMatcher: Sendable {
         var turns: [String: UInt64] = [:]
         /// How many tasks workers have, where that is counted.
         var given = 0
+        /// The part of those that are executions of workflows.
+        var executions = 0
         var waiting = 0
     }
 
@@ -120,6 +122,7 @@ package struct KeeperMatcher: Sendable {
         places[name] = place
         queues[place.queue, default: Queue()].given += place.isGiven ? 1 : 0
         queues[place.queue, default: Queue()].waiting += place.isGiven ? 0 : 1
+        if place.isGiven, Self.isExecution(place.kind) { queues[place.queue]?.executions += 1 }
         counts[name.node, default: Counts()].given += place.isGiven ? 1 : 0
         counts[name.node, default: Counts()].waiting += place.isGiven ? 0 : 1
     }
@@ -131,6 +134,7 @@ package struct KeeperMatcher: Sendable {
         guard let place = places.removeValue(forKey: Name(node: node, number: number)) else { return nil }
         if place.isGiven {
             queues[place.queue]?.given -= 1
+            if Self.isExecution(place.kind) { queues[place.queue]?.executions -= 1 }
             counts[node]?.given -= 1
         } else {
             queues[place.queue]?.waiting -= 1
@@ -169,8 +173,10 @@ package struct KeeperMatcher: Sendable {
     /// Gives a worker what it can do, as much as it takes.
     package mutating func take(for worker: TaskWorker, within allowance: Allowance = Allowance()) -> [Waiting] {
         var (worker, taken, bytes) = (worker, [Waiting](), 0)
-        while worker.slots > 0, taken.count < allowance.starts, hasRoom(worker.queue, allowance),
-            let (kind, waiting) = firsts(in: worker.queue).first(where: { worker.takes($0.waiting.offer, of: $0.kind) })
+        while worker.slots > 0, taken.count < allowance.starts,
+            let (kind, waiting) = firsts(in: worker.queue).first(where: {
+                hasRoom(for: $0.waiting.offer, $0.kind, allowance) && worker.takes($0.waiting.offer, of: $0.kind)
+            })
         {
             bytes += waiting.offer.bytes
             guard taken.isEmpty || bytes <= Self.bytesMax else { break }
@@ -182,9 +188,14 @@ package struct KeeperMatcher: Sendable {
         return taken
     }
 
-    private func hasRoom(_ queue: String, _ allowance: Allowance) -> Bool {
-        allowance.starts > 0 && allowance.concurrency.map { queues[queue]?.given ?? 0 < $0 } ?? true
+    /// An execution keeps its place while it waits for a task or an object, so those must not wait for that place.
+    private func hasRoom(for offer: TaskOffer, _ kind: TaskKind, _ allowance: Allowance) -> Bool {
+        guard let limit = allowance.concurrency, let queue = queues[offer.queue] else { return true }
+        guard Self.isExecution(kind) else { return queue.given - queue.executions < limit }
+        return queue.executions < limit || offer.priority >= LentBody.objectPriority
     }
+
+    private static func isExecution(_ kind: TaskKind) -> Bool { kind.needs.labels[LentBody.semanticsLabel.name] != nil }
 
     /// The next task of each kind, in the order in which they are to go.
     private func firsts(in queue: String) -> [(kind: TaskKind, waiting: Waiting)] {
@@ -194,8 +205,8 @@ package struct KeeperMatcher: Sendable {
 
     /// Finds a worker that waits for a task that does. It asks no more; the task waits until it is given.
     package mutating func match(in queue: String, within allowance: Allowance = Allowance()) -> Match? {
-        guard hasRoom(queue, allowance), hasBoth(queue) else { return nil }
-        for (kind, waiting) in firsts(in: queue) {
+        guard allowance.starts > 0, hasBoth(queue) else { return nil }
+        for (kind, waiting) in firsts(in: queue) where hasRoom(for: waiting.offer, kind, allowance) {
             if let match = match(waiting, kind) { return match }
         }
         return nil

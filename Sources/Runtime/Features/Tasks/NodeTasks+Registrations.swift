@@ -9,8 +9,8 @@ import FlotillaWorkflows
 // The keeper of a queue knows its live workers, so it keeps the registrations of their workflows current.
 
 extension NodeTasks {
-    /// A new keeper has heard from all workers after this time. Until then it removes no offer.
-    private static let settlingTime: Duration = .seconds(3)
+    /// This long after an interruption or a change of keeper, all workers have returned. Until then no offer is removed.
+    private static let settlingTime: Duration = .seconds(5)
     private static let managementTimeout: Duration = .seconds(2)
 
     package func managementDidChange(_ change: ManagementChange) { if change.isStructural { followRegistrations() } }
@@ -48,15 +48,29 @@ extension NodeTasks {
             let queues = Set(registrations.withLock { $0.values.map(\.queue) }).union(workers.keys)
             let (own, now) = (queues.filter { keeper(of: $0) == node }, loop.now)
             keptSince.withLock { since in since = own.reduce(into: [:]) { $0[$1] = since[$1] ?? now } }
+            missingSince.withLock { $0 = $0.filter { own.contains($0.key) } }
             guard router.core.featureLevel.agreed >= FeatureLevel.release4 else { continue }
             for queue in own.sorted() {
                 do {
-                    try await register(offers(of: workers[queue] ?? [], on: queue).filter { conflict(with: $0) == nil })
+                    let wanted = offers(of: workers[queue] ?? [], on: queue).filter { conflict(with: $0) == nil }
+                    try await register(wanted, keepsOffers: mayBeCutOff(queue, offering: wanted))
                 } catch {
                     logger.debug("the workflows of a queue were not registered", ["queue": queue, "error": "\(error)"])
                 }
             }
         }
+    }
+
+    /// An outage makes the workers disappear one by one. So a missing offer counts once another worker is heard afterwards.
+    private func mayBeCutOff(_ queue: String, offering wanted: [WorkflowRegistration]) -> Bool {
+        let isMissing = wanted.contains { !Set($0.offers).isSuperset(of: registration(of: $0.name)?.offers ?? []) }
+        let now = loop.now
+        let since = missingSince.withLock { times in
+            times[queue] = isMissing ? times[queue] ?? now : nil
+            return times[queue]
+        }
+        guard let since else { return false }
+        return !kept.workers.contains { $0.worker.queue == queue && $0.silence < since.duration(to: now) }
     }
 
     /// Registers the workflows of a worker that has just connected.
@@ -65,6 +79,7 @@ extension NodeTasks {
         guard worker.workflows.count == worker.tasks.count, worker.hasValidBuild else {
             return .refusal("the name of one of this worker's workflows, or of its build, is invalid")
         }
+        if worker.isReturning == true { noteInterruption(of: worker.queue) }
         // An operator may just have removed a registration.
         let isCurrent = await catchUpWithManagement()
         let names = Set(worker.workflows.map(\.name))
@@ -81,6 +96,13 @@ extension NodeTasks {
             return .refusal(error.message)
         }
         return .welcome(ignored: names.subtracting(wanted.map(\.name)).sorted())
+    }
+
+    /// Starts the settling time again, unless workers that keep reconnecting would then hold up a rollback.
+    private func noteInterruption(of queue: String) {
+        let now = loop.now
+        guard missingSince.withLock({ $0[queue] ?? now }).duration(to: now) < Self.settlingTime * 3 else { return }
+        keptSince.withLock { $0[queue] = now }
     }
 
     /// - Returns: false if the management group does not answer in time.
@@ -136,12 +158,12 @@ extension NodeTasks {
         return known.conflict
     }
 
-    private func register(_ workflows: [WorkflowRegistration]) async throws {
+    private func register(_ workflows: [WorkflowRegistration], keepsOffers: Bool = false) async throws {
         var operations: [ManagementOperation] = []
         for var wanted in workflows {
             if let known = registration(of: wanted.name), known.queue == wanted.queue {
                 let since = keptSince.withLock { $0[wanted.queue] } ?? loop.now
-                if since.duration(to: loop.now) < Self.settlingTime {
+                if keepsOffers || since.duration(to: loop.now) < Self.settlingTime {
                     wanted.offers = Set(wanted.offers + known.offers).sorted()
                 }
                 if wanted.offers == known.offers { continue }
@@ -174,6 +196,7 @@ struct ForgetWorker: TaskRequest {
 
     func perform(on tasks: NodeTasks) async throws -> Nothing {
         tasks.kept.forget(key.worker, of: key.queue)
+        tasks.missingSince.withLock { $0[key.queue] = tasks.loop.now.advanced(by: .zero - OwnerTasks.silenceMax) }
         tasks.workerChanges.ring()
         return Nothing()
     }

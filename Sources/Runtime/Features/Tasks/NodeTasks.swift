@@ -25,6 +25,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     let registrations = Lock<[ByteText: WorkflowRegistration]>([:])
     /// Since when this node keeps each queue of workflow workers.
     let keptSince = Lock<[String: MonotonicTime]>([:])
+    /// Since when a registered offer of each queue has had no live worker.
+    let missingSince = Lock<[String: MonotonicTime]>([:])
     let (routeChanges, workerChanges) = (Bell(), Bell())
     /// Workers whose polls nobody reads any more.
     let abandonedPolls = AsyncStream.makeStream(of: TaskWorker.self, bufferingPolicy: .bufferingNewest(1_024))

@@ -89,6 +89,8 @@ package struct TaskWorker: Codable, Hashable, Sendable {
     package var resources: [String: Int] = [:]
     /// Set for a workflow worker that holds leases.
     package var isStreaming: Bool?
+    /// It has registered before, so it greets again because of an interruption.
+    package var isReturning: Bool?
     /// The tasks of the workflows whose runs stay on this worker's build.
     package var pinned: [String]?
     /// The lowest priority that it takes now.

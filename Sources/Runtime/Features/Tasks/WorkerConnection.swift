@@ -10,7 +10,7 @@ struct WorkerConnection: Sendable {
     private let sender: CurlSender
     private let token: CallerToken
     private let current = Lock(0)
-    private let outage = Lock((failures: 0, warnsAt: ContinuousClock.now))
+    private let outage = Lock((failures: 0, warnsAt: ContinuousClock.now, hasHadAnswer: false))
     var warn: @Sendable (String) -> Void = { Terminal.writeLine($0, to: .error) }
 
     /// A request that has lasted so long has reached a node.
@@ -56,17 +56,22 @@ struct WorkerConnection: Sendable {
         do {
             let answer = try await sender.send(request)
             if (200..<300).contains(answer.status) {
-                outage.withLock { $0.failures = 0 }
+                outage.withLock { ($0.failures, $0.hasHadAnswer) = (0, true) }
                 return answer.body
             }
             var error = APIClient.problem((answer.status, answer.body))
+            // Only a node's problem document has given the error a status.
+            let isOfProxy = error.status == nil && outage.withLock { $0.hasHadAnswer }
             error.status = answer.status
             let isUnknown = answer.status == 404 && !isKnownToOldNodes
             // The end of a stream would interrupt all steps, so it outlasts any error of a server or a proxy.
-            let isOutage = answer.status >= 500 && request.url.hasSuffix("/stream")
+            let isOutage =
+                (answer.status >= 500 || isOfProxy && answer.status != 413) && request.url.hasSuffix("/stream")
             guard isUnknown || isOutage || Self.transientStatuses.contains(answer.status) else { throw error }
             fail(
-                at: place, isUnknown ? "the route is unknown there; upgrade the nodes before their workers" : "\(error)"
+                at: place,
+                isUnknown && !isOfProxy
+                    ? "the route is unknown there; upgrade the nodes before their workers" : "\(error)"
             )
         } catch let error as OutgoingError {
             try Task.checkCancellation()

@@ -43,6 +43,8 @@ final class WorkerWatches: Sendable {
 extension NodeTasks {
     /// No worker can have returned to a node that has been silent for so long.
     private static let downTime: Duration = .seconds(2)
+    /// How long a load balancer may take to drop a node.
+    private static let healthCheckTime: Duration = .seconds(45)
     private static let electionTime: Duration = .seconds(3)
 
     /// Holds a watch until `wait` is over or `interruption` is fulfilled. If the connection has closed and the worker
@@ -74,8 +76,17 @@ extension NodeTasks {
         }
     }
 
+    /// Whether a load balancer may keep healthy workers away, or still send their requests to a node that hangs.
+    func mayBeUnreachable() async -> Bool {
+        let (nodes, core) = (router.directory.read { Array($0.nodes.keys) }, router.core)
+        let hasLostNode = await core.onLoop {
+            nodes.contains { core.silence(of: $0).map((Self.downTime..<Self.healthCheckTime).contains) == true }
+        }
+        return hasLostNode ? true : await lacksQuorum()
+    }
+
     /// Whether a cluster of this node has no leader. Its readiness check then fails, so its workers may not reach it.
-    func lacksQuorum() async -> Bool {
+    private func lacksQuorum() async -> Bool {
         for group in router.core.hosted.all where group.identity.kind == .workflow {
             if let membership = try? await group.membership(), membership.leader == nil { return true }
         }

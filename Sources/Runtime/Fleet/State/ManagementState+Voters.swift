@@ -65,11 +65,13 @@ extension ManagementState {
 
     /// After a voter was removed: a learner takes its place or, where there is none, one voter less counts. An heir
     /// that is not alive gets no vote from its group, and is replaced like any voter that is lost.
-    package mutating func settleVoters() {
+    /// - Parameter afterDisk: the removed node had a disk, whose vote must not give diskless nodes the majority.
+    package mutating func settleVoters(afterDisk: Bool) {
         let voters = voters
         guard voters.count.isMultiple(of: 2) else { return }
         let heirs = mayVote.subtracting(voters).sorted()
-        if let heir = heirs.first(where: { !isDiskless($0) }) ?? heirs.first
+        let needsDisk = afterDisk && !voters.isEmpty && voters.count(where: isDiskless) * 2 == voters.count
+        if let heir = heirs.first(where: { !isDiskless($0) }) ?? (needsDisk ? nil : heirs.first)
             ?? (voters.isEmpty ? nodes.keys.min() : nil)
         {
             nodes[heir]?.role = .voter

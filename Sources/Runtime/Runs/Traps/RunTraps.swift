@@ -28,6 +28,8 @@ package struct RunTraps: Hashable, Sendable {
         package var place: Int64
         /// How many runs of that process had met with as many, this one included.
         package var count: UInt64 = 1
+        /// A hash of the running steps' heartbeat values, for a worker. From `FeatureLevel.release4` on.
+        package var heartbeats: UInt64 = 0
     }
 
     /// The first first.
@@ -39,6 +41,8 @@ package struct RunTraps: Hashable, Sendable {
 
     /// Whether it may have ended those processes, so that others are not to begin together with it.
     package static let suspiciousDeaths = 2
+    /// The limit while heartbeat values change. A crash loop can change them too, as with a timestamp.
+    fileprivate static let deathsWithProgress = 10
 
     package var hasEndedByWork: Bool { deaths.areNoChance }
     package var hasEndedByQuery: Bool { traps.contains { $0.epoch == 0 } || queries.areNoChance }
@@ -106,6 +110,11 @@ extension Run {
         if traps == RunTraps() { traps = nil }
     }
 
+    /// A sum, so that the dictionary's order does not matter.
+    fileprivate var heartbeatHash: UInt64 {
+        progress.values.reduce(0) { $0 &+ ($1.value.isEmpty ? 0 : StableHash.hash($1.value)) }
+    }
+
     /// Why the run was paused or terminated, as users see it.
     var interventionReason: String? {
         intervention.map { traps == nil ? $0.reason : StoredWording.traps.display($0.reason) }
@@ -132,6 +141,9 @@ extension [RunTraps.Death] {
     /// many had met with two, since about half of those go with it to its next owner.
     fileprivate var areNoChance: Bool {
         guard count >= 3, last?.count == 1 else { return false }
+        guard count >= RunTraps.deathsWithProgress || self[count - 1].heartbeats == self[count - 2].heartbeats else {
+            return false
+        }
         let beside = self[1].count - 1
         return count >= 3 + 2 * (UInt64.bitWidth - beside.leadingZeroBitCount)
     }
@@ -144,6 +156,7 @@ extension RunTraps.Death {
         writer.signed(3, time)
         writer.signed(4, place)
         writer.varint(5, count)
+        writer.fixed64(6, heartbeats)
     }
 
     fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
@@ -155,6 +168,7 @@ extension RunTraps.Death {
             case 3: time = try reader.signed()
             case 4: place = try reader.signed()
             case 5: count = try reader.varint()
+            case 6: heartbeats = try reader.fixed64()
             default: throw reader.unknownField(in: "a death")
             }
         }
@@ -197,7 +211,12 @@ extension WorkflowState {
             guard let key = startOrder[suspect.sequence], let run = runs[key] else { continue }
             let deaths = suspect.epoch == 0 ? \RunTraps.queries : \.deaths
             guard var known = known(run, suspect, (run.traps ?? RunTraps())[keyPath: deaths], context) else { continue }
-            known.append(.init(epoch: suspect.epoch, node: report.node, time: context.time, place: run.lastPlace))
+            var death = RunTraps.Death(
+                epoch: suspect.epoch, node: report.node, time: context.time, place: run.lastPlace)
+            if report.node == DeathReport.worker, suspect.epoch > 0, context.featureLevel >= FeatureLevel.release4 {
+                death.heartbeats = run.heartbeatHash
+            }
+            known.append(death)
             suspects.append((key, deaths, known))
         }
         // How many have met with so many deaths, or more.

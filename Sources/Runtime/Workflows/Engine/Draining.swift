@@ -152,7 +152,9 @@ extension WorkflowEngine {
                 _ = listener.execution.halt(.drained)
             }
         }
-        if hasPeers, !busy.isEmpty || listeners.contains(where: { $0 is RemoteListener }), let registration,
+        let hasRemote = listeners.contains { $0 is RemoteListener }
+        // A single node would get its released runs back, and its end would put their next steps in doubt.
+        if hasRemote ? hasPeers : !busy.isEmpty, let registration,
             environment.context.featureLevel.agreed >= FeatureLevel.release3
         {
             let draining = busy.map(\.execution.recorded.sequence)
@@ -169,6 +171,11 @@ extension WorkflowEngine {
 
 extension WorkflowEngine {
     var isHeld: Bool { environment.context.isHeld.withLock { $0 } }
+
+    /// A worker learns of a hold, and records its running steps, only through the run's owner.
+    func adoptsUnderHold(_ run: Run) -> Bool {
+        run.lease != nil && isHeld && !environment.context.isDrained.withLock { $0 }
+    }
 
     /// Gives the running steps their grace period, after `EngineContext.isHeld` was set. The runs stay assigned.
     /// - Parameter keepsLeases: only this node is held, so executions on workers continue under other owners.

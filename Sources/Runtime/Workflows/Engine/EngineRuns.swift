@@ -30,6 +30,7 @@ extension WorkflowEngine: WorkflowObserver {
                 let run = machine.state.runs.shared(key)
                 if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
+                    if adoptsUnderHold(run.value) { state.heldLeases.insert(assignment) }
                     if let stop = state.evictNamesake(of: assignment, run.value.runID) {
                         stops.append((stop, .terminated))
                     }
@@ -134,10 +135,13 @@ extension WorkflowEngine: WorkflowObserver {
         let portion = WorkflowStateMachine.assignmentPortion
         let sequences = group.runs(ownedBy: node).elements(after: position, limit: portion).map(\.key)
         let owned = sequences.compactMap { group.startOrder[$0] }.compactMap { key in
-            group.runs.read(key) { (assignment: Assignment(key: key, epoch: $0.epoch), traps: $0.traps) }
+            group.runs.read(key) {
+                (assignment: Assignment(key: key, epoch: $0.epoch), traps: $0.traps, isHeldLease: adoptsUnderHold($0))
+            }
         }
         let now = environment.loop.now
         let begin = state.withLock { state in
+            for run in owned where run.isHeldLease { state.heldLeases.insert(run.assignment) }
             if sequences.count == portion { state.readAfter = state.readAfter ?? sequences.last }
             return state.takeRoom(for: owned.filter { !state.holdBack($0.assignment, $0.traps, now) }.map(\.assignment))
         }
@@ -148,7 +152,8 @@ extension WorkflowEngine: WorkflowObserver {
 
     package func launch(_ assignment: Assignment, in group: inout DiscardingTaskGroup) {
         let (begun, isFirst) = state.withLock { state in
-            let begun = state.isDraining || isHeld ? nil : state.begin(assignment)
+            let isHeldLease = !state.heldLeases.isEmpty && state.heldLeases.remove(assignment) != nil
+            let begun = state.isDraining || isHeld && !isHeldLease ? nil : state.begin(assignment)
             return (begun, begun != nil && noteRun(in: &state))
         }
         guard let (stop, cancel, previous) = begun else { return }
@@ -179,6 +184,7 @@ extension WorkflowEngine: WorkflowObserver {
             guard execution.recorded.lease != nil else { return await execution.releaseUnstarted() }
             listener.drain()
         }
+        if adoptsUnderHold(execution.recorded) { listener.drain() }
         let definition = definitions[execution.recorded.type]
         guard definition != nil || remote != nil else { return await giveBack(execution) }
         if let beginsAt = definition?.beginsAt, let input = try? await execution.input(),
@@ -247,7 +253,7 @@ extension WorkflowEngine: WorkflowObserver {
                     key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel)
                 let listener = listener(for: execution)
                 let (isEntered, mayRun) = state.withLock { state in
-                    guard isHeld else { return (state.enter(listener), !state.isDraining) }
+                    guard isHeld, !adoptsUnderHold(run) else { return (state.enter(listener), !state.isDraining) }
                     // The hold may end before this task does, so the assignment goes back to the supervisor.
                     let rest = EngineState.Rest(until: nil, beganAt: environment.loop.now, isOver: true)
                     if state.holds(stop, for: assignment.key) { _ = state.setRest(rest, of: assignment.key) }

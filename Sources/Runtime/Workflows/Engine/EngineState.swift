@@ -12,6 +12,9 @@ package struct Assignment: Hashable, Sendable {
 
 /// What the engine remembers besides the group's state.
 package struct EngineState {
+    /// The assignments that begin despite a hold, to give the steps on their workers a grace period.
+    var heldLeases: Set<Assignment> = []
+
     package struct Running {
         package var epoch: UInt64
         package var stop: Promise<RunExecution.Stop>

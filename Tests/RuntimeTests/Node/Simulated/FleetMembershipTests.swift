@@ -90,6 +90,61 @@ struct FleetMembershipTests {
             try await simulation.untilAllGroups(haveVoters: [1, 2, 3])
             try await simulation.node(2).removeNode(NodeID(3))
             try await simulation.untilAllGroups(haveVoters: [2])
+            let warnings = try await simulation.node(2).status().warnings
+            #expect(warnings.contains { $0.contains("only node 2 votes") })
+        }
+    }
+
+    @Test("removing one of two disks does not give diskless nodes the majority", arguments: [false, true])
+    func removalBesideDisklessNodes(isDead: Bool) async throws {
+        try await withFleet(of: 4) {
+            if $0.id.rawValue > 2 { $0.data = .memory }
+        } _: { simulation in
+            await simulation.advance(by: .seconds(5))
+            if isDead { simulation.crash(2) }
+            await simulation.advance(by: .seconds(10))
+            try await simulation.node(1).removeNode(NodeID(2))
+            await simulation.advance(by: .seconds(10))
+            try await simulation.untilAllGroups(haveVoters: [1])
+        }
+    }
+
+    @Test("the voter of two nodes can be stopped as soon as its removal returns", arguments: [1, 2])
+    func stopAfterRemoval(asked: Int) async throws {
+        try await withFleet(of: 2) { simulation in
+            try await simulation.node(asked).removeNode(NodeID(1))
+            simulation.crash(1)
+            #expect(try await simulation.node(2).start(Self.quick, id: "after", input: 2).result() == 2)
+        }
+    }
+
+    @Test("a draining node takes the votes of a removed one if the third node is lost")
+    func drainingHeir() async throws {
+        try await withFleet(of: 3) { simulation in
+            try await simulation.node(1).drainNode(NodeID(3))
+            await simulation.advance(by: .seconds(3))
+            simulation.crash(2)
+            await simulation.advance(by: .seconds(3))
+            try await simulation.node(3).removeNode(NodeID(1))
+            await simulation.advance(by: .seconds(15))
+            let groups = try await simulation.node(3).status().groups
+            #expect(groups.map(\.voters) == [[3], [3]])
+        }
+    }
+
+    @Test("a learner that has just died gets no vote from a drain or a removal", arguments: [false, true])
+    func freshlyDeadLearner(removes: Bool) async throws {
+        try await withFleet(of: 2) { simulation in
+            let node = try simulation.node(1)
+            simulation.crash(2)
+            if removes {
+                await #expect(throws: NodeError.self) { try await node.removeNode(NodeID(1)) }
+            } else {
+                try await node.drainNode(NodeID(1))
+            }
+            await simulation.advance(by: .seconds(5))
+            let groups = try await node.status().groups
+            #expect(groups.map(\.voters) == [[1], [1]])
         }
     }
 
@@ -183,14 +238,13 @@ struct FleetMembershipTests {
         }
     }
 
-    @Test("the status warns if a removal gives diskless nodes the majority")
+    @Test("the status warns while diskless nodes have the majority")
     func disklessMajority() async throws {
-        try await withFleet(of: 4) {
-            if $0.id.rawValue > 2 { $0.data = .memory }
+        try await withFleet(of: 3) {
+            if $0.id.rawValue <= 3 { $0.data = .memory }
         } _: { simulation in
+            try await simulation.untilReady(simulation.addNode(workflows: [Self.quick]))
             await simulation.advance(by: .seconds(3))
-            simulation.crash(2)
-            try await simulation.node(1).removeNode(NodeID(2))
             let warnings = try await simulation.node(1).status().warnings
             #expect(warnings.contains { $0.contains("without a disk have the majority") })
         }

@@ -82,6 +82,7 @@ struct NodeDrainTests {
     func leaving(onStop: Bool) async throws {
         try await withBusyFleet(of: 4) {
             $0.leavesOnStop = onStop
+            if $0.founds { $0.join = ["sim-2:7000"] }
         } _: { simulation in
             for number in 1...3 {
                 if onStop {
@@ -100,6 +101,7 @@ struct NodeDrainTests {
     func allLeave(nodes: Int) async throws {
         try await withBusyFleet(of: nodes) {
             $0.leavesOnStop = true
+            if $0.founds { $0.join = ["sim-2:7000"] }
         } _: { simulation in
             await withDiscardingTaskGroup { group in
                 for number in 1...nodes { group.addTask { await simulation.stop(number) } }

@@ -242,6 +242,33 @@ struct BodyWorkerTests {
         }
     }
 
+    @Test(
+        "a step whose heartbeats advance outlives nine workers, and one that is stuck outlives two",
+        arguments: [(1, 9, nil), (1, 99, "10 workers"), (0, 9, "3 workers")] as [(Int, Int, String?)])
+    func advancingSuspect(stride: Int, end: Int, reason: String?) async throws {
+        let workers = SimulatedBodyWorkers()
+        let work = Workflow("work", version: 1) { (_: Int, context: WorkflowContext) in
+            try await context.step("work") { step in
+                let done = try step.lastProgress(as: Int.self) ?? 0
+                guard done < end else { return done }
+                try await step.heartbeat(done + stride)
+                try await step.clock.sleep(for: .seconds(4))
+                workers.kill(SimulatedBodyWorkers.name ?? "")
+                try await step.clock.sleep(for: .seconds(20))
+                return 0
+            }
+        }
+        try await Self.withNodes([work]) { simulation in
+            try await workers.run(["w"], [work], in: simulation) {
+                _ = try await simulation.submit(work, id: "long", input: 0)
+                await simulation.advance(by: .seconds(300))
+                let info = try await Self.info("long", simulation)
+                #expect(info.status == (reason == nil ? .completed : .paused))
+                if let reason { #expect(info.reason?.hasPrefix(reason) == true) }
+            }
+        }
+    }
+
     @Test("a step whose start is recorded only on its second worker stays a suspect, so its neighbour is not paused")
     func lateStart() async throws {
         let (workers, hasBegun) = (SimulatedBodyWorkers(), Lock(false))

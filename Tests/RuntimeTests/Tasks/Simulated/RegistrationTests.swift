@@ -234,4 +234,24 @@ struct RegistrationTests {
             }
         }
     }
+
+    @Test("an outage that the newer workers enter first and leave last is no rollback")
+    func outageOfBothVersions() async throws {
+        let (old, new) = (SimulatedBodyWorkers(), SimulatedBodyWorkers())
+        let code = [1, 2].map { version in Workflow<Int, Int>("order", version: version) { number, _ in number } }
+        try await withStockFleet { simulation in
+            try await old.run(["old"], [code[0]], loss: 0, in: simulation) {
+                try await new.run(["new"], [code[1]], loss: 0, in: simulation) {
+                    await simulation.advance(by: .seconds(8))
+                    for second in 0..<30 {
+                        new.isCutOff.withLock { $0 = second < 22 }
+                        old.isCutOff.withLock { $0 = (3..<20).contains(second) }
+                        await simulation.advance(by: .seconds(1))
+                        let known = try await simulation.fleet(1).registrations[ByteText("order")]
+                        #expect(known?.currentVersion == 2, "after \(second) s")
+                    }
+                }
+            }
+        }
+    }
 }

@@ -24,6 +24,8 @@ final class SimulatedBodyWorkers: Sendable {
     private let lives = Lock<[String: Life]>([:])
     /// While set, no request of any worker arrives.
     let isCutOff = Lock(false)
+    /// The share of the requests that go to a node which hangs.
+    let hanging = Lock(0.0)
     /// Why the fleet has refused a worker.
     let refusal = Lock<String?>(nil)
 
@@ -93,6 +95,10 @@ final class SimulatedBodyWorkers: Sendable {
         func exchange(_ request: StreamBatch) async throws -> StreamBatch? {
             let world = simulation.world
             try await world.sleep(for: world.random(in: .microseconds(100) ... .milliseconds(3)))
+            if case let share = workers.hanging.withLock({ $0 }), share > 0, world.chance(share) {
+                try await world.sleep(for: .seconds(4))
+                return nil
+            }
             let nodes = simulation.runningNodes
             guard !nodes.isEmpty, !world.chance(loss), !workers.isCutOff.withLock({ $0 }) else { return nil }
             let node = try simulation.node(nodes[Int(world.random(below: UInt64(nodes.count)))])

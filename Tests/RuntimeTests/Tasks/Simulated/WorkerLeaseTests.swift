@@ -332,4 +332,65 @@ struct WorkerLeaseTests {
         }
         #expect(active.withLock { $0.most } == 3)
     }
+
+    @Test("no step repeats while a load balancer still sends requests to a node that hangs", arguments: [false, true])
+    func hangingNode(isOwner: Bool) async throws {
+        try await withRun(of: 60) { simulation, owner in
+            simulation.crash(isOwner ? owner : owner % 3 + 1)
+            workers.hanging.withLock { $0 = 0.8 }
+            await simulation.advance(by: .seconds(35))
+            workers.hanging.withLock { $0 = 0 }
+            await simulation.advance(by: .seconds(40))
+            let status = try await simulation.ask { try await $0.describe("a").info.status }
+            #expect(status == .completed && repeated.isEmpty)
+        }
+    }
+
+    @Test("runs that fill their queue's concurrency limit can still call an object")
+    func objectBesideLimit() async throws {
+        let calling = Workflow<Int, Int>("calling", version: 1) { _, context in
+            try await context.call(Self.counter, "shared", Self.add, 1)
+        }
+        try await withStockFleet { simulation in
+            try await simulation.ask { try await $0.forWorkers.limitQueue("default", QueueLimits(concurrency: 1)) }
+            try await workers.run(["w"], [calling, Self.counter], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(calling, id: "a", input: 0)
+                await simulation.advance(by: .seconds(30))
+                #expect(try await simulation.ask { try await $0.describe("a").info.status } == .completed)
+            }
+        }
+    }
+
+    @Test("a step that ends within the grace period of a hold is recorded although its owner crashes")
+    func crashDuringHold() async throws {
+        try await withRun(of: 9) { simulation, owner in
+            try await simulation.ask { try await $0.holdFleet() }
+            simulation.crash(owner)
+            simulation.restart(owner)
+            await simulation.advance(by: .seconds(20))
+            #expect(ledger.withLock { $0.count } == 1)
+            try await simulation.ask { try await $0.resumeFleet() }
+            await simulation.advance(by: .seconds(20))
+            #expect(ledger.withLock { $0.count } == 2 && repeated.isEmpty)
+        }
+    }
+
+    @Test("a rolling restart of the nodes keeps a queue's concurrency limit")
+    func limitDuringRestarts() async throws {
+        try await withStockFleet { simulation in
+            try await simulation.ask { try await $0.forWorkers.limitQueue("default", QueueLimits(concurrency: 2)) }
+            try await workers.run(["w"], [slow], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                for number in 1...9 { _ = try await simulation.submit(slow, id: "\(number)", input: 600) }
+                for node in 1...3 {
+                    await simulation.advance(by: .seconds(15))
+                    await simulation.stop(node)
+                    simulation.restart(node)
+                }
+                await simulation.advance(by: .seconds(15))
+                #expect(ledger.withLock { $0.count } == 2)
+            }
+        }
+    }
 }

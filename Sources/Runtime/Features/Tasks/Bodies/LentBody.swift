@@ -2,6 +2,7 @@ import FlotillaActors
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
+import FlotillaRouting
 import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
@@ -215,7 +216,7 @@ final class LentBody: RemoteExecution {
         defer { tasks.dispatched.withLock { $0[token.lease] = nil } }
         if let lease = run.lease {
             let number = tasks.owned.takeUp(offer)
-            defer { tasks.owned.leave(number) }
+            defer { leaveQueue(number, execution) }
             return await stream(lease, offer, execution)
         }
         if isOutdatedObject {
@@ -239,13 +240,22 @@ final class LentBody: RemoteExecution {
             tasks.links.withLock { $0[token.digest] = link }
             if let execution { _ = try await execution.propose(.lendRun(execution.address, to: name)) }
         }
-        defer { tasks.owned.leave(given.number) }
+        defer { leaveQueue(given.number, execution) }
         guard let lease else { return try await servePolls(of: given.worker, execution) }
         if let execution {
             let build = given.worker.pins(run.type) ? given.worker.build : nil
             _ = try await execution.propose(.lendRun(execution.address, to: workerName, lease: lease, build: build))
         }
         await stream(lease, offer, execution)
+    }
+
+    /// A lease that goes to another owner keeps its place under the queue's limit until that owner counts it.
+    private func leaveQueue(_ number: UInt64, _ execution: RunExecution?) {
+        guard lease != nil, end.value == nil, execution?.stop.value == .drained,
+            tasks.router.directory.read({ $0.queueLimits[queue]?.concurrency }) != nil
+        else { return tasks.owned.leave(number) }
+        let (loop, owned) = (environment.loop, tasks.owned)
+        loop.execute { _ = loop.schedule(at: loop.now.advanced(by: .seconds(5))) { owned.leave(number) } }
     }
 
     // MARK: Serving it

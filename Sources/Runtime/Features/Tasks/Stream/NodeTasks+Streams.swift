@@ -51,7 +51,7 @@ extension NodeTasks {
             group.addTask { [self] in
                 for await _ in peers.arrivals.rings {
                     while (try? await loop.sleep(for: StreamPipe.tickInterval)) != nil {
-                        let isUnready = peers.hasSilentWorker ? await lacksQuorum() : false
+                        let isUnready = peers.hasSilentWorker ? await mayBeUnreachable() : false
                         guard peers.tick(isUnready: isUnready) else { break }
                         relay.tick()
                     }

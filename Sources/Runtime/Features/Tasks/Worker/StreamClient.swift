@@ -56,6 +56,7 @@ final class StreamClient: Sendable {
         }
     }
 
+    private static let failuresPerGateway = 3
     private static let pingTicks = 4
     private static let silentTicks = 3 * pingTicks
     /// Calls wait this long for the response to earlier ones, and a poll for the calls that follow a response.
@@ -190,7 +191,9 @@ final class StreamClient: Sendable {
         guard request.route == state.route || response != nil else { return [] }
         if request.route == state.route {
             state.openRequests -= 1
-            if response?.gateway != state.gateway { state.reroute(through: response?.gateway ?? NodeID(0)) }
+            // Behind a load balancer, a failure says little about the gateway. Finding another takes a request without segments.
+            let next = response?.gateway ?? (state.failures < Self.failuresPerGateway ? state.gateway : NodeID(0))
+            if response?.gateway != state.gateway { state.reroute(through: next) }
         }
         guard let response else {
             let delay = Backoff.delay(from: .milliseconds(10), after: state.failures, upTo: .milliseconds(500))

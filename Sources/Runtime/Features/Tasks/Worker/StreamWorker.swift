@@ -196,6 +196,8 @@ final class StreamWorker: Sendable {
             guard state.takesWork else { return nil }
             guard let session = state.session, session.address == keeper, session.ticks < 2 * Self.pollTicks else {
                 state.session = Session(address: keeper)
+                var profile = profile
+                if state.hasRegistered { profile.isReturning = true }
                 return .hello(profile)
             }
             let slots = state.leases.freeSlots
