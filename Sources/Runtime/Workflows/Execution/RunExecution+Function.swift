@@ -29,6 +29,7 @@ extension RunExecution {
             try checkMatches()
             if case .success = result { try checkReturn() }
             if case .cancelled = result { try checkCancelledEnd() }
+            try checkNewBranchErrors()
             try await finish(with: result, retryPlan: plan)
             report(result)
         } catch is CancellationError {

@@ -51,7 +51,7 @@ extension RunExecution {
             }
             if let time = takenAt(ask) { state.withLock { $0.scheduler.position.noteReceipt(ask, takenAt: time) } }
             // The time of an early wait would look like progress to the code that has made the later records.
-            let isEarly = madeAt.map(noteNewReceipt) ?? false
+            let isEarly = try madeAt.map { try admit(receipt: record, madeAt: $0) } ?? false
             let verdict = try await verdict(on: receipt)
             let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict, isEarly: isEarly)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }

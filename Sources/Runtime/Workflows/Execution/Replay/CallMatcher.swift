@@ -71,7 +71,8 @@ struct CallMatcher {
     private var retries: [(failedAt: Int64, retriedAt: Int64)] = []
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
-    private(set) var takenByPosition: [UInt64: (record: RecordKey, call: UInt64, position: Int64, newCalls: Int)] = [:]
+    private(set) var takenByPosition:
+        [UInt64: (record: RecordKey, time: Int64, call: UInt64, position: Int64, newCalls: Int)] = [:]
     private var newCallCount = 0
     /// The unfinished steps that went by position, and whether their new call has started.
     private var continued: [RecordKey: Bool] = [:]
@@ -281,7 +282,7 @@ extension CallMatcher {
         else { return decision }
         // A finished record keeps its fingerprint, so that the next replay makes the same decision.
         if record.isUnfinished { continued[key] = false } else { open[key] = (record.fingerprint, nil) }
-        takenByPosition[record.fingerprint] = (key, call, position.ofWaits, newCallCount)
+        takenByPosition[record.fingerprint] = (key, record.time, call, position.ofWaits, newCallCount)
         if !isStrict { marker = marker ?? mark(.edited, key) }
         return .take(step, marker: marker, match: .byPosition)
     }
@@ -300,12 +301,16 @@ extension CallMatcher {
             return .take(
                 equal.key, marker: isSettled ? mark(.settled, equal) : nil, match: isAhead ? .ahead : .expected)
         }
-        if let taken = takenByPosition[fingerprint], taken.call != call {
+        // In strict mode, an operator has given that record to the other call. A message since then makes this a new one.
+        let isGivenAway = isStrict && baseline > .min && orderedUntil == .max && replay.ofReceipts > baseline
+        if let taken = takenByPosition[fingerprint], taken.call != call, !isGivenAway || continued[taken.record] == true
+        {
             guard continued[taken.record] != true else { return .usurped(taken.record) }
             // A record after the marker was made by an execution in which the call had taken this record already.
             let markedAt = markers[ReplayMarker(.edited, taken.record)] ?? .max
             let isUsed = newCallCount > taken.newCalls || position > max(taken.position, markedAt, baseline)
-            if isUsed { return .misused(taken.record) }
+            // After a message, this may be a later call whose arguments the earlier one had before an edit.
+            if isUsed || replay.ofReceipts > max(taken.time, baseline) { return .misused(taken.record) }
             return .rematch(ReplayMarker(has(.reserved, taken.record) ? .contested : .reserved, taken.record))
         }
         // Only the last record of a name can precede a wait that was too young to be recorded.

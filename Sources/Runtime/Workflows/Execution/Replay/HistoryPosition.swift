@@ -23,6 +23,7 @@ struct HistoryPosition {
     private(set) var lastWait: StepKey?
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
+    private var beforeReceipt: (place: EventPosition, ofWaits: Int64, ofRecords: Int64)?
 
     init(_ run: Run) {
         run.steps.visit { key, _ in
@@ -34,7 +35,7 @@ struct HistoryPosition {
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
         if kind == .step, place.key.occurrence == 0 { ofFirstSteps = max(ofFirstSteps, place.time) }
-        if place.kind == .receipt { lastWait = place.key }
+        if place.kind == .receipt { (lastWait, beforeReceipt) = (place.key, (place, ofWaits, ofRecords)) }
         guard !isAdded(RecordKey(place.kind, place.key)) else {
             if place.kind == .receipt || ConditionKey(step: place.key) != nil {
                 ofAllWaits = max(ofAllWaits, place.time)
@@ -49,6 +50,17 @@ struct HistoryPosition {
         ofWaits = max(ofWaits, place.time)
         if place.kind == .receipt, place.key.occurrence > 0 { ofRepeatedWaits = max(ofRepeatedWaits, place.time) }
         (ofAllWaits, ofAddedStep) = (ofWaits, .min)
+    }
+
+    /// The time of the latest outcome of a wait for a message.
+    var ofReceipts: Int64 { beforeReceipt?.place.time ?? .min }
+
+    /// Goes back to before the delivery that has just ended a wait, which may be an added one.
+    /// - Returns: the position to pass to `advance` again.
+    mutating func retract(_ wait: StepKey) -> EventPosition? {
+        guard let before = beforeReceipt, before.place.key == wait else { return nil }
+        (ofWaits, ofRecords) = (before.ofWaits, before.ofRecords)
+        return before.place
     }
 
     /// A receipt has the time of its message. A strict run also records when it took a message that was waiting.

@@ -48,9 +48,14 @@ extension RunExecution {
 
     /// Decides whether a step may take its record.
     func checkBatch(of step: RecordKey, recordedAt time: Int64) throws {
-        let position = state.withLock { state in
-            state.scheduler.position.lastWait != nil && state.matcher.fingerprint(of: step) == 0
-                ? state.scheduler.position : nil
+        let position = state.withLock { state -> HistoryPosition? in
+            // A call with a fingerprint may be one of a loop over a set, while later records are unclaimed.
+            let position = state.scheduler.position
+            return position.lastWait != nil
+                && (state.matcher.fingerprint(of: step) == 0
+                    || !state.matcher.hasJumps && position.added.isEmpty && time < position.ofRepeatedWaits
+                        && !state.unclaimed.hasRecord(after: position.ofWaits))
+                ? position : nil
         }
         guard let position, let wait = position.lastWait, step.isEffect, !step.key.hasKey,
             time > recorded.replayBaseline, followsRelease4

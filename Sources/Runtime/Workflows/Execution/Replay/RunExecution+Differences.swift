@@ -41,6 +41,7 @@ extension RunExecution {
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         try checkRace("starts \(call.kind) \(call.key)")
+        try checkNewBranchErrors()
         guard let later else {
             markBypassedCalls()
             return markIfAccepted(call, madeAt: position)
@@ -60,6 +61,11 @@ extension RunExecution {
                 "this code starts step \(call.key), which is recorded as \(moved.key): a map of that name was added or "
                     + "removed, or its keys or its order have changed", accepting: "runs the step again")
         }
+        try admit(call, before: later, hasEffect: hasEffect)
+    }
+
+    /// Pauses a strict run for a call that is new before a record, and marks it as added in any other.
+    func admit(_ call: RecordKey, before later: RecordKey, hasEffect: Bool) throws {
         guard !isStrict else {
             throw pause(
                 "in strict mode, this code starts \(call.kind) \(call.key), which is new before the recorded "
@@ -160,10 +166,13 @@ extension RunExecution {
 
     /// Pauses the run if a saga that began at `start` would compensate without a step that it may have to undo.
     func checkUndoSteps(since start: Int64, after error: any Error) throws {
+        // An acceptance starts an added step, and does not cover its failure.
+        let hasFailedSince = recorded.isBaselineOfOperator && !isAccepted && !isCancelled
         guard !isContinuing, !state.withLock({ $0.unclaimed.hasRecord(after: $0.scheduler.position.ofWaits) }),
             let step = state.withLock({
                 $0.unclaimed.firstEffect(after: start)
                     ?? $0.unclaimed.firstAddedEffect(after: start, until: $0.scheduler.waitedUntil)
+                    ?? (hasFailedSince ? $0.unclaimed.firstExemptEffect(after: $0.scheduler.position.ofWaits) : nil)
             }), laterRecord == nil
         else { return }
         try checkFailedBranch()
@@ -179,26 +188,6 @@ extension RunExecution {
         else { return }
         record(marker)
         environment.logger.log(.warning, "run \(key): \(marker.warning ?? "")", metadata)
-    }
-
-    /// Call this when a branch has thrown an error of its own. Nothing may wait for it until after the end of the history.
-    package func noteFailedBranch(_ error: @autoclosure () -> String) {
-        guard state.withLock({ !$0.unclaimed.isEmpty }) else { return }
-        let text = error().cut(600)
-        state.withLock { $0.unclaimed.noteFailedBranch(text, at: $0.scheduler.position.ofWaits) }
-    }
-
-    /// Pauses the run if the replay has passed a step that such a branch did not reach.
-    func checkFailedBranch() throws {
-        let found = state.withLock { $0.unclaimed.stepAfterFailedBranch(until: $0.scheduler.position.ofWaits) }
-        guard let (step, error) = found else { return }
-        throw pause(afterBranchError: error, before: step)
-    }
-
-    private func pause(afterBranchError error: String, before later: RecordKey) -> CancellationError {
-        pause(
-            "a branch has failed during replay, before the recorded \(later.kind) \(later.key): \(error)",
-            accepting: "lets the error take effect")
     }
 
     /// Decides whether the function may return.
@@ -289,6 +278,7 @@ extension RunExecution {
     /// Pauses the run if it would continue as new before the end of its history, and so repeat the rest.
     func checkContinuation() throws {
         try checkDroppedMessages(isContinuing: true)
+        try checkNewBranchErrors()
         guard let later = laterRecord else { return }
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",
@@ -320,6 +310,7 @@ extension RunExecution {
                 else { continue }
                 try admit(call, madeAt: position, undoing: traits.undoCause)
             }
+            try checkNewBranchErrors()
         } catch {
             // The execution has kept the reason.
         }
@@ -346,8 +337,15 @@ extension RunExecution {
         guard isStrict, !isOver else { return false }
         // An accepted error comes by again in each scope that it leaves, after that scope's undo steps.
         let headline = String(suspicion.prefix { $0 != "\n" })
-        if isAccepted { state.withLock { $0.lifecycle.acceptedSuspicion = headline } }
+        // An acceptance of another difference does not cover an error that no pause has shown.
+        let kind = BranchScope.digest(Array(headline.utf8.prefix { $0 != UInt8(ascii: ":") }))
+        let marker = ReplayMarker(.suspected, RecordKey(.step, StepKey(kind, 0)))
+        let wasShown = recorded.steps[marker.key]?.recordedAt ?? .max < recorded.replayBaseline
+        if isAccepted, wasShown || !recorded.isBaselineOfOperator {
+            state.withLock { $0.lifecycle.acceptedSuspicion = headline }
+        }
         guard state.withLock({ $0.lifecycle.acceptedSuspicion != headline }) else { return false }
+        record(marker, beforeStop: true)
         _ = pause(
             "in strict mode, \(suspicion.cut(600))", accepting: "lets it take effect",
             stack: state.withLock { $0.lifecycle.errorStack })

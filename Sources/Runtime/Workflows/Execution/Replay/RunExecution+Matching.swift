@@ -160,8 +160,9 @@ extension RunExecution {
         case .misused(let record):
             throw pause(
                 "another call has taken the recorded step \(record.key), which belongs to a later call, and new steps "
-                    + "may have used its result; the code loops over a set, or calls were added",
-                remedy: "check the effects of those steps", accepting: "gives each call its own record")
+                    + "may have used its result; the code loops over a set, calls were added, or arguments were changed",
+                remedy: "check the effects of those steps",
+                accepting: "gives each call its own record, so that the other call runs")
         case .usurped(let record):
             throw pause(
                 "an added call has continued the unfinished step \(record.key), and used the idempotency key of this call",

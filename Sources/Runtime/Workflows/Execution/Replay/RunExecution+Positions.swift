@@ -130,18 +130,28 @@ extension RunExecution {
 
     /// Call this before a wait that is not in the history takes a message that was waiting for it.
     /// - Returns: whether the wait comes before the end of the history.
-    func noteNewReceipt(madeAt position: Int64) -> Bool {
-        let isEarly = state.withLock { state in
-            (state.unclaimed.first(after: state.scheduler.position.ofWaits)
-                ?? state.unclaimed.firstPassed(after: position)) != nil
+    func admit(receipt: RecordKey, madeAt position: Int64) throws -> Bool {
+        let (place, later) = state.withLock { state in
+            let place = state.scheduler.position.retract(receipt.key)
+            let later = state.unclaimed.first(after: state.scheduler.position.ofWaits)
+            return (place, later ?? state.unclaimed.firstPassed(after: position))
         }
-        if isEarly, recorded.steps[Self.earlyReceipt.key] == nil,
+        defer { if let place { state.withLock { $0.scheduler.position.advance(to: place, .wait) } } }
+        guard let later else {
+            markBypassedCalls()
+            markIfAccepted(receipt, madeAt: position)
+            return false
+        }
+        // A wait whose message has arrived already never starts, so nothing else has admitted it.
+        if !state.withLock({ $0.scheduler.position.isAdded(receipt) }) {
+            try admit(receipt, before: later, hasEffect: false)
+        }
+        if recorded.steps[Self.earlyReceipt.key] == nil,
             state.withLock({ $0.markers.insert(Self.earlyReceipt).inserted })
         {
             record(Self.earlyReceipt)
         }
-        if !isEarly { markBypassedCalls() }
-        return isEarly
+        return true
     }
 
     /// Pauses the run if a wait after the end of the history would get a message that the run has received before.

@@ -23,6 +23,31 @@ extension ExecutionState {
 }
 
 extension RunExecution {
+    /// Call this when a shielded wait has ended. Without the shield, a cancellation or a timeout may have ended it earlier.
+    func checkShield(around wait: RecordKey) throws {
+        let start =
+            wait.kind == .sleep ? recorded.timers[wait.key]?.startedAt : recorded.messages?.asks[wait.key]?.recordedAt
+        guard let start else { return }
+        let passed = state.withLock { state -> RecordKey? in
+            guard !state.scheduler.position.isAdded(wait), !state.matcher.hasJumps,
+                state.unclaimed.next(after: start) != nil,
+                !state.unclaimed.hasRecord(after: state.scheduler.position.ofWaits)
+            else { return nil }
+            return state.unclaimed.firstEffect(after: start, until: state.scheduler.position.ofWaits)
+        }
+        guard let passed else { return }
+        var wasCancelled = isCancelled
+        recorded.timers.visit { key, timer in
+            if timer.firedAt ?? .min > start, Fingerprint.isTimeout(timer.fingerprint, name: key.name) {
+                wasCancelled = true
+            }
+        }
+        guard wasCancelled else { return }
+        throw pause(
+            "this code shields \(wait.kind) \(wait.key), and the run had left that wait for the recorded step \(passed.key)",
+            accepting: "lets the run take both paths")
+    }
+
     /// Pauses the run if the function acts on a race that has ended differently in the history.
     func checkRace(_ action: @autoclosure () -> String) throws {
         guard let race = state.withLock({ $0.lostRace }), state.withLock({ $0.unclaimed.has(race.follower) }) else {

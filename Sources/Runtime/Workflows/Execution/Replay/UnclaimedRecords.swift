@@ -200,6 +200,10 @@ struct UnclaimedRecords {
 
     func hasExempt(after position: Int64) -> Bool { exempt.contains { $0.value > position } }
 
+    func firstExemptEffect(after position: Int64) -> RecordKey? {
+        Self.earliest(of: exempt.filter { $0.value > position && $0.key.isEffect })
+    }
+
     /// Returns the exempt records that the code has dropped so far, once.
     mutating func listExempt(until position: Int64) -> [RecordKey]? {
         exchange(&hasListedExempt, with: true)
@@ -261,8 +265,8 @@ struct UnclaimedRecords {
     }
 
     /// The earliest unclaimed step or child of the user's after a position.
-    func firstEffect(after position: Int64) -> RecordKey? {
-        Self.earliest(of: steps(after: position).filter { $0.key.isEffect })
+    func firstEffect(after position: Int64, until end: Int64 = .max) -> RecordKey? {
+        Self.earliest(of: steps(after: position).filter { $0.value <= end && $0.key.isEffect })
     }
 
     func firstAddedEffect(after start: Int64, until end: Int64) -> RecordKey? {

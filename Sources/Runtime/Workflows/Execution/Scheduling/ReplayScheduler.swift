@@ -27,6 +27,8 @@ struct ReplayScheduler {
     private var undoStarts = UndoStarts()
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
+    /// The number of calls of the kind `record`.
+    private var openRecords = 0
     /// Outcomes that were recorded during this execution, before the function made their calls.
     private var early: [RecordKey: RecordedOutcome] = [:]
     /// Records that the function has submitted and is about to wait for. Another thread may apply them first.
@@ -104,9 +106,14 @@ extension ReplayScheduler {
     /// Whether no call, read or cancellation is pending.
     var isEmpty: Bool { calls.count == 0 && openReads == 0 && !cancellation.isPending && !isFrozen }
 
+    var hasDeliveredAll: Bool { ready.first == nil && openReads == 0 && !isFrozen }
+
     /// The position, if the function only waits for calls that it made before it.
     var positionWithoutCalls: Int64? {
-        hasCallInTurn || isFrozen || calls.count == 0 || new.first != nil || !undoStarts.isEmpty ? nil : waitedUntil
+        // The function continues at the same position after a record or a read.
+        guard openRecords == 0, openReads == 0 else { return nil }
+        return hasCallInTurn || isFrozen || calls.count == 0 || new.first != nil || !undoStarts.isEmpty
+            ? nil : waitedUntil
     }
 
     /// The function has continued past a new record, whose position is not known yet.
@@ -136,6 +143,7 @@ extension ReplayScheduler {
         let call = PendingCall(
             number: lastNumber, kind: kind, traits: traits, phase: phase, outcome: known, work: work, watcher: watcher)
         calls.insert(call, for: key)
+        if kind == .record { openRecords += 1 }
         if let wait = traits.overdue { overdue.insert(key, for: Deadline(time: wait.deadline, number: lastNumber)) }
         if traits.isNewUndo, known == nil { undoStarts.insert(key, number: lastNumber) }
         if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
@@ -173,6 +181,7 @@ extension ReplayScheduler {
         guard let call = calls.remove(key) else { return nil }
         if let outcome = call.outcome { ready.remove(outcome.place) }
         new.remove(call.number)
+        if call.kind == .record { openRecords -= 1 }
         if let wait = call.traits.overdue { overdue.remove(Deadline(time: wait.deadline, number: call.number)) }
         if call.traits.isNewUndo { undoStarts.remove(call.number) }
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
@@ -185,7 +194,7 @@ extension ReplayScheduler {
     mutating func removeAll() -> [PendingCall.Waiter] {
         let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
-        (watchers, overdue) = (CallWatchers(), OrderedMap())
+        (watchers, overdue, openRecords) = (CallWatchers(), OrderedMap(), 0)
         return waiters
     }
 

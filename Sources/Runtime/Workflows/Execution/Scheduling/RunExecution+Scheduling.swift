@@ -31,6 +31,7 @@ extension RunExecution {
         defer { if let addedAt { noteEnd(of: record, addedAt: addedAt) } }
         do {
             let reply = try await enter(record, kind, watcher, traits, work)
+            if kind == .wait, BranchScope.current.isShielded { try checkShield(around: record) }
             if case .cancelled = reply { restore(.atPosition) } else { restore(observation) }
             return reply
         } catch {
@@ -144,7 +145,9 @@ extension RunExecution {
     /// Returns the replay's position if a call is not in the history and records are left to claim.
     func positionIfNew(_ call: RecordKey) -> Int64? {
         state.withLock { state in
-            guard !state.unclaimed.isEmpty || state.matcher.hasDoubts || state.positionOfLaterWait != nil,
+            guard
+                !state.unclaimed.isEmpty || state.matcher.hasDoubts || state.positionOfLaterWait != nil
+                    || !state.newBranchErrors.isEmpty,
                 !state.claims.startedCalls.contains(call),
                 call.kind != .sleep || recorded.timers[call.key] == nil
             else { return nil }
@@ -249,6 +252,11 @@ extension RunExecution: RunExecutorHost {
             _ = halt(.drained)
             return false
         case .none:
+            if state.withLock({ !$0.newBranchErrors.isEmpty && $0.scheduler.hasDeliveredAll }),
+                !mayStart(checkNewBranchErrors)
+            {
+                return false
+            }
             if recorded.replayBaseline > .min { narrowBaseline() }
             watchIdlePosition()
             releaseAlarm()

@@ -39,6 +39,7 @@ struct ExecutionState {
     /// By name, the conditions that a record has ended although their predicates were false.
     var unmetConditions: [ByteText: StepKey] = [:]
     var lostRace: LostRace?
+    var newBranchErrors: [NewBranchError] = []
     var batches = MessageBatches()
     var idle = IdlePositions()
     var movedBranches = MovedBranches()

@@ -417,4 +417,96 @@ import Testing
         }
         #expect(world.effects == ["charge"])
     }
+
+    @Test("an added wait whose message has arrived already does not skip the history", arguments: [false, true])
+    func addedWaitWithMessage(isStrict: Bool) async throws {
+        struct Bug: Error {}
+        @Sendable func ordering(isChanged: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if isChanged {
+                    _ = try await context.receive(Semantics.proceed)
+                    throw Bug()
+                }
+                try await world.step("charge", context)
+                try await context.sleep(for: .seconds(3_600))
+            }
+            return [isStrict ? workflow.strict() : workflow]
+        }
+        try await play(ordering(isChanged: false)) { simulation in
+            await simulation.advance(by: .seconds(3))
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try await simulation.redeploy(ordering(isChanged: true))
+            let reason = try await pauseReason(simulation)
+            #expect(reason.contains(isStrict ? "which is new before the recorded step charge#0" : "would fail"))
+        }
+        #expect(world.effects == ["charge"])
+    }
+
+    @Test("a cancellation that arrives while the only node stops keeps the next step from starting")
+    func cancelDuringStop() async throws {
+        let workflow = Semantics.workflow { context in
+            try await world.book("room", context) {
+                try await world.step("pack", context, seconds: 6)
+                try await world.step("ship", context)
+            }
+        }
+        try await play([workflow]) { simulation in
+            let node = try simulation.node(1)
+            async let stopped: Void = simulation.stop(1)
+            await simulation.advance(by: .seconds(1))
+            _ = try await node.control("run", .cancel)
+            await stopped
+            simulation.restart(1)
+            #expect(try await simulation.status(after: 10) == .cancelled)
+        }
+        #expect(world.effects == ["charge room", "pack", "refund room"])
+    }
+
+    @Test("an accepted step that fails pauses the run before a compensation that would lack an undo step")
+    func acceptedStepFails() async throws {
+        struct Fraud: Error {}
+        @Sendable func booking(checks: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await world.book("room", context) {
+                    if checks { try await context.step("check") { _ -> Void in throw Fraud() } }
+                    try await world.book("car", context) { _ = try await context.receive(Semantics.proceed) }
+                }
+            }
+            return [workflow.strict()]
+        }
+        try await play(booking(checks: false)) { simulation in
+            try await deploy(booking(checks: true), simulation)
+            try await accept(simulation)
+            #expect(try await pauseReason(simulation).contains("charge car"))
+            try await accept(simulation)
+            #expect(try await simulation.status() == .failed)
+        }
+    }
+
+    @Test("an added shield does not reopen a wait that a cancellation had ended")
+    func addedShield() async throws {
+        @Sendable func shipping(isShielded: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                @Sendable func ship() async throws {
+                    _ = try await context.receive(Semantics.proceed)
+                    try await world.step("ship", context)
+                }
+                do {
+                    if isShielded { try await context.shielded { try await ship() } } else { try await ship() }
+                } catch {
+                    try await world.step("refund", context)
+                    try await context.sleep(for: .seconds(3_600))
+                }
+            }
+            return [workflow]
+        }
+        try await play(shipping(isShielded: false)) { simulation in
+            try await simulation.control("run", .cancel)
+            await simulation.advance(by: .seconds(2))
+            try await deploy(shipping(isShielded: true), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .paused)
+        }
+        #expect(world.effects == ["refund"])
+    }
 }
