@@ -24,9 +24,10 @@ type branch struct {
 	failures int
 	// lastFlags are those of the reply that it has got last.
 	lastFlags wire.Flags
-	// lastResume is the number of its latest resume, and lastWait that of the latest one that ended a wait.
-	lastResume, lastWait int
-	code                 func(*branch)
+	// lastResume is the number of its latest resume.
+	lastResume int
+	waits      recentWaits
+	code       func(*branch)
 	// wake is nil until the goroutine has started.
 	wake chan struct{}
 }
@@ -123,6 +124,7 @@ func (b *branch) park() {
 
 func (e *execution) exitIfOver() {
 	if e.isOver.Load() {
+		e.noteUnwinding()
 		runtime.Goexit()
 	}
 }

@@ -186,3 +186,17 @@ func TestNoSignalIsLostOrRepeatedAcrossContinuations(t *testing.T) {
 	}
 	returns(t, sent)(run.Result(ctx))
 }
+
+func TestABugInTheCleanupForAContinuationPausesAStrictRun(t *testing.T) {
+	hasRun := false
+	node, _ := start(t, Config{StrictReplay: true}, func(w *Context) (None, error) {
+		if hasRun {
+			return none, nil
+		}
+		hasRun = true
+		var counts map[string]int
+		defer func() { counts["flushed"]++ }()
+		return none, ContinueAsNew(w, none)
+	})
+	equal(t, settled(t, node).Status, "paused")
+}

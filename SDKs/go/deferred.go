@@ -3,6 +3,7 @@ package flotilla
 import (
 	"fmt"
 	"runtime"
+	"strings"
 	"time"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -11,7 +12,8 @@ import (
 // A deferred step must run even if it is the first call to get the run's cancellation. A Go stack does not show which
 // calls are deferred. So a probe replays the function in memory up to the branch's previous wait, and unwinds it there
 // as an eviction does. The functions that make calls while it unwinds are the deferred ones. Other code may call them too,
-// so a second probe unwinds at the step itself. It lacks the deferred function that is running.
+// so a second probe unwinds at the step itself. It lacks the deferred function that is running. If the previous
+// wait was inside that function already, the same is done for the wait before it.
 
 // cleanupPatch is missing from histories in which a deferred step got the cancellation.
 const cleanupPatch = "flotilla.cleanup-after-cancellation"
@@ -40,8 +42,19 @@ type probe struct {
 	end    int
 	branch *branch
 	found  map[deferredCall]int
-	done   chan struct{}
+	// stack is where the branch was waiting.
+	stack []runtime.Frame
+	done  chan struct{}
 }
+
+// pastWait is the resume that has ended a wait, and the name of its step, if any.
+type pastWait struct {
+	resume int
+	step   string
+}
+
+// recentWaits starts with the latest. Each can cost a probe, so a branch keeps only a few.
+type recentWaits [8]pastWait
 
 // deferredCall is the first call of a deferred function. Its step is empty for other kinds of calls.
 type deferredCall struct{ function, step string }
@@ -71,7 +84,8 @@ func (b *branch) noteWait(kind wire.Kind) {
 	case wire.Now, wire.Random, wire.UUID, wire.IsCancelled, wire.Patched, wire.Shield,
 		wire.Checkpoint, wire.Latest, wire.Emit, wire.SetAttributes, wire.Attributes, wire.Reply, wire.Reject:
 	default:
-		b.lastWait = b.lastResume
+		copy(b.waits[1:], b.waits[:])
+		b.waits[0] = pastWait{resume: b.lastResume}
 	}
 }
 
@@ -81,14 +95,15 @@ func (w *Context) performStep(name string, o *options, s step) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, hadHeard, lastWait := w.execution, b.hasHeard, b.lastWait
+	e, hadHeard, waits := w.execution, b.hasHeard, b.waits
 	perform := func() ([]byte, error) {
 		return w.perform(wire.Frame{Kind: wire.Step, Name: name}, o, func(c *call) { e.addStep(c.number, s) })
 	}
 	payload, err := perform()
+	b.waits[0].step = name
 	own, isOwn := err.(*Error)
 	wasSkipped := isOwn && own.Code == ErrCancelled && !own.HasAlreadyRun && b.hasHeard && !hadHeard
-	if !wasSkipped || o.cancelsWithRun || !e.isDeferred(name, lastWait) {
+	if !wasSkipped || o.cancelsWithRun || !e.isDeferred(name, waits) {
 		return payload, err
 	}
 	if isPatched, _ := Patched(w, cleanupPatch); !isPatched {
@@ -97,6 +112,13 @@ func (w *Context) performStep(name string, o *options, s step) ([]byte, error) {
 	// The branch's own code has not seen the cancellation, so its next call gets it.
 	defer func() { b.hasHeard = false }()
 	return perform()
+}
+
+// noteUnwinding is called when the current branch ends with its execution.
+func (e *execution) noteUnwinding() {
+	if p := e.probe; p != nil && p.branch == e.current && p.stack == nil {
+		p.stack = stack()
+	}
 }
 
 // noteCall is called at each workflow call.
@@ -114,8 +136,8 @@ func (e *execution) noteCall(step string) {
 	}
 }
 
-// isDeferred reports whether the calling branch is in a deferred function. It had last waited until the given resume.
-func (e *execution) isDeferred(step string, resume int) bool {
+// isDeferred reports whether the calling branch is in a deferred function.
+func (e *execution) isDeferred(step string, waits recentWaits) bool {
 	c, frames := &e.cleanup, stack()
 	key := step
 	for _, frame := range frames {
@@ -128,28 +150,73 @@ func (e *execution) isDeferred(step string, resume int) bool {
 		c.verdicts, c.sites = map[string]bool{}, map[uintptr]bool{}
 	}
 	if !c.hasSite(frames) {
-		e.findSites(step, frames, resume)
+		e.findSites(step, frames, waits)
 	}
 	c.verdicts[key] = c.hasSite(frames)
 	return c.verdicts[key]
 }
 
-// findSites notes the frames that call a function which was deferred at the given resume, and no longer is.
-func (e *execution) findSites(step string, frames []runtime.Frame, resume int) {
-	before := e.findDeferredCalls(step, resume)
-	var now map[deferredCall]int
-	for i := 1; i < len(frames); i++ {
-		for _, call := range []deferredCall{{frames[i-1].Function, step}, {frames[i-1].Function, ""}} {
-			if before[call] > 0 && now == nil {
-				if now = e.findDeferredCalls(step, e.current.lastResume); now == nil {
-					return
-				}
-			}
-			if before[call] > now[call] {
-				e.cleanup.sites[frames[i].PC] = true
+// findSites goes back through a branch's waits, until it finds where a deferred function of the stack was called.
+func (e *execution) findSites(step string, frames []runtime.Frame, waits recentWaits) {
+	var later *probe
+	laterStep, laterStack := step, frames
+	for _, wait := range waits {
+		if wait.resume == 0 {
+			return
+		}
+		earlier := e.probeAt(step, wait.resume)
+		if earlier != nil && later == nil && len(earlier.found) > 0 {
+			if later = e.probeAt(step, e.current.lastResume); later == nil {
+				return
 			}
 		}
+		if earlier == nil {
+			return
+		}
+		if later != nil {
+			e.cleanup.noteSite(laterStep, laterStack, earlier, later)
+		}
+		if e.cleanup.hasSite(frames) || !hasUserCode(frames[firstShared(frames, earlier.stack):]) {
+			return
+		}
+		later, laterStep, laterStack = earlier, wait.step, earlier.stack
 	}
+}
+
+// noteSite notes the frame that calls a function which was deferred at the earlier wait, and no longer is. Ordinary code
+// may call that function too, so this takes its outermost call since that wait.
+func (c *cleanup) noteSite(step string, frames []runtime.Frame, earlier, later *probe) {
+	hasLeft := func(call deferredCall) bool { return earlier.found[call] > later.found[call] }
+	site, shared := 0, firstShared(frames, earlier.stack)
+	for i := 1; i < len(frames); i++ {
+		isOfStep := step != "" && hasLeft(deferredCall{frames[i-1].Function, step})
+		// All the functions that a loop has deferred are called from one place.
+		if i < shared && (isOfStep || hasLeft(deferredCall{frames[i-1].Function, ""})) || site == 0 && isOfStep {
+			site = i
+		}
+	}
+	if site > 0 {
+		c.sites[frames[site].PC] = true
+	}
+}
+
+// firstShared returns the index from which on a stack equals the end of another.
+func firstShared(frames, other []runtime.Frame) int {
+	i, j := len(frames), len(other)
+	for i > 0 && j > 0 && frames[i-1].PC == other[j-1].PC {
+		i, j = i-1, j-1
+	}
+	return i
+}
+
+func hasUserCode(frames []runtime.Frame) bool {
+	own := typeOf[Context]().PkgPath() + "."
+	for _, frame := range frames {
+		if !strings.HasPrefix(frame.Function, own) && !strings.HasPrefix(frame.Function, "runtime.") {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *cleanup) hasSite(frames []runtime.Frame) bool {
@@ -161,8 +228,8 @@ func (c *cleanup) hasSite(frames []runtime.Frame) bool {
 	return false
 }
 
-// findDeferredCalls counts the calls that are deferred at a resume. It returns nil if it cannot.
-func (e *execution) findDeferredCalls(step string, resume int) map[deferredCall]int {
+// probeAt finds the calls that are deferred at a resume. It returns nil if it cannot.
+func (e *execution) probeAt(step string, resume int) *probe {
 	if !e.cleanup.isTooLong {
 		p := newExecution(e.session, e.begin)
 		p.probe, p.isHeld = &probe{end: resume, found: map[deferredCall]int{}, done: make(chan struct{})}, true
@@ -177,7 +244,7 @@ func (e *execution) findDeferredCalls(step string, resume int) map[deferredCall]
 		defer limit.Stop()
 		select {
 		case <-p.probe.done:
-			return p.probe.found
+			return p.probe
 		case <-limit.C:
 			p.isOver.Store(true)
 		}

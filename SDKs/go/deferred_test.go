@@ -142,3 +142,32 @@ func TestARunWithTooManyResultsLogsTheDeferredStepThatItSkips(t *testing.T) {
 		t.Fatal(text)
 	}
 }
+
+func TestADeferredFunctionFinishesIfTheRunIsCancelledDuringOneOfItsSteps(t *testing.T) {
+	cancelDuring(t, "work stop unlock", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		_ = func() error {
+			defer func() {
+				_ = effects.do(w, "stop")
+				_ = last()
+				_ = effects.do(w, "unlock")
+			}()
+			return effects.do(w, "work")
+		}()
+		return effects.do(w, "charge")
+	})
+}
+
+//go:noinline
+func phase(code func() error) error { return code() }
+
+func TestAWrapperThatIsAlsoDeferredMakesNoOtherStepCleanup(t *testing.T) {
+	cancelDuring(t, "unlock", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		return phase(func() error {
+			_ = func() error {
+				defer phase(func() error { return effects.do(w, "unlock") })
+				return last()
+			}()
+			return effects.do(w, "charge")
+		})
+	})
+}

@@ -46,9 +46,9 @@ func isBug(err error) bool {
 }
 
 // pauseIfBug is called before err cancels other branches. The library would learn of a bug only after they had run
-// their undo steps.
+// their undo steps, and never in the cleanup for a continuation.
 func (e *execution) pauseIfBug(err error) {
-	if isBug(err) && len(e.futures) > 0 && !e.continuation.isAnnounced {
+	if isBug(err) && (len(e.futures) > 0 || e.continuation.isAnnounced) {
 		r := report(err, false)
 		text := "the function has thrown " + r.Type + ": " + r.Message + "\n" + stackOf(err)
 		e.write(wire.Frame{Kind: wire.Mismatch, Options: []byte(`{"ifStrict":true}`), Payload: []byte(text)})
@@ -56,7 +56,10 @@ func (e *execution) pauseIfBug(err error) {
 }
 
 // protect runs user code, and turns its panic into an error. The stack goes to the log.
-func protect(log logFunc, code func() error) (err error) {
+func protect(log logFunc, code func() error) (err error) { return protectNoting(log, code, &err) }
+
+// protectNoting also stores a panic in noted. It does not return if a deferred function panics during runtime.Goexit.
+func protectNoting(log logFunc, code func() error, noted *error) (err error) {
 	hasReturned := false
 	defer func() {
 		// Before Go 1.21, panic(nil) is recovered as nil.
@@ -64,7 +67,7 @@ func protect(log logFunc, code func() error) (err error) {
 			panicked := &panicError{text: fmt.Sprint("panic: ", value)}
 			_, panicked.isRuntime = value.(runtime.Error)
 			if err = panicked; value != nil {
-				panicked.stack = string(debug.Stack())
+				panicked.stack, *noted = string(debug.Stack()), panicked
 				log(LevelError, err.Error(), "stack", panicked.stack)
 			}
 		}
@@ -78,5 +81,5 @@ func protect(log logFunc, code func() error) (err error) {
 func protectThen(log logFunc, code func() error, then func(error)) {
 	var err error = errGoexit
 	defer func() { then(err) }()
-	err = protect(log, code)
+	err = protectNoting(log, code, &err)
 }

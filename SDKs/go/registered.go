@@ -32,6 +32,8 @@ type annex struct {
 	Causes []recordedError `json:"$causes,omitempty"`
 	// Messages are those of its fields of type error.
 	Messages map[string]string `json:"$messages,omitempty"`
+	// Timeouts names those of them that report a timeout, which a wrapper such as url.Error asks them for.
+	Timeouts map[string]bool `json:"$timeouts,omitempty"`
 	// Lists are the elements of its fields that are slices or maps of errors.
 	Lists map[string][]listedError `json:"$lists,omitempty"`
 }
@@ -65,7 +67,7 @@ func RegisterError[E error](name string) {
 			restored, err := decodeRecord[E](withoutAnnex(value))
 			if err == nil {
 				target, extra := reflect.ValueOf(&restored).Elem(), annexOf(value)
-				fillErrorFields(target, extra.Messages, inner)
+				fillErrorFields(target, extra, inner)
 				if err := fillErrorLists(target, extra.Lists); err != nil {
 					return nil, err
 				}
@@ -119,6 +121,7 @@ func isRegistered(err error) bool {
 func recordChain(err error) (outer recordedError, warnings []string) {
 	var links []error
 	var entries []registeredError
+	var dropped string
 	seen := map[string]bool{}
 	// A sentinel that only an Is method matches comes last, so that it does not name the failure in place of a type.
 	for _, usesIs := range []bool{false, true} {
@@ -127,11 +130,20 @@ func recordChain(err error) (outer recordedError, warnings []string) {
 				isDue := usesIs || entry.sentinel == nil || isSame(link, entry.sentinel)
 				if isDue && len(links) < wrappedMax && !seen[entry.name] && entry.matches(link) {
 					seen[entry.name] = true
+					if other := entry.mistakenFor(link); other != "" {
+						dropped = entry.name
+						warnings = append(warnings, "the error '"+entry.name+"' is recorded without its fields, because "+
+							"its copy would match '"+other+"'; export the fields that its Is method compares")
+						continue
+					}
 					links, entries = append(links, link), append(entries, entry)
 				}
 			}
 			return len(links) >= wrappedMax
 		})
+	}
+	if len(links) == 0 {
+		return recordedError{Type: dropped}, warnings
 	}
 	var inner []recordedError
 	for i := 1; i < len(links); i++ {
@@ -147,7 +159,44 @@ func recordChain(err error) (outer recordedError, warnings []string) {
 	return outer, warnings
 }
 
-// compare finds the exported field that a record changes most. Fields without JSON and those of the annex do not count.
+// mistakenFor returns the name of a sentinel that the recorded copy of an error would match, and the error does not.
+func (r registeredError) mistakenFor(err error) (name string) {
+	defer func() { _ = recover() }() // The user's methods may panic.
+	if r.sentinel != nil {
+		return ""
+	}
+	restored, _ := r.restore(r.record(err, nil, causeSizeMax), nil)
+	for _, entry := range registered() {
+		if restored != nil && entry.sentinel != nil && entry.matches(restored) && !entry.matches(err) {
+			return entry.name
+		}
+	}
+	return ""
+}
+
+// lostField returns the path of an unexported field that is zero only in the copy.
+func lostField(a, b reflect.Value) string {
+	if a, b = reflect.Indirect(a), reflect.Indirect(b); a.Kind() != reflect.Struct || !b.IsValid() {
+		return ""
+	}
+	for i := 0; i < a.NumField(); i++ {
+		field := a.Type().Field(i)
+		if field.Tag.Get("json") == "-" {
+			continue
+		}
+		if (!field.IsExported() || field.Anonymous) && !a.Field(i).IsZero() && b.Field(i).IsZero() {
+			return "." + field.Name
+		}
+		if field.Anonymous {
+			if path := lostField(a.Field(i), b.Field(i)); path != "" {
+				return path
+			}
+		}
+	}
+	return ""
+}
+
+// compare finds the field that a record changes most. Exported fields without JSON and those of the annex do not count.
 func (r registeredError) compare(err error, value []byte) (worst difference) {
 	defer func() { _ = recover() }() // The user's methods may panic.
 	restored, _ := r.restore(value, nil)
@@ -174,6 +223,9 @@ func (r registeredError) compare(err error, value []byte) (worst difference) {
 		if back, err := b.FieldByIndexErr(field.Index); err == nil {
 			check("."+field.Name, field.value, back)
 		}
+	}
+	if path := lostField(a, b); path != "" && worst.severity == unchanged {
+		return difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`"}
 	}
 	return worst
 }
@@ -204,6 +256,7 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		}
 		fields := exportedFields(reflect.ValueOf(err))
 		extra.Messages = messagesOf(fields, sizeMax/8)
+		extra.Timeouts = timeoutsOf(fields)
 		extra.Lists = listsOf(fields, sizeMax/4)
 		if whole, _ := encode(faithful(reflect.ValueOf(err)), "an error"); !fits(whole) && fits([]byte("[]")) {
 			// The elements of a list of errors do not decode. The type still matches.
@@ -261,6 +314,20 @@ func messagesOf(fields []errorField, sizeMax int) map[string]string {
 	return messages
 }
 
+func timeoutsOf(fields []errorField) map[string]bool {
+	timeouts := map[string]bool{}
+	for _, field := range fields {
+		cause, ok := field.value.Interface().(interface {
+			error
+			Timeout() bool
+		})
+		if ok && field.Type == typeOf[error]() && !isNilPointer(cause) && cause.Timeout() {
+			timeouts[field.Name] = true
+		}
+	}
+	return timeouts
+}
+
 func decodableMembers(fields []errorField, fits func([]byte) bool) map[string]json.RawMessage {
 	members := map[string]json.RawMessage{}
 	for _, field := range fields {
@@ -290,19 +357,23 @@ func withoutAnnex(value []byte) []byte {
 	}
 	delete(members, "$causes")
 	delete(members, "$messages")
+	delete(members, "$timeouts")
 	delete(members, "$lists")
 	value, _ = encode(members, "an error") // Its members are valid JSON.
 	return value
 }
 
 // fillErrorFields gives each field of type error the registered error with its message, or else a plain one.
-func fillErrorFields(restored reflect.Value, messages map[string]string, inner []error) {
+func fillErrorFields(restored reflect.Value, extra annex, inner []error) {
 	for _, field := range exportedFields(restored) {
-		message, ok := messages[field.Name]
+		message, ok := extra.Messages[field.Name]
 		if !ok || field.Type != typeOf[error]() || !field.value.CanSet() {
 			continue
 		}
 		var wrapped error = &wrappedError{message, inner}
+		if extra.Timeouts[field.Name] {
+			wrapped = timeoutError{wrapped}
+		}
 		for _, candidate := range inner {
 			if fmt.Sprint(candidate) == message {
 				wrapped = candidate
@@ -378,3 +449,10 @@ type wrappedError struct {
 func (e *wrappedError) Error() string        { return e.message }
 func (e *wrappedError) Is(target error) bool { return e.inner.is(target) }
 func (e *wrappedError) As(target any) bool   { return e.inner.as(target) }
+
+// timeoutError is a wrappedError that answers as a network timeout does.
+type timeoutError struct{ error }
+
+func (e timeoutError) Unwrap() error { return e.error }
+func (timeoutError) Timeout() bool   { return true }
+func (timeoutError) Temporary() bool { return true }

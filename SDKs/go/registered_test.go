@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
@@ -126,5 +127,42 @@ func TestAFailedTaskHasItsOwnType(t *testing.T) {
 			return "", err
 		}
 		return task.Type, nil
+	}))
+}
+
+type kindError struct{ kind int }
+
+func (e *kindError) Error() string { return fmt.Sprint("kind ", e.kind) }
+
+func (e *kindError) Is(target error) bool {
+	other, ok := target.(*kindError)
+	return ok && other.kind == e.kind
+}
+
+var errMissing, errForbidden = &kindError{0}, &kindError{1}
+
+func init() {
+	RegisterError[*kindError]("Kind")
+	RegisterSentinel("Missing", errMissing)
+	RegisterSentinel("Forbidden", errForbidden)
+}
+
+func TestAnErrorThatLosesAnUnexportedFieldDoesNotBecomeAnotherSentinel(t *testing.T) {
+	_, err := runOnce(t, Config{ReplayAlways: true}, func(w *Context) (None, error) {
+		for kind := 0; kind < 3; kind++ {
+			err := Do(w, "read", func(context.Context) error { return &kindError{kind} })
+			equal(t, []bool{errors.Is(err, errMissing), errors.Is(err, errForbidden)}, []bool{kind == 0, kind == 1})
+		}
+		return none, nil
+	})
+	must(t, err)
+}
+
+func TestARegisteredNetworkErrorStillReportsItsTimeout(t *testing.T) {
+	RegisterError[*url.Error]("URL")
+	returns(t, true)(runOnce(t, Config{ReplayAlways: true}, func(w *Context) (bool, error) {
+		var failed *url.Error
+		err := Do(w, "get", func(context.Context) error { return &url.Error{Op: "Get", Err: os.ErrDeadlineExceeded} })
+		return errors.As(err, &failed) && failed.Timeout(), nil
 	}))
 }
