@@ -60,7 +60,7 @@ final class Cleanup {
     }
 
     private static boolean isStart(StackFrame frame) {
-        return frame.getDeclaringClass() == Fiber.class && frame.getMethodName().equals("run");
+        return frame.getDeclaringClass() == Fiber.class && frame.getMethodName().equals("runAndLeave");
     }
 
     private static boolean isCleanup(StackFrame frame) {

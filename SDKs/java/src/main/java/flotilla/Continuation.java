@@ -10,7 +10,7 @@ final class Continuation extends Error {
     private static final long serialVersionUID = 1;
 
     Continuation() {
-        super("the run continues as new; do not catch this error", null, false, false);
+        super("the run continues as new; do not catch this error", null, true, false);
     }
 
     /** Returns the error for the calling branch, and ends the waits of the branches around it. */

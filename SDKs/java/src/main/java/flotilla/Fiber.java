@@ -57,6 +57,15 @@ final class Fiber implements Runnable {
 
     @Override
     public void run() {
+        try {
+            runAndLeave();
+        } catch (OutOfMemoryError e) {
+            // The baton may be lost.
+            execution.host.link.end(e);
+        }
+    }
+
+    private void runAndLeave() {
         thread = Thread.currentThread();
         thread.setContextClassLoader(execution.loader);
         CURRENT.set(this);
@@ -98,7 +107,13 @@ final class Fiber implements Runnable {
 
     /** Passes the baton on, and returns when this branch has it again. */
     void suspend() {
-        execution.advance();
+        try {
+            execution.advance();
+        } catch (OutOfMemoryError e) {
+            // The turn's frames may be lost, and the run is not to blame.
+            execution.host.link.end(e);
+            throw e;
+        }
         boolean wasInterrupted = false;
         while (!isGranted) {
             wasInterrupted |= Thread.interrupted();
@@ -284,6 +299,7 @@ final class Fiber implements Runnable {
         scope = inner;
         Outcome<T> outcome = Outcome.of(part);
         if (execution.isOver) throw new ExecutionOver();
+        if (outcome.error() != null) reportSuppressed(outcome.error(), number == 0);
         if (!inner.branches.isEmpty() && isBug(outcome.error())) {
             // A strict run must pause before its other branches are cancelled and start their undo steps.
             execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true)
@@ -299,6 +315,17 @@ final class Fiber implements Runnable {
         return outcome;
     }
 
+    /** The exception of a resource's {@code close} is hidden behind the one that has ended its block. */
+    private void reportSuppressed(Throwable error, boolean isFinal) {
+        for (Throwable hidden : error.getSuppressed()) {
+            if (isFinal && !execution.isReplaying) {
+                Log.failure("the cleanup of workflow '" + execution.workflowId + "' has failed", hidden);
+            }
+            if (!isBug(hidden)) continue;
+            execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true).text(execution.host.errors.suspicion(hidden)));
+        }
+    }
+
     /** Returns whether the function's final exception is the run's cancellation, or was caused by it. */
     private boolean endsAsCancelled(Throwable error) {
         // Version 0.2.0 failed a run whose cancellation was wrapped. Its history must still replay.
@@ -307,7 +334,7 @@ final class Fiber implements Runnable {
     }
 
     private boolean isBug(Throwable error) {
-        return !execution.isContinuing && Errors.chain(error).stream()
+        return Errors.chain(error).stream()
                 .takeWhile(cause -> !execution.restored.contains(cause))
                 .anyMatch(cause -> cause instanceof NullPointerException || cause instanceof LinkageError);
     }

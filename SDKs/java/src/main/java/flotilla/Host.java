@@ -249,9 +249,13 @@ final class Host implements Link.Listener {
 
     CompletableFuture<Void> whenClosed() {
         var future = new CompletableFuture<Void>();
-        ended.thenAccept(reason -> callBack(() -> {
+        Runnable complete = () -> {
+            FlotillaException reason = ended.join();
             if (reason == null) future.complete(null); else future.completeExceptionally(reason);
-        }));
+        };
+        Runnable task = () -> Link.despiteFullHeap(complete);
+        Runnable schedule = () -> callBack(task);
+        ended.thenRun(() -> Link.despiteFullHeap(schedule));
         return future;
     }
 

@@ -4,21 +4,28 @@ import flotilla.RoundTrip.Difference;
 import flotilla.RoundTrip.Severity;
 import java.io.File;
 import java.net.InetSocketAddress;
+import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.Calendar;
 import java.util.Comparator;
 import java.util.Date;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.PriorityQueue;
 import java.util.Properties;
 import java.util.Queue;
+import java.util.Random;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.SortedSet;
 import java.util.TimeZone;
+import java.util.concurrent.Future;
 import java.util.concurrent.PriorityBlockingQueue;
 
 /** What JSON loses of the JDK's classes, whose fields {@link RoundTrip} cannot read. */
@@ -40,6 +47,12 @@ final class JdkValues {
                 "the format of its JSON changes a " + value.getClass().getSimpleName() + "; add a converter");
     }
 
+    /** Whether two values may differ, although neither their JSON nor {@code equals} shows that. */
+    static boolean hidesState(Object value, Object back) {
+        return value instanceof Future || value instanceof Random
+                || value instanceof ByteBuffer one && back instanceof ByteBuffer other && one.order() != other.order();
+    }
+
     private static int offsetOf(Calendar time) {
         return time.getTimeZone().getOffset(time.getTimeInMillis());
     }
@@ -51,19 +64,30 @@ final class JdkValues {
             return new Difference(Severity.CHANGED, "", "JSON lacks its comparator; use a List or a plain Map");
         }
         if (hasPriorities(a) && b instanceof Queue && !hasPriorities(b)) {
-            return new Difference(isInOrder((Queue<?>) a) ? Severity.DECLARED : Severity.CHANGED, "",
+            return new Difference(isInOrder((Queue<?>) a) ? Severity.IGNORED : Severity.CHANGED, "",
                     "it becomes a queue without priorities; use a sorted List");
         }
         if (a instanceof Properties one && b instanceof Properties other
                 && !other.stringPropertyNames().containsAll(one.stringPropertyNames())) {
             return new Difference(Severity.CHANGED, "", "JSON lacks its defaults; copy them into it");
         }
-        if ((comparatorOf(a) != null || !RoundTrip.isOfJdk(a.getClass())) && losesSpellings(keysOf(a), keysOf(b))) {
+        if (losesSpellings(keysOf(a), keysOf(b))) {
             return new Difference(Severity.UNREADABLE, "",
                     "it ignores case and its copy does not; use a plain Map or Set with lowercase keys");
         }
         if (a instanceof Set && b instanceof List) {
             return new Difference(Severity.REGROUPED, "", "a set becomes a list; declare it as a Set");
+        }
+        if (a instanceof SortedMap && !(b instanceof SortedMap) || a instanceof SortedSet && !(b instanceof SortedSet)) {
+            return new Difference(Severity.IGNORED, "",
+                    "its copy does not sort later additions; declare it as a SortedMap or a SortedSet, with no comparator");
+        }
+        if (a instanceof Queue && a.getClass() != b.getClass() && !RoundTrip.isOfJdk(a.getClass())) {
+            return new Difference(Severity.IGNORED, "", "it becomes a plain queue without a bound; use a List");
+        }
+        if (a instanceof LinkedHashMap && b.getClass() == HashMap.class
+                || a instanceof LinkedHashSet && b.getClass() == HashSet.class) {
+            return new Difference(Severity.IGNORED, "", "its copy loses the order; declare it as a Map or a Set");
         }
         return Difference.NONE;
     }

@@ -40,6 +40,9 @@ final class Link {
     private final ByteBuffer in = ByteBuffer.allocateDirect(BUFFER);
     private final ByteBuffer out = ByteBuffer.allocateDirect(BUFFER);
     private final Frame.Reader reader = new Frame.Reader();
+    /** Allocated in advance, because the heap may be full when they are needed. */
+    private final Runnable release = this::release;
+    private final Runnable report = this::report;
     private volatile boolean hasEnded;
     private volatile Throwable failure;
 
@@ -123,11 +126,33 @@ final class Link {
         } catch (Throwable e) {
             end(e);
         }
-        // The lock is never released, so nobody exchanges from here on.
-        lock.lock();
-        Native.close(handle);
-        while (!signalling.compareAndSet(0, Integer.MIN_VALUE)) Thread.yield();
+        // The lock is never released, so nobody exchanges from here on. Waiting in its queue would allocate.
+        while (!lock.tryLock()) Thread.yield();
+        despiteFullHeap(release);
+        despiteFullHeap(report);
+    }
+
+    /** Repeats a task until the program has freed memory, because callers would otherwise wait forever. */
+    static void despiteFullHeap(Runnable task) {
+        while (true) {
+            try {
+                task.run();
+                return;
+            } catch (OutOfMemoryError e) {
+                Thread.yield();
+            }
+        }
+    }
+
+    private void release() {
+        if (signalling.get() >= 0) {
+            Native.close(handle);
+            while (!signalling.compareAndSet(0, Integer.MIN_VALUE)) Thread.yield();
+        }
         Native.closeEvent(event);
+    }
+
+    private void report() {
         outbox.clear();
         listener.closed(failure);
     }

@@ -34,6 +34,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 
@@ -43,7 +44,7 @@ final class RoundTrip {
         NONE,
         /** The elements are all there, in another kind of collection. */
         REGROUPED,
-        /** The JSON lacks a field. It may be a cache, or the data of an entity. */
+        /** The JSON lacks a collection's behavior, or a field that may be a cache or the data of an entity. */
         IGNORED,
         /** The declaration asks for it, as {@code Object} does for a record that becomes a map. */
         DECLARED,
@@ -95,6 +96,8 @@ final class RoundTrip {
             + " it a getter and a plain serializer, or mark it as transient or with @JsonIgnore");
     private static final Difference DEFAULTED = new Difference(Severity.CHANGED, "",
             "null becomes a default; write nulls with @JsonInclude(ALWAYS), or remove the default");
+    private static final Difference EMPTIED = new Difference(Severity.IGNORED, "",
+            "an empty value becomes null; write it with @JsonInclude(ALWAYS), or give it an empty default");
     private static final Difference READ_ONLY = new Difference(Severity.CHANGED, "",
             "it is read-only; let Jackson set it, or mark its field as transient");
 
@@ -163,7 +166,8 @@ final class RoundTrip {
     private Difference compare(Object a, Object b, Set<Pair> seen) {
         if (a == b || a == null) return Difference.NONE;
         if (isScalar(a) && a.equals(b)) return Difference.NONE;
-        if (b == null) return isEmpty(a) || text(a).equals("null") && isOfJdk(a.getClass()) ? Difference.NONE : LOST;
+        if (b == null && isEmpty(a)) return EMPTIED;
+        if (b == null) return text(a).equals("null") && isOfJdk(a.getClass()) ? Difference.NONE : LOST;
         if (a instanceof Json) return Difference.NONE;
         if (a instanceof JsonNode tree) {
             return b instanceof JsonNode other ? trees(tree, other, Severity.CHANGED)
@@ -196,7 +200,14 @@ final class RoundTrip {
                 return new Difference(Severity.DECLARED, "",
                         type.getName() + " becomes " + b.getClass().getName() + "; declare its own class");
             }
-            return a.equals(b) || !definesEquals(type) ? Difference.NONE : JdkValues.ofUnequal(a, b);
+            if (type.getName().equals("java.sql.Date") && a.equals(b)) {
+                return new Difference(Severity.IGNORED, "", "its day depends on the reader's time zone; use a LocalDate");
+            }
+            if (a instanceof AtomicReference<?> one && b instanceof AtomicReference<?> other) {
+                return compare(one.get(), other.get(), seen);
+            }
+            boolean isSame = definesEquals(type) ? a.equals(b) : a instanceof Throwable || text(a).equals(text(b));
+            return isSame && !JdkValues.hidesState(a, b) ? Difference.NONE : JdkValues.ofUnequal(a, b);
         }
         return type == b.getClass() ? fields(a, b, seen) : replacement(a, b);
     }
@@ -375,7 +386,7 @@ final class RoundTrip {
             // An unequal member, such as any array, already explains an unequal copy.
             asksEquals = asksEquals && !isUnequal(one, other);
             Difference found = compare(one, other, seen);
-            if (found == Difference.NONE) continue;
+            if (found == Difference.NONE || found == EMPTIED && !member.isWritten) continue;
             if (!found.exceeds(Severity.IGNORED)) {
                 worst = worst.orWorse(found, "." + member.field.getName());
                 continue;

@@ -104,7 +104,7 @@ final class Values {
             throw new Unencodable(ErrorCode.UNENCODABLE, difference.describe(subject), null);
         }
         if (difference.severity() == Severity.IGNORED
-                || difference.severity() == Severity.UNREADABLE && type.type() != Object.class) {
+                || difference.exceeds(Severity.IGNORED) && difference.severity() != Severity.CHANGED && type.type() != Object.class) {
             warnOnce(difference, type, difference.describe(subject));
         }
         return sorted(value, type, json, new SortedSets.Pass(SortedSets.Kind.UNORDERED));

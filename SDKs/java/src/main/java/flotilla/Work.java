@@ -36,8 +36,13 @@ final class Work {
         host.link.expect();
         try {
             threads.execute(() -> {
-                host.link.arrive();
-                task.run();
+                try {
+                    host.link.arrive();
+                    task.run();
+                } catch (OutOfMemoryError e) {
+                    // The answer may be lost, and its run would wait forever.
+                    host.link.end(e);
+                }
             });
             return true;
         } catch (OutOfMemoryError e) {

@@ -54,6 +54,17 @@ class GuestTest {
     }
 
     @Test
+    void aFullHeapWhileAStepIsAnsweredStopsTheNodeAndHangsNothing() {
+        var host = Host.open("node", node());
+        var closed = host.whenClosed();
+        new Work(host, new Frame(Wire.ATTEMPT)).start(() -> {
+            throw new OutOfMemoryError("Java heap space");
+        });
+        Fixtures.assertContains("Java heap space", get(closed.handle((none, error) -> error.getMessage())));
+        host.close();
+    }
+
+    @Test
     void aStepNeverRunsOnAVirtualThread() {
         assertEquals("false", outputOf(
                 w -> w.step("s", Boolean.class, s -> Thread.currentThread().toString().startsWith("VirtualThread"))));

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.annotation.JsonInclude;
 import java.io.IOException;
 import java.math.BigDecimal;
 import java.time.DateTimeException;
@@ -18,6 +19,13 @@ import org.junit.jupiter.api.Test;
 
 @SuppressWarnings("serial")
 class LoggedChangeTest {
+    private record Tags(Set<String> all) {}
+
+    private record Buffer(java.nio.ByteBuffer bytes) {}
+
+    @JsonInclude(JsonInclude.Include.NON_EMPTY)
+    private record Patch(String note) {}
+
     private record Amount(Object value) {}
 
     private record Outcome(Exception error, Date day) {}
@@ -99,6 +107,38 @@ class LoggedChangeTest {
         assertContains("at .bag: JSON lacks the contents of Bag; add a converter",
                 assertThrows(FlotillaException.class, () -> logOfResult(order, new JacksonCodec())).getMessage());
         assertEquals("", logOfResult(new Order(new Bag(), List.of("a"), new byte[1]), new JacksonCodec()));
+    }
+
+    @Test
+    void anEmptyInitialStateThatStopsSortingIsLogged() {
+        try (var lines = new Fixtures.Lines()) {
+            DurableObject.of("tags", 1, Tags.class, new Tags(new java.util.TreeSet<>())).describe(new Values(new JacksonCodec()));
+            assertContains("at .all: its copy does not sort", lines.all.toString());
+        }
+    }
+
+    @Test
+    void aJdkValueWhoseStateIsNotInItsJsonIsRefused() {
+        var reversed = java.nio.ByteBuffer.allocate(4).order(java.nio.ByteOrder.LITTLE_ENDIAN);
+        var future = java.util.concurrent.CompletableFuture.completedFuture("done");
+        for (Object value : List.of(new java.io.StringWriter().append("text"), future, new Buffer(reversed))) {
+            assertContains("add a converter",
+                    assertThrows(FlotillaException.class, () -> logOfResult(value, new JacksonCodec())).getMessage());
+        }
+    }
+
+    @Test
+    void anEmptyValueThatBecomesNullIsLogged() {
+        assertContains("at .note: an empty value becomes null", logOfResult(new Patch(""), new JacksonCodec()));
+    }
+
+    @Test
+    void aDayWithoutAZoneAndAnInputThatBecomesAMapAreLogged() {
+        assertContains("use a LocalDate", logOfResult(java.sql.Date.valueOf("2025-03-01"), new JacksonCodec()));
+        try (var lines = new Fixtures.Lines()) {
+            new Values(new JacksonCodec()).input(new Amount(new Bag().with("kettle")), TypeRef.of(Amount.class), "pay");
+            assertContains("at .value: Bag becomes", lines.all.toString());
+        }
     }
 
     @Test

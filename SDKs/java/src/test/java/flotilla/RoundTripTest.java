@@ -257,10 +257,11 @@ class RoundTripTest {
         var type = TypeRef.mapOf(String.class, String.class);
         var reversed = new TreeMap<String, String>(Comparator.reverseOrder());
         reversed.put("ETag", "1");
-        assertEquals("", warnings(type, reversed));
+        assertContains("does not sort", warnings(type, reversed));
         var headers = new TreeMap<String, String>(String.CASE_INSENSITIVE_ORDER);
         headers.put("ETag", "1");
         assertContains("ignores case", refusal(type, headers));
+        assertContains("ignores case", refusal(type, java.util.Collections.unmodifiableMap(headers)));
         assertContains("ignores case", refusal(new TypeRef<Set<String>>() {}, headers.keySet()));
         var queue = new PriorityQueue<>(List.of(1, 5, 2));
         assertEquals("", warnings(new TypeRef<PriorityQueue<Integer>>() {}, queue));

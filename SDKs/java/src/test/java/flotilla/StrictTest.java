@@ -55,6 +55,17 @@ class StrictTest {
     }
 
     @Test
+    @SuppressWarnings("try")
+    void aBugInTheCloseOfAResourcePausesAStrictRunThatContinuesAsNew() {
+        Workflow<Void, String> looping = workflow("looping", w -> {
+            try (AutoCloseable lock = () -> java.util.Objects.requireNonNull(null, "the lock")) {
+                return w.continueAsNew(null);
+            }
+        });
+        assertEquals(RunStatus.PAUSED, endOf(node(), looping.strict()).status());
+    }
+
+    @Test
     void aNullPointerOrALinkageErrorPausesAStrictRunAndShowsItsStack() {
         for (Throwable bug : List.of(new NullPointerException(), new NoSuchMethodError("gone"))) {
             RunInfo info = endOf(node(), throwing(bug).strict());
