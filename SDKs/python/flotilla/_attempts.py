@@ -1,6 +1,7 @@
 """The attempts of steps, and what a running step can ask of them."""
 
 import asyncio
+import decimal
 import functools
 from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
@@ -10,10 +11,11 @@ from . import _django, _failures
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
-from ._decoding import convert, decoder, parse
+from ._decoding import parse
 from ._encoding import encode
 from ._execution import Execution, running
 from ._loop import log
+from ._saved_values import UNDECLARED, read
 from ._work import Work
 from .errors import ContextEnded, WrongState
 
@@ -40,6 +42,8 @@ class Attempt(Work):
     """One run of a step's function."""
 
     is_attempt = True
+    #: A `def` step that a plain function has called on the event loop, and that nothing has awaited.
+    skipped_step: str | None = None
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
@@ -61,6 +65,9 @@ class Attempt(Work):
     def begin(self) -> None:
         """Starts the function with the context variables of its caller."""
         context = self.invocation.context.copy()
+        if context:
+            # Its settings are mutable, and a replay would lack what the step changes.
+            context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
         context.run(current.set, self)
         function, is_async = self.invocation.function, self.invocation.is_async
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
@@ -71,6 +78,12 @@ class Attempt(Work):
             return False
         super().fail(RuntimeError("the process closed before the step got a thread"))
         return True
+
+    def succeed(self, result: object) -> None:
+        if (name := self.skipped_step) is None:
+            return super().succeed(result)
+        remedy = "await it, call its `.function`, or make the calling step a plain def"
+        return self.fail(WrongState(f"step {name} was called in async code and has not run; {remedy}"), True)
 
     def encode(self, result: object) -> tuple[bytes, int]:
         if (codec := self.invocation.result) is None:
@@ -130,6 +143,18 @@ class Attempt(Work):
 current: ContextVar[Attempt | None] = ContextVar("flotilla.attempt", default=None)
 
 
+class NestedCall:
+    """Lives as long as the coroutine of a step's call, and fails the current attempt if that is dropped unstarted."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.attempt = current.get()
+
+    def __del__(self) -> None:
+        if self.attempt is not None:
+            self.attempt.skipped_step = self.name
+
+
 class StepContext:
     """The current attempt of a step. Get it with `current_step`."""
 
@@ -163,7 +188,7 @@ class StepContext:
 
         Raises `CancelledError` if the attempt was cancelled, which is how a plain `def` step is interrupted.
         """
-        self._attempt.heartbeat(b"" if progress is None else encode(progress))
+        self._attempt.heartbeat(b"" if progress is None else UNDECLARED.encode(progress))
 
     @overload
     def last_progress(self, type: type[T]) -> T | None: ...
@@ -171,7 +196,7 @@ class StepContext:
     def last_progress(self, type: object = Any) -> Any: ...
     def last_progress(self, type: object = Any) -> Any:
         """Returns the progress that an earlier attempt has saved, or None."""
-        return convert(decoder(type), parse(self._attempt.progress)) if self._attempt.progress else None
+        return read(type, self._attempt.progress) if self._attempt.progress else None
 
     async def store(self, data: bytes) -> dict[str, Any]:
         """Puts bytes into the node's payload store, and returns a small reference to them."""

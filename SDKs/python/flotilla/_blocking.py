@@ -8,6 +8,7 @@ import functools
 import importlib
 import os
 import threading
+import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
@@ -39,6 +40,7 @@ class _LoopThread:
         self._client = client
         # A signal handler may close the node while its thread is opening it.
         self._lock = threading.RLock()
+        self._opener: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._process = 0
@@ -56,17 +58,23 @@ class _LoopThread:
     def open(self, again: bool = False) -> asyncio.AbstractEventLoop:
         self._check_caller()
         with self._lock:
+            # Every greenlet enters a lock that was created before gevent's patch.
+            while self._opener not in (None, threading.get_ident()):
+                time.sleep(0.01)
             if self._loop is None:
                 if self._is_closed and not again:
                     raise Stopped("the node or client is closed")
                 was_closed, self._is_closed = self._is_closed, False
-                self._start()
+                self._opener = threading.get_ident()
                 try:
+                    self._start()
                     self._wait(self._client.open(), self._running_loop())
                 except BaseException:
                     self._is_closed |= was_closed
                     self._end()
                     raise
+                finally:
+                    self._opener = None
             return self._running_loop()
 
     def _running_loop(self) -> asyncio.AbstractEventLoop:
@@ -86,19 +94,22 @@ class _LoopThread:
 
         self._loop, self._done, self._process = loop, done, os.getpid()
         self._thread = threading.Thread(target=serve, name="flotilla", daemon=True)
-        self._thread.start()
         # Exit handlers run in reverse order, and these two remove the temporary files and the pools of running steps.
         weakref.finalize(self, int).detach()
-        importlib.import_module("multiprocessing.util")
+        util = importlib.import_module("multiprocessing.util")
+        # A child of `multiprocessing` runs only these at its exit.
+        self._finalizer = util.Finalize(None, self.close, exitpriority=100)
         atexit.register(self.close)
+        self._thread.start()
 
     def _end(self) -> None:
         if self._loop is None:
             return
         atexit.unregister(self.close)
+        self._finalizer.cancel()
         self._loop.call_soon_threadsafe(self._done.set)
         self._loop = None
-        if self._thread is not None:
+        if self._thread is not None and self._thread.is_alive():
             # A step that ignores its cancellation must not block the caller.
             self._thread.join(5)
 

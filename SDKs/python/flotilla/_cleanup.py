@@ -1,4 +1,4 @@
-"""Recognizes cleanup code by its bytecode: `finally` blocks and `__aexit__` methods."""
+"""Recognizes cleanup code by its bytecode: `finally` blocks, handlers that raise again and `__aexit__` methods."""
 
 import dis
 import functools
@@ -7,7 +7,7 @@ import sys
 import types
 
 from . import _failures
-from ._loop import WorkflowLoop
+from ._loop import Branch, WorkflowLoop
 
 _TESTS = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
 
@@ -21,10 +21,25 @@ def depth() -> int:
     """Returns how many of the current task's functions are in cleanup code."""
     frame: types.FrameType | None = sys._getframe(1)
     count = 0
-    while frame is not None and (code := frame.f_code) is not WorkflowLoop.drain.__code__:
-        count += code.co_name == "__aexit__" or frame.f_lineno in _awaits_in_finally(code)
+    while frame is not None and frame.f_code is not WorkflowLoop.drain.__code__:
+        count += _is_cleanup(frame)
         frame = frame.f_back
     return count
+
+
+def is_waiting(task: Branch | None) -> bool:
+    """Whether another task is suspended in cleanup code."""
+    waiting = task and task.get_coro()
+    while isinstance(waiting, types.CoroutineType) and waiting.cr_frame is not None:
+        if _is_cleanup(waiting.cr_frame):
+            return True
+        waiting = waiting.cr_await
+    return False
+
+
+def _is_cleanup(frame: types.FrameType) -> bool:
+    lines = _cleanup_lines(frame.f_code)
+    return frame.f_code.co_name == "__aexit__" or (bool(lines) and frame.f_lineno in lines)
 
 
 def handled_error() -> Exception | None:
@@ -41,20 +56,29 @@ def handled_error() -> Exception | None:
     return problem if _failures.bug(problem) is not None or (is_own(problem) and is_running()) else None
 
 
+def reraised_error() -> Exception | None:
+    """Returns such an error if an `except` block has caught it, and will raise it again."""
+    problem = handled_error()
+    if problem is None or problem.__traceback__ is None:
+        return None
+    frame = problem.__traceback__.tb_frame
+    return problem if _cleanup_lines(frame.f_code).get(frame.f_lineno) == "except" else None
+
+
 def is_own(problem: Exception) -> bool:
     """Whether workflow code has raised an error by itself, and not because of a recorded failure or a timeout."""
     return not _failures.origin(problem, last_expired=1)[0]
 
 
 @functools.lru_cache(maxsize=1_024)
-def _awaits_in_finally(code: types.CodeType) -> frozenset[int | None]:
-    """Returns the lines of the awaits in `finally` blocks.
+def _cleanup_lines(code: types.CodeType) -> dict[int | None, str]:
+    """Returns the kind of cleanup block, `finally` or `except`, for each line with a call or an await in one.
 
-    The compiler copies such a block for each way out of its `try`, and all copies have the same lines. The copy for
-    exceptions is the one that can be recognized: it is a handler that neither tests nor drops the exception.
+    The compiler copies a `finally` block for each way out of its `try`, and all copies have the same lines. The copy
+    for exceptions is the one that can be recognized: it is a handler that neither tests nor drops the exception.
     """
     bytecode = dis.Bytecode(code)
-    instructions = [each for each in bytecode if each.opname != "EXTENDED_ARG"]
+    instructions = list(bytecode)
     handlers = {
         offset: entry.target
         for entry in vars(bytecode)["exception_entries"]
@@ -64,7 +88,7 @@ def _awaits_in_finally(code: types.CodeType) -> frozenset[int | None]:
     testing = {handlers.get(each.offset) for each in instructions if each.opname in _TESTS}
     blocks = {
         handlers.get(first.offset): first.offset
-        for first, second in itertools.pairwise(instructions)
+        for first, second in itertools.pairwise(each for each in instructions if each.opname != "EXTENDED_ARG")
         if first.opname == "PUSH_EXC_INFO"
         and second.opname not in ("POP_TOP", "WITH_EXCEPT_START")
         and handlers.get(first.offset) not in testing
@@ -80,8 +104,38 @@ def _awaits_in_finally(code: types.CodeType) -> frozenset[int | None]:
             offset = handlers[offset]
         return False
 
-    return frozenset(
-        each.positions.lineno
-        for each in instructions
-        if each.opname == "SEND" and each.positions and is_in_block(each.offset)
-    )
+    seconds = {handlers.get(each.offset) for each in instructions if each.opname == "PUSH_EXC_INFO"}
+    indexes = {each.offset: index for index, each in enumerate(instructions)}
+
+    def is_in_handler(offset: int) -> bool:
+        for _ in instructions:
+            if offset not in handlers or instructions[indexes[offset]].opname == "PUSH_EXC_INFO":
+                break
+            if (offset := handlers[offset]) in seconds:
+                return True
+        return False
+
+    def always_raises(start: int) -> bool:
+        """Whether no path from an instruction leaves its handler normally."""
+        pending, seen = [start], set()
+        while pending:
+            if (index := pending.pop()) in seen:
+                continue
+            seen.add(index)
+            each = instructions[index]
+            if each.opname.startswith(("POP_EXCEPT", "RETURN_")):
+                return False
+            if each.opcode in dis.hasjrel:
+                pending.append(indexes[each.argval])
+            if not each.opname.startswith(("RAISE_VARARGS", "RERAISE", "JUMP_FORWARD", "JUMP_BACKWARD")):
+                pending.append(index + 1)
+        return any(instructions[index].opname == "RAISE_VARARGS" for index in seen)
+
+    lines: dict[int | None, str] = {}
+    for index, each in enumerate(instructions):
+        if each.opname in ("SEND", "CALL", "CALL_KW") and each.positions:
+            if is_in_block(each.offset):
+                lines[each.positions.lineno] = "finally"
+            elif is_in_handler(each.offset) and always_raises(index):
+                lines.setdefault(each.positions.lineno, "except")
+    return lines

@@ -12,6 +12,7 @@ from ._fleet import FleetRequests
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
 from ._runs import Run, signal_members
+from ._saved_values import UNDECLARED
 from ._session import WAIT, Document, addresses, decoded, members, path
 from ._workflows import StartOptions, Workflow, identify, input_codec
 from .errors import Conflict, Unavailable
@@ -133,7 +134,7 @@ class Client(FleetRequests):
 
     async def resolve(self, token: str, value: object) -> None:
         """Completes an awakeable with a value."""
-        await self.request("POST", path("awakeables", token), {"value": value})
+        await self.request("POST", path("awakeables", token), {"value": UNDECLARED.plain(value)})
 
     async def reject(self, token: str, reason: str | Exception) -> None:
         """Completes an awakeable, so that the workflow gets `Rejected`."""

@@ -132,6 +132,12 @@ class Codec:
             inner = next(iter(changes), None)
             if inner or _is_unrestored(value, back, converter):
                 yield _Change(inner.path if inner else path, "its converter does not restore it")
+            elif (
+                hasattr(kind, "dtype")
+                and hasattr(kind, "shape")
+                and (value.dtype, value.shape) != (back.dtype, back.shape)
+            ):
+                yield _Change(path, "its converter does not restore its dtype or its shape", True)
         elif kind is str and other in _BYTES:
             is_same = value.encode() == back
             text = "" if is_same else "str becomes bytes, as if it were Base64; pass bytes"
@@ -154,6 +160,12 @@ class Codec:
             yield from self._changes_of_items(value, back, path, seen)
         elif members is not None or not _is_equal(value, back):
             yield self._replacement(kind, other, path)
+        if members is None and _is_own_container(kind):
+            for name, item in getattr(value, "__dict__", {}).items():
+                if name[0] != "_" and not has_same_json(item, getattr(back, name, None)):
+                    yield _Change(
+                        f"{path}.{name}", "a container's attribute is not stored; use a dataclass", kind is not other
+                    )
 
     def _changes_of_entries(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         if len(value) != len(back):
@@ -268,6 +280,9 @@ def _is_equal(value: Any, back: Any) -> bool:
     if isinstance(value, time) and isinstance(back, time) and value.tzinfo and not back.tzinfo:
         return False
     try:
+        # The `==` of a table compares each cell.
+        if type(value) is type(back) and hasattr(type(value), "equals") and hasattr(type(value), "shape"):
+            return bool(value.equals(back))
         return bool(value == back) or (type(value) is type(back) and value != value and back != back)
     except Exception:
         return False
@@ -304,7 +319,21 @@ def _parts(hint: Any, seen: set[int]) -> Iterator[Any]:
 
 def _escapes_equality(hint: object) -> bool:
     fields = getattr(hint, "__dataclass_fields__", {}).values()
-    return hint is time or hasattr(hint, "__post_init__") or not all(field.compare for field in fields)
+    if hint is time or hasattr(hint, "__post_init__") or not all(field.compare for field in fields):
+        return True
+    if _is_own_container(get_origin(hint) or hint) or hasattr(hint, "dtype"):
+        return True
+    # A model's own `__eq__` may compare only an ID.
+    return hasattr(hint, "model_validate_json") and not getattr(hint.__eq__, "__module__", "").startswith("pydantic")
+
+
+def _is_own_container(kind: object) -> bool:
+    return (
+        isinstance(kind, type)
+        and issubclass(kind, list | dict | set)
+        and kind.__module__ not in ("builtins", "collections")
+        and not is_record(kind)
+    )
 
 
 def _has_null_keys(hint: object) -> bool:

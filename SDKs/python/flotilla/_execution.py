@@ -72,6 +72,9 @@ class Execution(WorkflowLoop):
         self._main: Branch | None = None
         self._leftovers: set[Branch] | None = None
         self._is_silent = False
+        #: What the application was handling when this turn began, and what a signal has raised since.
+        self._outer_error: BaseException | None = None
+        self._interrupt: BaseException | None = None
         #: The index of this turn's first `CANCEL` frame in the host's output.
         self._first_cancel: int | None = None
         #: The message of the first refusal at each place, or None once that is reported.
@@ -89,8 +92,12 @@ class Execution(WorkflowLoop):
         self.nanoseconds = int.from_bytes(payload, "little", signed=True)
         self.is_replaying = bool(flags & frames.REPLAYING)
         self.is_in_turn, self._first_cancel = True, None
+        self._outer_error = sys.exception()
         self.run(self._turn)
-        self.is_in_turn = False
+        self.is_in_turn, self._outer_error = False, None
+        if self._interrupt is not None:
+            # This drops the turn's frames, so the run continues as after a crash.
+            raise self._interrupt
         if self._refused:
             self._log_refusals()
         self.host.output.append(self._idle)
@@ -115,13 +122,23 @@ class Execution(WorkflowLoop):
                     branch.cancel()
             elif kind == frames.CHECK:
                 self._check(number, payload)
-        if not self.drain():
+        is_idle = self.drain()
+        while is_idle and self.has_heard and self._cancel_blocked_task():
+            is_idle = self.drain()
+        if not is_idle:
             self.pause("the workflow function is in a busy loop; wait with flotilla.condition or a sleep instead")
         if self.conditions:
             for number, look in list(self.conditions.items()):
                 if (value := look()) is not None:
                     self.post(frames.FOUND, number, payload=value)
                     del self.conditions[number]
+
+    def _cancel_blocked_task(self) -> bool:
+        """Gives the run's cancellation to a task that waits for a queue, a lock or an event, if nothing can wake it."""
+        if self._is_silent or any(isinstance(call, Timer) or not call.done() for call in self.calls.values()):
+            return False
+        # Youngest first, because older tasks usually wait for younger ones.
+        return any(branch.interrupt_wait() for branch in reversed(self.branches.values()))
 
     def awaits_cancellation(self) -> bool:
         return not self.is_over and any(isinstance(call, Call) and call.branch.owed for call in self.calls.values())
@@ -163,6 +180,8 @@ class Execution(WorkflowLoop):
     ) -> None:
         """Sends a frame of this turn."""
         if self.is_in_turn and not self._is_silent:
+            if (problem := sys.exception()) is not None:
+                self._note_interrupt(problem)
             if kind == frames.CANCEL and self._first_cancel is None:
                 self._first_cancel = len(self.host.output)
             self.host.output.append(frames.pack(kind, number, scope, self.number, flags, name, options, payload))
@@ -170,11 +189,20 @@ class Execution(WorkflowLoop):
                 shown = options if kind in _UNCOMPARED else options + payload
                 self.trace.append(f"{frames.name_of(kind)} {name} {shown.decode()}".strip())
 
+    def _note_interrupt(self, problem: BaseException) -> None:
+        """Keeps an exception that is meant for the process from failing the run, or from starting its cleanup."""
+        if problem is not self._outer_error and (
+            isinstance(problem, KeyboardInterrupt) or _failures.is_from_signal_handler(problem)
+        ):
+            self._interrupt = problem
+
     def branch(self) -> Branch:
         """Returns the task that is making a call."""
         branch = asyncio.current_task(self)
         if not isinstance(branch, Branch):
             raise WorkflowCodeError("a query handler, a predicate or a callback cannot make workflow calls")
+        if self.has_heard:
+            self.note_handling(branch)
         return branch
 
     def call(self, kind: int, name: str = "", options: bytes = b"", payload: bytes = b"") -> Call:
@@ -184,6 +212,8 @@ class Execution(WorkflowLoop):
         number = self.last_number + 1
         if self.is_replaying and kind in _EFFECTS:
             self._note_handler(branch, number)
+        elif sys.exception() is not None and kind in _EFFECTS:
+            self.pause_if_bug(_cleanup.reraised_error())
         self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
@@ -198,7 +228,7 @@ class Execution(WorkflowLoop):
             branch = None
         is_sleep = callback is _WAKE_SLEEPER
         if is_sleep and branch is not None:
-            branch.raise_owed()
+            self.branch().raise_owed()
         length = options(duration=duration(delay))
         timer = Timer(self.time() + min(delay, 1e12), callback, args, self, context)
         timer.execution, timer.branch, timer.sleeper = self, branch, args[0] if is_sleep else None
@@ -257,6 +287,15 @@ class Execution(WorkflowLoop):
         if self.is_in_turn and not self._is_silent:
             frame = frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", options(acceptable=True), reason.encode())
             self.host.output.append(frame)
+
+    def is_in_cleanup(self) -> bool:
+        return _cleanup.is_running()
+
+    def waits_in_cleanup(self, branch: Branch) -> bool:
+        # The end of a task group alone does not count, because it may wait for tasks that need this cancellation.
+        if not _cleanup.is_waiting(branch) and not _cleanup.is_waiting(branch.cleans_for):
+            return False
+        return branch.is_in_call or any(each.cleans_for is branch for each in self.branches.values())
 
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         if not self.is_replaying or self._is_silent:
@@ -385,6 +424,7 @@ class Execution(WorkflowLoop):
             return
         if branch._exception is not None:
             _failures.make_printable(branch._exception)
+            self._note_interrupt(branch._exception)
         # Pauses come before other tasks are cancelled, because those would compensate.
         if branch is self._main:
             self.pause_if_refused(problem := outcome_of(branch))
@@ -392,15 +432,15 @@ class Execution(WorkflowLoop):
         else:
             # After `exception()`, asyncio would not log an error that nothing retrieves.
             self.pause_if_bug(branch._exception)
-            self._note_failed_task(branch._exception)
+            self.note_error(branch._exception)
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
                 self.cancel_leftover(self._main)
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 
-    def _note_failed_task(self, problem: BaseException | None) -> None:
-        """Reports a task's own error in a replay. The function may await the task only after the history's end."""
-        if problem is None or not self.is_replaying or not self.is_in_turn or self._is_silent:
+    def note_error(self, problem: BaseException | None) -> None:
+        """Reports the own error of a task or a predicate, so that the engine can tell one that a deploy has added."""
+        if problem is None or not self.is_in_turn or self._is_silent:
             return
         if not _failures.origin(problem, self.last_expired)[0]:
             text = _failures.summary(problem).encode(errors="replace")
@@ -415,7 +455,7 @@ class Execution(WorkflowLoop):
             self._leftovers = set(leftovers)
             for branch in leftovers:
                 self.cancel_leftover(branch)
-        if not self.branches and self._main is not None and not self._is_silent:
+        if not self.branches and self._main is not None and not self._is_silent and self._interrupt is None:
             self._report(self._main)
             self._is_silent = True
 
@@ -431,6 +471,8 @@ class Execution(WorkflowLoop):
                     "the cleanup of workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem
                 )
             return self.post(frames.EXIT, payload=encode(None))
+        if problem is None:
+            problem = main.missed_cancellation
         if problem is None:
             try:
                 return self.post(frames.EXIT, payload=self.workflow._output.lenient.encode(main.result()))

@@ -162,8 +162,16 @@ def is_interrupt(problem: BaseException) -> bool:
     """Whether an exception is meant for the process, and only happened to hit the code that was running."""
     if not isinstance(problem, SystemExit):
         return isinstance(problem, KeyboardInterrupt)
-    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in signal.Signals}
-    return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(problem.__traceback__))
+    return is_from_signal_handler(problem)
+
+
+def is_from_signal_handler(problem: BaseException) -> bool:
+    """Whether a signal handler has raised an exception."""
+    if _ORIGIN in vars(problem) or isinstance(problem, asyncio.CancelledError):
+        return False
+    handlers = [signal.getsignal(number) for number in signal.Signals]
+    codes = {getattr(getattr(each, "func", each), "__code__", None) for each in handlers}
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(problem.__traceback__))
 
 
 def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:

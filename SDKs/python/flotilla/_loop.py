@@ -116,7 +116,12 @@ class Branch(asyncio.Task[Any]):
     cleaner: "Branch | None" = None
     #: In a replay, the error whose handler has started this task.
     cause: Exception | None = None
+    #: The task whose cleanup code has started this one, directly or not.
+    cleans_for: "Branch | None" = None
     was_cancelled = False
+    #: The task that has passed this one to `asyncio.wait`, while it waits.
+    _silent_watcher: "Branch | None" = None
+    _missed: BaseException | None = None
     #: The engine started this task for a scope, and decides when to cancel it.
     is_scope = False
     _reason: tuple[object, ...] = ()
@@ -136,6 +141,11 @@ class Branch(asyncio.Task[Any]):
             if _is_run_cancelled(problem):
                 return self.cancel_after_cleanup()
         self.was_cancelled = self.was_cancelled or not self.done()
+        if self.done() and not self.was_cancelled and self.has_heard and _is_run_cancelled(self._exception):
+            # The run's cancellation has ended it first, and its canceller is likely to drop that exception.
+            self.was_cancelled = True
+            if isinstance(canceller := asyncio.current_task(self.get_loop()), Branch):
+                canceller._missed = self._exception
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
 
@@ -150,6 +160,8 @@ class Branch(asyncio.Task[Any]):
         """Whether this suspended task handles the run's cancellation, or works for a task that does."""
         if self.cleaner is not None and not self.cleaner.done() and self.cleaner._is_cleaning_up():
             return True
+        if (loop := cast(WorkflowLoop, self.get_loop())).has_heard and loop.waits_in_cleanup(self):
+            return True
         waiting = self.get_coro() if self.has_heard else None
         while isinstance(waiting, types.CoroutineType):
             # Only the collector shows the exception that a suspended coroutine handles, as the last of its references.
@@ -157,6 +169,20 @@ class Branch(asyncio.Task[Any]):
                 return True
             waiting = waiting.cr_await
         return False
+
+    @property
+    def missed_cancellation(self) -> BaseException | None:
+        """The run's cancellation, if it has ended a task whose exception this one has not seen."""
+        return None if self.has_heard else self._missed
+
+    def interrupt_wait(self) -> bool:
+        """Raises the run's cancellation from a wait for a plain future. Returns false if there is no such wait."""
+        future = getattr(self, "_fut_waiter", None)
+        if self.has_heard or not isinstance(future, OrderedFuture) or future.done():
+            return False
+        self.has_heard = True
+        future.set_exception(RunCancelled("the workflow was cancelled; clean up and rethrow this error"))
+        return True
 
     def uncancel(self) -> int:
         remaining = super().uncancel()
@@ -185,9 +211,11 @@ class Branch(asyncio.Task[Any]):
 
     def add_done_callback(self, fn: Callable[[Any], object], /, *, context: Context | None = None) -> None:
         # `asyncio.wait` raises nothing, so its caller hears of a cancellation only if it asks for the outcome.
-        is_silent = getattr(fn, "__name__", "") == "_on_completion"
-        if not is_silent and isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
-            self._watchers.append((fn, watcher))
+        if isinstance(watcher := asyncio.current_task(self.get_loop()), Branch):
+            if _is_of_wait(fn):
+                self._silent_watcher = watcher
+            else:
+                self._watchers.append((fn, watcher))
             if self.done():
                 self.pass_on_hearing()
         if context is None:
@@ -196,6 +224,8 @@ class Branch(asyncio.Task[Any]):
             super().add_done_callback(fn, context=context)
 
     def remove_done_callback(self, fn: Callable[[Any], object], /) -> int:
+        if _is_of_wait(fn):
+            self._silent_watcher = None
         self._watchers = [entry for entry in self._watchers if entry[0] != fn]
         return super().remove_done_callback(fn)
 
@@ -212,18 +242,30 @@ class Branch(asyncio.Task[Any]):
         return super().exception()
 
     def _tell_reader(self) -> None:
-        if self.has_heard and self.done() and isinstance(reader := asyncio.current_task(self.get_loop()), Branch):
+        has_news = self.has_heard or self._missed is not None
+        if has_news and self.done() and isinstance(reader := asyncio.current_task(self.get_loop()), Branch):
             self._watchers.append((None, reader))
             self.pass_on_hearing()
 
     def pass_on_hearing(self) -> None:
         """Lets the tasks that waited for this finished one know what it has heard."""
         watchers, self._watchers = self._watchers, []
-        if self.has_heard and not self.was_cancelled:
-            for _, watcher in watchers:
-                # The body of a TaskGroup may be busy with a call. It then hears only of a failure.
-                if not watcher.is_in_call or self._exception is not None:
-                    watcher.has_heard = True
+        silent, self._silent_watcher = self._silent_watcher, None
+        if self.was_cancelled:
+            return
+        missed = self.missed_cancellation
+        for _, watcher in watchers:
+            watcher._missed = watcher._missed or missed
+            # The body of a TaskGroup may be busy with a call. It then hears only of a failure.
+            if self.has_heard and (not watcher.is_in_call or self._exception is not None):
+                watcher.has_heard = True
+        if silent is not None:
+            was_ended = self.has_heard and _is_run_cancelled(self._exception)
+            silent._missed = self._exception if was_ended else silent._missed or missed
+
+
+def _is_of_wait(callback: object) -> bool:
+    return getattr(callback, "__name__", "") == "_on_completion"
 
 
 def _refuse(what: str) -> Callable[..., NoReturn]:
@@ -290,6 +332,19 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def group_failed(self, problem: BaseException) -> None:
         """Receives the exception for which a `TaskGroup` is about to cancel a task."""
 
+    def note_handling(self, branch: Branch) -> None:
+        """A running task that handles the run's cancellation has heard of it, whichever way it came."""
+        if self.has_heard and _is_run_cancelled(sys.exception()):
+            branch.has_heard = True
+
+    def is_in_cleanup(self) -> bool:
+        """Whether the running task is in cleanup code."""
+        return False
+
+    def waits_in_cleanup(self, branch: Branch) -> bool:
+        """Whether a suspended task is in cleanup code, or works for such code."""
+        return False
+
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         """In a replay, returns the error of the function's own that the running task cleans up after."""
         return None
@@ -322,13 +377,16 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                 "asyncio.as_completed starts coroutines in a random order; pass it tasks from asyncio.create_task"
             )
         parent = asyncio.current_task(self)
-        branch = Branch(coro, self, name, context)
+        # The default name counts the tasks of the whole process.
+        branch = Branch(coro, self, f"Task-{self._created + 1}" if name is None else name, context)
         branch.number = self._created = self._created + 1
         branch.scope = self.root
         if isinstance(parent, Branch):
+            self.note_handling(parent)
             branch.scope, branch.has_heard = parent.scope, parent.has_heard
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
             branch.cause = self.cause_of_calls(parent)
+            branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)
         self.branches[branch.number] = branch
         # Not `asyncio.Task`, which nest_asyncio replaces.
         super(Branch, branch).add_done_callback(self.branch_ended)

@@ -11,6 +11,7 @@ from ._codec import ANY, Codec
 from ._decoding import convert, name_of, parse, unchanged
 from ._encoding import Duration, duration, options
 from ._execution import Execution, required
+from ._records import pause_if_ambiguous
 from ._sent_values import encode_in_run
 from ._typing import JSON, Reply, TypeForm, Value
 from ._workflows import input_parameter
@@ -148,6 +149,7 @@ class Awakeable(_Message, Generic[Value]):
         value: Value = await self._value(
             self._wait(required("result"), frames.AWAIT, "", timeout, self._call), "awakeable"
         )
+        await pause_if_ambiguous(value, self._codec.hint, f"awakeable '{self.name}'")
         return value
 
 
@@ -200,6 +202,7 @@ async def condition(
             return None if value is None else codec.encode(value, is_internal=True)
         except Exception as problem:
             failures.append(problem)
+            execution.note_error(problem)
             call.withdraw()
             return None
 

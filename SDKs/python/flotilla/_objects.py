@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, get_args, get_origin, overload
 
 from ._annotations import Annotation
-from ._codec import ANY, Codec
+from ._codec import Codec
 from ._decoding import Decoder, convert, decoder, parse
 from ._encoding import encode, members_of
+from ._saved_values import UNDECLARED
 from ._workflows import Input
 from .errors import InvalidInput
 
@@ -101,7 +102,7 @@ class Object(Generic[S]):
         payload, is_exact = self._check(state.value)
         if not is_exact:
             # Members that the type lacks would later look like a change of the code.
-            payload = encode(convert(self._decode, parse(payload)))
+            payload = self._check(convert(self._decode, parse(payload)))[0]
         return b'{"state":%b,"output":%b}' % (payload, method._output.lenient.encode(output))
 
 
@@ -117,4 +118,4 @@ def identify_method(method: Method[Any, Any] | str, returns: object) -> tuple[st
 
 def method_codec(method: Method[Any, Any] | str) -> Codec:
     """Returns the type of a method's input, if this process knows it."""
-    return method._input.annotation.lenient if isinstance(method, Method) else ANY
+    return method._input.annotation.lenient if isinstance(method, Method) else UNDECLARED

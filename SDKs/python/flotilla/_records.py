@@ -11,12 +11,16 @@ from uuid import UUID, uuid4
 from . import _attempts
 from . import _frames as frames
 from ._codec import ANY, Codec
-from ._decoding import convert, decoder, parse
+from ._decoding import decoder, parse
 from ._encoding import Duration, duration, encode, moment, options, seconds
 from ._execution import required, running
+from ._saved_values import UNDECLARED, codec_of, doubt_about, read
 from ._sent_values import encode_in_run
 from ._typing import JSON, TypeForm, Value
 from .errors import WrongState
+
+# Histories from before this patch read a value as the first class that fitted.
+_TWINS_PATCH = "flotilla.refuse-ambiguous-values"
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -79,6 +83,12 @@ async def patched(change: str) -> bool:
     return await required("patched").call(frames.PATCHED, change).reply() == b"true"
 
 
+async def pause_if_ambiguous(value: object, hint: object, what: str) -> None:
+    """Pauses the run if a value's writer may have meant another class of its union."""
+    if (doubt := doubt_about(value, hint)) and await patched(_TWINS_PATCH):
+        required(what).doubt(f"{what} may have changed: {doubt}")
+
+
 async def _record(what: str, kind: int, name: str = "", payload: bytes = b"") -> bytes:
     if execution := running():
         return await execution.call(kind, name, b"", payload).reply()
@@ -89,7 +99,12 @@ async def _record(what: str, kind: int, name: str = "", payload: bytes = b"") ->
 
 async def checkpoint(key: str, value: object) -> None:
     """Records a value under a key. Clients can read all values of the key."""
-    await _record("checkpoint", frames.CHECKPOINT, key, await encode_in_run(ANY, value))
+    await _record(
+        "checkpoint",
+        frames.CHECKPOINT,
+        key,
+        await encode_in_run(UNDECLARED if type(value) is dict else codec_of(value), value),
+    )
 
 
 @overload
@@ -103,8 +118,10 @@ async def latest(key: str, type: object = Any) -> Any:
     if not payload:
         return None
     if execution := running():
-        return await execution.decode(decode, payload, f"checkpoint '{key}'")
-    return convert(decode, parse(payload))
+        value = await execution.decode(decode, payload, f"checkpoint '{key}'")
+        await pause_if_ambiguous(value, type, f"checkpoint '{key}'")
+        return value
+    return read(type, payload)
 
 
 async def emit(value: object, stream: str = "progress") -> None:

@@ -12,6 +12,7 @@ from ._decoding import Decoder, decoder, unchanged
 from ._encoding import Duration, present, seconds
 from ._messages import Query, Signal, Update
 from ._records import Stream
+from ._saved_values import UNDECLARED
 from ._session import WAIT, Document, Session, decoded, path
 from ._typing import JSON, TypeForm, Value
 from .errors import TimedOut
@@ -33,7 +34,7 @@ class StreamEvent(Generic[T]):
 
 def signal_members(signal: Signal[Any] | str, value: object) -> tuple[str, Document]:
     """Returns a signal's name, and the body of its request."""
-    name, codec = (signal, ANY) if isinstance(signal, str) else (signal.name, signal._codec)
+    name, codec = (signal, UNDECLARED) if isinstance(signal, str) else (signal.name, signal._codec)
     return name, {"value": codec.plain(value, is_internal=True)}
 
 
@@ -96,7 +97,7 @@ class Run(Generic[Out]):
     async def update(self, update: Update[Any, Any] | str, input: object = None, *, id: str | None = None) -> Any:
         """Sends an update, and waits for the reply. Raises `Rejected`. Updates are deduplicated by `id`."""
         name, given, output = (
-            (update, ANY, ANY) if isinstance(update, str) else (update.name, update._codec, update._output)
+            (update, UNDECLARED, ANY) if isinstance(update, str) else (update.name, update._codec, update._output)
         )
         target, body = self._path("updates", name), {"input": given.plain(input, True)} | present(id=id or None)
         while True:
@@ -114,7 +115,9 @@ class Run(Generic[Out]):
     async def query(self, query: str, input: object = None) -> Any: ...
     async def query(self, query: Query[Any, Any] | str, input: object = None) -> Any:
         """Returns the workflow's answer to a query."""
-        name, given, output = (query, ANY, ANY) if isinstance(query, str) else (query.name, query._codec, query._output)
+        name, given, output = (
+            (query, UNDECLARED, ANY) if isinstance(query, str) else (query.name, query._codec, query._output)
+        )
         answer = await self._session.request("POST", self._path("queries", name), {"input": given.plain(input, True)})
         return decoded(output.decode, answer.get("output"), f"the answer to query '{name}'")
 

@@ -7,19 +7,23 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Generic, Literal, ParamSpec, Self, TypeVar
 
-from . import _failures
+from . import _cleanup, _failures
 from . import _frames as frames
 from ._calls import Call
 from ._decoding import parse
 from ._encoding import encode, options
 from ._execution import Execution, outcome_of, required, running
 from ._loop import Branch, Scope
+from ._records import patched
 from ._steps import Step
 from .errors import InvalidInput, Unencodable, WrongState
 
 P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R")
+
+# Histories from before this patch left a saga normally, although its tasks were cancelled during `asyncio.wait`.
+_MISSED_PATCH = "flotilla.compensate-after-wait"
 
 
 class Compensation:
@@ -38,6 +42,8 @@ class Compensation:
         call.is_cancellable = False
         call.enter = lambda _: call.resolve(frames.VALUE, 0, b"", b"")
         await call.reply()
+        self._missed_before = call.branch.missed_cancellation
+        self._depth = _cleanup.depth()
         self._joins = bool(call.enter_flags & frames.JOINS)
         self._scope = call.branch.scope = Scope(call.number, call.branch.scope)
         return self
@@ -49,6 +55,11 @@ class Compensation:
         if execution.is_over or scope is None or scope.outer is None:
             return
         branch = execution.branch()
+        missed = branch.missed_cancellation if self._missed_before is None else None
+        if problem is None and missed is not None and not branch.owed and await patched(_MISSED_PATCH):
+            branch.has_heard = True
+            await self.__aexit__(type(missed), missed, missed.__traceback__)
+            raise missed
         if branch.scope is scope:
             branch.scope = scope.outer
         execution.pause_if_refused(problem)
@@ -63,6 +74,8 @@ class Compensation:
         try:
             await call.reply()
         finally:
+            # This method is no cleanup of the user's, which is still to come.
+            branch.owed_depth = self._depth
             for number in self._undos:
                 execution.invocations.pop(number, None)
 

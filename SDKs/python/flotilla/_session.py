@@ -19,6 +19,9 @@ from ._termination import termination
 from ._workflows import Workflow
 from .errors import AlreadyRunning, InvalidInput, Stopped, Unavailable, UndecodableResult
 
+# Another thread may be about to run that loop.
+_IDLE_LOOP_SECONDS = 5.0
+
 #: An object of the HTTP API.
 Document = dict[str, Any]
 
@@ -184,7 +187,15 @@ class Session:
         if host.loop.is_closed():
             raise Stopped("the event loop that opened this node or client has been closed")
         sending = asyncio.run_coroutine_threadsafe(self._send(target, payload, members, flags), host.loop)
-        return await asyncio.wrap_future(sending)
+        answer = asyncio.wrap_future(sending)
+        try:
+            if not host.loop.is_running():
+                await asyncio.wait([answer], timeout=_IDLE_LOOP_SECONDS)
+                if not answer.done() and not host.loop.is_running():
+                    raise Stopped("the event loop that opened this node or client is not running")
+            return await answer
+        finally:
+            answer.cancel()
 
     async def request(
         self,

@@ -4,6 +4,7 @@ import asyncio
 import contextvars
 import functools
 import inspect
+import sys
 import types
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
@@ -12,11 +13,12 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar
 from . import _cleanup, _refusals
 from . import _frames as frames
 from ._annotations import Annotation
-from ._attempts import Invocation
+from ._attempts import Invocation, NestedCall
 from ._codec import Codec
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
+from ._loop import Branch
 from ._records import patched, sleep
 from ._unions import mix_up
 from .errors import FlotillaError, InvalidInput, RunCancelled
@@ -152,12 +154,19 @@ class Step(Generic[P, R]):
         if self._is_async or loop is None:
             plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
             return plain
-        return self._call_on_thread(args, kwargs)
+        # A plain function cannot await, and may not know that it runs on an event loop.
+        caller = sys._getframe(1).f_code
+        is_plain = (
+            not caller.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR) and caller.co_name[0] != "<"
+        )
+        return self._call_on_thread(args, kwargs, NestedCall(self.name) if is_plain else None)
 
     def __repr__(self) -> str:
         return f"<step {self.name}>"
 
-    async def _call_on_thread(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
+    async def _call_on_thread(self, args: tuple[Any, ...], kwargs: dict[str, Any], call: NestedCall | None) -> R:
+        if call is not None:
+            call.attempt = None
         result = await asyncio.to_thread(self.function, *args, **kwargs)
         value: R = await result if inspect.isawaitable(result) else result
         return value
@@ -209,7 +218,7 @@ class Step(Generic[P, R]):
             payload = await call.reply()
         except RunCancelled as error:
             was_skipped = call.flags & frames.HEARD and not had_heard and not error.has_already_run
-            if not was_skipped or branch.owed or not await self._is_cleanup():
+            if not was_skipped or branch.owed or not await self._is_cleanup(branch):
                 raise
         else:
             what = f"the result of step '{self.name}'"
@@ -242,11 +251,11 @@ class Step(Generic[P, R]):
             branch.owed = branch.owed or owed
             execution.call_soon(branch.deliver_owed)
 
-    async def _is_cleanup(self) -> bool:
+    async def _is_cleanup(self, branch: Branch) -> bool:
         """Whether the current call has to run although it was the first to get the run's cancellation."""
         if self._retry is not None and self._retry.cancel_with_run:
             return False
-        return _cleanup.is_running() and await patched(_CLEANUP_PATCH)
+        return (_cleanup.is_running() or _cleanup.is_waiting(branch.cleans_for)) and await patched(_CLEANUP_PATCH)
 
 
 def _misfit(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str | None:

@@ -141,7 +141,7 @@ class Work:
         if self._task is None or not self._task.cancelling():
             self.fail(failure)
         else:
-            self._fail_unless_stopping(failure, _SHUTDOWN_SECONDS)
+            self._fail_unless_stopping(failure, _EXIT_SECONDS if self.is_attempt else _SHUTDOWN_SECONDS)
 
     def raised(self, problem: BaseException) -> None:
         """Fails, unless the end of the process has caused the exception."""

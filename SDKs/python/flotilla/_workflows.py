@@ -4,16 +4,17 @@ import functools
 import inspect
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, overload
+from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, get_args, overload
 
 from . import _attempts, _defaults
 from . import _frames as frames
 from ._annotations import Annotation
-from ._codec import ANY, Codec
+from ._codec import Codec
 from ._continuation import Continuation
 from ._decoding import convert, parse
-from ._encoding import Duration, duration, options, present
+from ._encoding import Duration, duration, options, present, warn
 from ._execution import required, running
+from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
 from .errors import InvalidInput, UndecodableInput, WrongState
 
@@ -38,13 +39,16 @@ class Input:
         name = input_parameter(function, skipping)
         self.annotation = Annotation(function, name)
         self._is_taken = name is not None
-        self._has_default = name is not None and (
-            inspect.signature(function).parameters[name].default is not inspect.Parameter.empty
-        )
+        default = inspect.Parameter.empty if name is None else inspect.signature(function).parameters[name].default
+        self._has_default = default is not inspect.Parameter.empty
+        self._may_hide_none = self._has_default and default is not None
 
     def arguments(self, value: Any, owner: str) -> tuple[Any, ...]:
         """Returns no argument or one. Raises `UndecodableInput`."""
         if not self._is_taken or (value is None and self._has_default):
+            if self._may_hide_none and type(None) in get_args(self.annotation.lenient.hint):
+                self._may_hide_none = False
+                warn(f"{owner} takes its default for the input None; to pass None, put the input into a dataclass")
             return ()
         try:
             return (convert(self.annotation.decode, value),)
@@ -208,7 +212,11 @@ def identify(target: Workflow[Any, Any] | str, version: int | None) -> tuple[str
 
 def input_codec(target: Workflow[Any, Any] | str, version: int | None) -> Codec:
     """Returns the type of a workflow's input, if this process knows it."""
-    return ANY if isinstance(target, str) or version not in (None, target.version) else target._input.annotation.lenient
+    return (
+        UNDECLARED
+        if isinstance(target, str) or version not in (None, target.version)
+        else target._input.annotation.lenient
+    )
 
 
 def current_run() -> RunInfo:

@@ -390,3 +390,199 @@ async def test_a_timeout_during_a_step_that_completes_skips_all_but_the_cleanup_
     async with flotilla.Node([job], memory=True) as node:
         await (await node.start(job)).result()
     assert effects == ["work", "flush", "release"]
+
+
+async def with_wait_for():
+    try:
+        await work()
+    finally:
+        await asyncio.wait_for(release(), 30)
+
+
+async def with_gather():
+    try:
+        await work()
+    finally:
+        await asyncio.gather(release())
+
+
+async def with_handler():
+    with contextlib.suppress(LookupError):
+        try:
+            await work()
+            raise LookupError
+        except Exception as error:
+            if error.args == ():
+                await release()
+            raise
+
+
+async def with_group():
+    try:
+        await work()
+    finally:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(release())
+
+
+async def with_task_that_outlives_cleanup():
+    async def poll():
+        await work()
+        await effect("poll")
+
+    try:
+        await echo(1)
+    finally:
+        task = asyncio.create_task(poll())
+    await task
+
+
+async def with_handler_for_stopped_task():
+    task = asyncio.create_task(proceed.receive())
+    await work()
+    task.cancel()
+    try:
+        await asyncio.gather(task)
+    except flotilla.RunCancelled as error:
+        await release()
+        if error.args:
+            raise
+
+
+async def with_saga_in_cleanup():
+    try:
+        await asyncio.wait([asyncio.create_task(work()), asyncio.create_task(proceed.receive())])
+    finally:
+        async with flotilla.compensating() as saga:
+            saga.undo(effect, "lock")
+            await release()
+
+
+async def with_fallback():
+    try:
+        await work()
+        raise LookupError
+    except LookupError as error:
+        await effect("fallback")
+        if error.args:
+            raise
+
+
+async def with_background_task():
+    task = asyncio.create_task(proceed.receive())
+    try:
+        await work()
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+@pytest.mark.parametrize(
+    ("body", "cleans"),
+    [
+        (with_wait_for, 1),
+        (with_gather, 1),
+        (with_handler, 1),
+        (with_group, 1),
+        (with_handler_for_stopped_task, 1),
+        (with_saga_in_cleanup, 1),
+        (with_task_that_outlives_cleanup, 0),
+        (with_fallback, 0),
+        (with_background_task, 0),
+    ],
+)
+async def test_only_cleanup_runs_after_a_cancel_in_common_patterns(body, cleans):
+    @flotilla.workflow(strict=True)
+    async def locking() -> None:
+        await body()
+        await effect("too late")
+
+    async with node_with(locking) as node:
+        run = await cancel_during_work(node, locking)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+        await replay([locking], await run.history())
+    assert effects == ["work"] + ["unlock", "notify"] * cleans
+
+
+async def in_wait():
+    await asyncio.wait([asyncio.create_task(proceed.receive())])
+
+
+async def in_nested_wait():
+    await asyncio.create_task(in_wait())
+
+
+async def in_queue():
+    queue = asyncio.Queue()
+    queue.put_nowait(1)
+    worker = asyncio.create_task(proceed.receive())
+    await queue.join()
+    worker.cancel()
+
+
+@pytest.mark.parametrize("has_saga", [False, True])
+@pytest.mark.parametrize("body", [in_wait, in_nested_wait, in_queue])
+async def test_a_cancel_that_reaches_only_the_tasks_ends_the_run_as_cancelled(body, has_saga):
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        async with flotilla.compensating() if has_saga else contextlib.nullcontext() as saga:
+            if saga:
+                saga.undo(effect, "refund")
+            await body()
+
+    async with node_with(ordering) as node:
+        await until_waiting(run := await node.start(ordering))
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await asyncio.wait_for(run.result(), 20)
+        await replay([ordering], await run.history())
+    assert effects == ["refund"] * has_saga
+
+
+@pytest.mark.parametrize("wrap", [lambda cleanup: cleanup, asyncio.gather])
+async def test_a_task_group_lets_a_finally_block_end_when_a_sibling_gets_the_cancellation(wrap):
+    is_cleaning = []
+
+    async def locked():
+        try:
+            await work()
+        finally:
+            is_cleaning.append(True)
+            await wrap(release())
+
+    async def sibling():
+        await flotilla.shield(flotilla.condition(lambda: is_cleaning))
+        await effect("too late")
+
+    @flotilla.workflow(strict=True)
+    async def locking() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(locked())
+            group.create_task(sibling())
+
+    async with node_with(locking) as node:
+        run = await cancel_during_work(node, locking)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+    assert effects == ["work", "unlock", "notify"]
+
+
+async def test_a_timeout_during_the_last_step_of_a_saga_does_not_skip_the_finally_block_around_it():
+    @flotilla.step
+    async def stubborn() -> None:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+
+    @flotilla.workflow(strict=True)
+    async def locking() -> None:
+        async with asyncio.timeout(1):
+            try:
+                async with flotilla.compensating():
+                    await stubborn()
+            finally:
+                await release()
+
+    async with node_with(locking) as node:
+        await (await node.start(locking)).result()
+    assert effects == ["unlock", "notify"]

@@ -615,3 +615,161 @@ async def test_timers_that_became_due_during_a_pause_fire_in_the_order_of_their_
         await asyncio.sleep(6)
         await run.resume()
         assert await run.result() == 999
+
+
+@pytest.mark.parametrize("place", ["handler", "gather", "predicate"])
+async def test_an_error_that_a_deploy_adds_pauses_the_run_although_no_step_is_left_behind_it(place):
+    (effects, effect), prices = recorder(), {"kettle": 1}
+
+    async def price():
+        await echo(1)
+        return prices["kettle"]
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        async with flotilla.compensating() as saga:
+            saga.undo(effect, "refund")
+            await echo(0)
+            _task = asyncio.create_task(price()) if place == "handler" else None
+            if place == "gather":
+                await asyncio.gather(price(), return_exceptions=True)
+            signal = asyncio.create_task(proceed.receive())
+            await flotilla.condition(lambda: (place != "predicate" or prices["kettle"]) and signal.done())
+            await effect("ship")
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), prices.clear)
+        assert "KeyError" in await until_paused(run)
+        prices["kettle"] = 1
+        await run.resume()
+        await run.signal(proceed, None)
+        await run.result()
+    assert effects == ["ship"]
+
+
+async def test_a_task_error_that_the_first_execution_had_pauses_no_replay():
+    async def fail():
+        await echo(1)
+        raise KeyError
+
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        await asyncio.gather(fail(), return_exceptions=True)
+        await echo(2)
+        await proceed.receive()
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), lambda: None)
+        await run.signal(proceed, None)
+        await run.result()
+
+
+async def test_a_bug_pauses_a_strict_run_before_a_handler_that_compensates_and_raises_again():
+    effects, effect = recorder()
+
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        try:
+            raise NameError("ammount")
+        except Exception:
+            await effect("refund")
+            raise
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        assert "ammount" in await until_paused(run)
+        assert effects == []
+        await run.resume(accept=True)
+        with pytest.raises(flotilla.RunFailed, match="ammount"):
+            await run.result()
+    assert effects == ["refund"]
+
+
+async def test_a_new_message_does_not_take_the_step_of_one_that_a_strict_run_now_skips():
+    (effects, effect), skipped = recorder(), []
+
+    @flotilla.workflow(strict=True)
+    async def billing() -> None:
+        for number in range(2):
+            await proceed.receive()
+            if number not in skipped:
+                await effect("charge")
+
+    async def has_charged():
+        return bool(effects)
+
+    async with node_with(billing) as node:
+        run = await node.start(billing)
+        await run.signal(proceed, None)
+        await until(has_charged)
+        await redeploy(run, lambda: skipped.append(0))
+        await run.signal(proceed, None)
+        assert "before a message" in await until_paused(run)
+
+
+@pytest.mark.parametrize("strict", [False, True])
+async def test_a_changed_argument_does_not_give_its_record_to_an_equal_call_after_a_message(strict):
+    (effects, effect), prices = recorder(), ["100"]
+
+    @flotilla.workflow(strict=strict)
+    async def billing() -> None:
+        await effect(prices[-1])
+        await proceed.receive()
+        await effect("100")
+
+    async with node_with(billing) as node:
+        await redeploy(run := await node.start(billing), lambda: prices.append("90"))
+        if strict:
+            await until_paused(run)
+            await run.resume(accept=True)
+        await run.signal(proceed, None)
+        await (run.result() if strict else until_paused(run))
+    assert effects == ["100"] * (1 + strict)
+
+
+async def test_a_retry_under_code_that_throws_does_not_undo_a_branch_that_ended_after_the_failure():
+    (effects, effect), prices = recorder(), {"kettle": 1}
+
+    @flotilla.step
+    async def notify() -> None:
+        raise ConnectionError
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        task = asyncio.create_task(notify())
+        await asyncio.sleep(0.5)
+        async with flotilla.compensating() as saga:
+            await effect("charge")
+            saga.undo(effect, "refund")
+            await effect(f"ship {prices['kettle']}")
+        await task
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        prices.clear()
+        await run.retry()
+        assert "KeyError" in await until_paused(run)
+    assert effects == ["charge", "ship 1"]
+
+
+async def test_accepting_a_changed_argument_does_not_accept_a_bug_behind_it():
+    (effects, effect), changes = recorder(), []
+
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        await echo(len(changes))
+        async with flotilla.compensating() as saga:
+            saga.undo(effect, "refund")
+            if changes:
+                raise NameError("ammount")
+            await effect("ship")
+        await proceed.receive()
+
+    async with node_with(ordering) as node:
+        await redeploy(run := await node.start(ordering), lambda: changes.append(True))
+        assert "other arguments" in await until_paused(run)
+        await run.resume(accept=True)
+        assert "ammount" in await until_paused(run)
+    assert effects == ["ship"]

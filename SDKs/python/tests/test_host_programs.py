@@ -1,5 +1,6 @@
 """The program around a node keeps working."""
 
+import asyncio
 import contextvars
 import os
 import signal
@@ -420,3 +421,75 @@ def test_an_interrupted_step_fails_if_its_program_carries_on(tmp_path):
             print(type(loop.run_until_complete(asyncio.gather(task, return_exceptions=True))[0]).__name__)
     """
     assert python(program, tmp_path).stdout == "RunFailed\n"
+
+
+@pytest.mark.parametrize("error", ["SystemExit", "KeyboardInterrupt", "RuntimeError"])
+def test_a_signal_handler_that_raises_in_workflow_code_undoes_nothing(tmp_path, error):
+    code = f"""
+        import asyncio, signal, flotilla
+
+        def stop(*_):
+            raise {error}
+
+        @flotilla.step
+        async def do(what: str) -> None:
+            print(what)
+
+        @flotilla.workflow
+        async def order() -> None:
+            async with flotilla.compensating() as saga:
+                await do("charge")
+                saga.undo(do, "refund")
+                signal.raise_signal(signal.SIGTERM)
+                await do("ship")
+
+        async def main():
+            async with flotilla.Node([order], data="data") as node:
+                await (await node.start(order, id="a")).result(timeout=20)
+
+        signal.signal(signal.SIGTERM, stop)
+        try:
+            asyncio.run(main())
+        except BaseException:
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+            asyncio.run(main())
+    """
+    assert python(code, tmp_path).stdout.split() == ["charge", "ship"]
+
+
+def test_a_child_of_multiprocessing_lets_its_steps_finish_when_it_exits(tmp_path):
+    code = """
+        import multiprocessing, threading, time, flotilla
+
+        began = threading.Event()
+
+        @flotilla.step
+        def work() -> None:
+            began.set()
+            while not flotilla.current_step().is_closing:
+                time.sleep(0.01)
+            print("finished", flush=True)
+
+        @flotilla.workflow
+        async def job() -> None:
+            await work()
+
+        def child():
+            flotilla.BlockingNode([job], memory=True).start(job)
+            began.wait()
+
+        process = multiprocessing.get_context("fork").Process(target=child)
+        process.start()
+        process.join()
+    """
+    assert python(code, tmp_path).stdout.split() == ["finished"]
+
+
+def test_a_call_fails_if_the_loop_of_its_node_is_not_running(monkeypatch):
+    monkeypatch.setattr(flotilla._session, "_IDLE_LOOP_SECONDS", 0.01)
+    node = flotilla.Node([], memory=True)
+    with asyncio.Runner() as runner:
+        runner.run(node.open())
+        with pytest.raises(flotilla.Stopped, match="is not running"):
+            asyncio.run(asyncio.wait_for(node.count_runs(), 20))
+        runner.run(node.close())

@@ -1,6 +1,7 @@
 """Steps, their errors, and the rules for workflow code."""
 
 import asyncio
+import decimal
 import functools
 import logging
 import re
@@ -334,3 +335,48 @@ def test_the_numbers_of_frames_and_flags_are_those_of_the_c_header() -> None:
     numbers = re.findall(r"FLOTILLA_(?:FRAME|FLAG)_(\w+) = (\d+)", (REPOSITORY / "SDKs/c/flotilla.h").read_text())
     assert len(numbers) > 70
     assert [(name, str(getattr(_frames, name, None))) for name, _ in numbers] == numbers
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+async def test_an_async_step_fails_if_a_plain_function_drops_the_call_of_a_def_step():
+    @flotilla.step
+    def is_allowed() -> bool:
+        return False
+
+    def decide():
+        return "granted" if is_allowed() else "denied"
+
+    @flotilla.step
+    async def asking() -> str:
+        return decide()
+
+    @flotilla.workflow
+    async def guarded() -> str:
+        return await asking()
+
+    async with node_with(guarded) as node:
+        with pytest.raises(flotilla.RunFailed, match="is_allowed was called in async code"):
+            await (await node.start(guarded)).result()
+
+
+async def test_a_step_cannot_change_the_decimal_context_of_its_workflow():
+    @flotilla.step
+    def configure() -> None:
+        decimal.getcontext().prec = 3
+
+    @flotilla.workflow
+    async def pricing() -> int:
+        decimal.getcontext().prec = 9
+        await configure()
+        return decimal.getcontext().prec
+
+    assert await result_of(pricing) == 9
+
+
+async def test_a_default_that_replaces_the_input_none_is_logged(caplog):
+    @flotilla.workflow
+    async def expiring(days: int | None = 30) -> int | None:
+        return days
+
+    assert await result_of(expiring) == 30
+    assert "takes its default for the input None" in caplog.text

@@ -96,6 +96,10 @@ async def main(version: int, task: str, programs: dict[str, Program]) -> None:
         unsettled = [each for each in listed if each["id"] not in ended]
         await asyncio.gather(*(settle(node.get_run(run["id"]), programs[run["type"]], deadline) for run in unsettled))
         while ledger.unhandled() and time.monotonic() < deadline:
+            # On a busy machine, three kills in a row can find a mailbox at the same step.
+            async for each in node.list_runs(status="paused"):
+                if each["id"].endswith("mailbox") and "died while it was executing" in each["reason"]:
+                    await node.get_run(each["id"]).resume()
             await asyncio.sleep(0.1)
 
 

@@ -1,0 +1,61 @@
+"""Values whose type only their reader declares, such as checkpoints. Both sides check what they can."""
+
+import functools
+from typing import Any, get_args
+
+from ._codec import ANY, Codec, fields_of
+from ._decoding import DecodingError, convert, decoder, parse
+from ._encoding import encode, members_of, warn
+
+
+def codec_of(value: object) -> Codec:
+    """Returns the type of a record, or of a list or a dict of records of one class. Other values have none."""
+    items = value if isinstance(value, list) else list(value.values()) if type(value) is dict else [value]
+    if not items or members_of(items[0]) is None or any(type(each) is not type(items[0]) for each in items):
+        return ANY
+    kind: Any = type(items[0])
+    try:
+        return _codec(list[kind] if items is value else dict[Any, kind] if type(value) is dict else kind)
+    except (TypeError, NameError):
+        # Nobody can read it back as this class.
+        return ANY
+
+
+class _Undeclared(Codec):
+    """Only warns of a change, because the reader may want just the JSON."""
+
+    def _is_safe(self, value: object) -> bool:
+        return codec_of(value) is ANY
+
+    def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
+        codec, payload = codec_of(value), encode(value)
+        if codec is not ANY and codec.hint not in _reported:
+            change = codec._change(value, payload)
+            if change is not None and not change.is_declared:
+                _reported.add(codec.hint)
+                place = change.path.lstrip(".") or "its top"
+                warn(f"if it is read as {codec.hint}, a value would not come back equal at {place}: {change.text}")
+        return payload, True
+
+
+def doubt_about(value: object, hint: object) -> str | None:
+    """Explains why a value that was read as a union may have been written as another of its classes."""
+    kind, members = type(value), get_args(hint)
+    for other in members if kind in members else ():
+        if other is not kind and isinstance(other, type) and fields_of(other) == fields_of(kind) != {}:
+            return f"{kind.__qualname__} and {other.__qualname__} look alike in JSON; give each a Literal field"
+    return None
+
+
+def read(hint: object, payload: bytes) -> Any:
+    """Decodes a value in a step."""
+    value = convert(decoder(hint), parse(payload))
+    if doubt := doubt_about(value, hint):
+        raise DecodingError(doubt)
+    return value
+
+
+_reported: set[object] = set()
+_codec = functools.lru_cache(maxsize=256)(Codec)
+#: For progress, and for what is sent by name.
+UNDECLARED = _Undeclared(Any)
