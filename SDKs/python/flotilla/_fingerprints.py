@@ -20,6 +20,8 @@ from pathlib import PurePath
 from typing import Any
 from uuid import UUID
 
+from ._captures import values_of
+
 # Roughly the most values that one description visits. Each container divides its budget evenly among its members,
 # so that their order does not matter.
 _BUDGET = 1_024
@@ -34,7 +36,8 @@ _INT_MAX = 1 << 128
 class Describer:
     """Describes the calls of one function."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], cells: dict[str, types.CellType]) -> None:
+        self._cells = cells
         self._args: tuple[Any, ...] = ()
         self._kwargs: dict[str, Any] = {}
         if isinstance(function, functools.partial):
@@ -71,6 +74,8 @@ class Describer:
         text = f"{self._name}{_outline(args, _BUDGET)!a}"
         if kwargs:
             text += ascii(_dict(kwargs, _BUDGET))
+        if self._cells and (captured := values_of(self._cells)):
+            text += ascii(_dict(captured, _BUDGET))
         description = text.encode(errors="replace")
         return description if len(description) <= _BYTES_MAX else hashlib.sha256(description).digest()
 

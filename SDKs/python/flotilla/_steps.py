@@ -14,6 +14,7 @@ from . import _cleanup, _refusals
 from . import _frames as frames
 from ._annotations import Annotation
 from ._attempts import Invocation, NestedCall
+from ._captures import cells_of
 from ._codec import Codec
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
@@ -99,7 +100,8 @@ class Step(Generic[P, R]):
         self._is_async = inspect.iscoroutinefunction(function)
         self._result = Annotation(inner, "return")
         self._result.warn()
-        self._describer = Describer(function)
+        # Other code captures settings, which may differ between processes.
+        self._describer = Describer(function, cells_of(inner, Execution.run.__code__) if running() else {})
         #: The shapes of the calls that fit the function. Copies of this step share the set.
         self._shapes: set[tuple[object, ...]] = set()
         self._configure(None, retry, at_most_once)

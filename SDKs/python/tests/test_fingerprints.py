@@ -179,3 +179,59 @@ def test_a_description_depends_on_the_module_but_not_on_how_its_process_was_star
     ]
     assert len(set(mail)) == 1
     assert sms not in mail
+
+
+async def test_a_nested_step_is_matched_by_the_variables_that_it_captures():
+    sent, kinds = [], ["welcome"]
+
+    async def mail(kind):
+        @flotilla.step
+        async def deliver():
+            sent.append(kind)
+
+        await deliver()
+
+    @flotilla.workflow
+    async def greeting():
+        for kind in kinds:
+            await mail(kind)
+        await proceed.receive()
+
+    async with node_with(greeting) as node:
+        await redeploy(run := await node.start(greeting), lambda: kinds.insert(0, "verify"))
+        await run.signal(proceed, None)
+        await run.result()
+    assert sent == ["welcome", "verify"]
+
+
+async def test_captured_settings_and_what_steps_change_do_not_pause_a_strict_run():
+    host = "old"
+
+    def move():
+        nonlocal host
+        host = "new"
+
+    @flotilla.workflow(strict=True)
+    async def counting():
+        count, seen = 0, []
+
+        @flotilla.step
+        async def visit():
+            nonlocal count
+            count += 1
+            seen.append(host)
+
+        @flotilla.step
+        async def report():
+            return count
+
+        await visit()
+        await visit()
+        total = await report()
+        await proceed.receive()
+        return total
+
+    async with node_with(counting) as node:
+        await redeploy(run := await node.start(counting), move)
+        await run.signal(proceed, None)
+        assert await run.result(timeout=10) == 2
