@@ -154,3 +154,9 @@ func TestAMapOverPointersWithOnlyPrivateFieldsIsLoggedOnceAndDoesNotPause(t *tes
 	})))
 	equal(t, strings.Count(log.String(), "cannot compare items of type *flotilla_test.service"), 1)
 }
+
+func TestARawMessageThatLosesItsBytesIsLogged(t *testing.T) {
+	for text, count := range map[string]int{`{"a": 1}`: 1, `"a\/b"`: 1, `"\u00e9"`: 1, `{"a":"b \" c\n"}`: 0} {
+		equal(t, strings.Count(logOfResult(t, json.RawMessage(text)), "whitespace and escapes"), count)
+	}
+}

@@ -50,6 +50,8 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 	}
 	if text, ok := literals[v.Type()]; ok && v.Len() == 0 {
 		return difference{retyped, "", text + "; use omitempty or a nil pointer"}
+	} else if ok && v.Kind() == reflect.Slice && isRewritten(v.Bytes()) {
+		return difference{retyped, "", "a json.RawMessage loses its whitespace and escapes; use []byte if the bytes matter"}
 	} else if ok || implements(v.Type(), marshalers) {
 		return d
 	}
@@ -89,4 +91,22 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 		}
 	}
 	return d
+}
+
+// isRewritten reports whether JSON has whitespace, or escapes that the recorded form may spell differently.
+func isRewritten(data []byte) bool {
+	isInString := false
+	for i := 0; i < len(data); i++ {
+		switch c := data[i]; {
+		case c == '\\' && i+1 < len(data):
+			if i++; data[i] == '/' || data[i] == 'u' {
+				return true
+			}
+		case c == '"':
+			isInString = !isInString
+		case c <= ' ' && !isInString:
+			return true
+		}
+	}
+	return false
 }
