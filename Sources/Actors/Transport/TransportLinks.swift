@@ -312,7 +312,12 @@ extension Transport {
         if let probe = probes.removeValue(forKey: id) {
             probe(nil)
         } else if link.isInitiator, link.purpose == .join {
-            answerJoin(.failure(error ?? NetworkError(.connectionLost, "the seed did not answer")))
+            answerJoin(
+                .failure(
+                    error
+                        ?? NetworkError(
+                            .connectionLost,
+                            "the node closed the connection without an answer; its log may have the reason")))
         }
         for node in peers.keys.sorted() {
             if peers[node]!.dialing == id { peers[node]!.dialing = nil }

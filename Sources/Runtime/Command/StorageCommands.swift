@@ -65,7 +65,11 @@ enum StorageCommands {
         let (directory, isForced) = (options.arguments[0], options.has("accept-loss"))
         try RestoredDirectory.checkIsFinished(directory, files: PosixFileSystem())
         let groups = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: false)
-        guard !groups.isEmpty else { return Terminal.writeLine("This node is already the only member of its groups.") }
+        guard !groups.isEmpty else {
+            return Terminal.writeLine(
+                "There is nothing to rescue: this node is already the only member of its groups, or was removed from them."
+            )
+        }
         for group in groups {
             let lost = group.lost.map { "\($0.rawValue)" }.joined(separator: ", ")
             Terminal.writeLine("\(group.group): continues without node \(lost)")

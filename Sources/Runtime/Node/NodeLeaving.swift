@@ -82,10 +82,14 @@ extension NodeServices {
 
     /// Waits briefly until the last node has a removed node's votes, because the operator may stop that one next.
     func awaitHandover(from node: NodeID) async throws {
-        let end = core.loop.now.advanced(by: .seconds(5))
-        while directory.read({ $0.nodes.count == 1 && $0.departing[node] != nil }), core.removal.value == nil,
-            core.loop.now < end
-        {
+        let end = core.loop.now.advanced(by: .seconds(8))
+        while directory.read({ $0.nodes.count == 1 && $0.departing[node] != nil }), core.removal.value == nil {
+            guard core.loop.now < end else {
+                throw NodeError(
+                    .refused,
+                    "\(node) is removed, but has not handed its votes over yet; keep it running until 'flotilla status' "
+                        + "no longer lists it among the voters")
+            }
             try await core.loop.sleep(for: Self.drainInterval)
         }
     }

@@ -127,6 +127,9 @@ package struct FleetView: Sendable {
         if isSilent(node.node), let silence = observation.silence[node.node] {
             status.silentFor = Double(silence / 1_000_000) / 1_000
         }
+        if node.role == .voter, let voters = management?.voters, !voters.isEmpty, !voters.contains(node.node) {
+            status.waitsFor.append("is chosen as a voter, but does not vote yet; the voters are \(list(voters))")
+        }
         if node.isDraining { status.waitsFor.append(drainStatus(of: node.node)) }
         return status
     }
