@@ -99,7 +99,7 @@ final class NodeServices: Sendable {
                 directory.read({ $0.mode }) == .single ? nil : directory.newestVersion(of: type)
             },
             tokenOffset: identity.tokenOffset, didChange: machines.hostingDidChange)
-        engines.setHeld(machines.isHeld || machines.isDraining)
+        engines.setHeld(machines.isHeld || machines.isDraining, keepsLeases: !machines.isHeld)
         backupSource = BackupSource(core, machines.checkpoints, configuration, environment)
         retentionClock = RetentionClock(store.lineage, loop: environment.loop)
         backups = BackupDesk(loop: environment.loop)

@@ -16,9 +16,17 @@ package struct CheckLease: RunRequest {
 
     package func perform(on engine: WorkflowEngine) async throws -> Bool {
         let (run, environment) = (try await engine.recordedRun(RunKey(defaultNamespace, id)), engine.environment)
-        guard run.status == .paused, let pausedAt = run.intervention?.requestedAt else { return run.lease?.id == lease }
-        // A paused run whose owner is lost has nobody else to end its grace period.
-        return run.lease?.id == lease
-            && .nanoseconds(environment.loop.wallNow.nanoseconds &- pausedAt) < environment.limits.stepGracePeriod
+        guard run.lease?.id == lease else { return false }
+        guard let owner = run.pausedOwner, let pausedAt = run.intervention?.requestedAt else { return true }
+        // No index lists paused runs, so this question finds those whose steps nobody records any more.
+        let age = Duration.nanoseconds(environment.loop.wallNow.nanoseconds &- pausedAt)
+        let isLost = try await environment.withMachine { !$0.state.isLive(owner) }
+        if isLost || age > environment.limits.stepGracePeriod * 2 {
+            let address = RunAddress(workflowID: id, runID: run.runID)
+            environment.submit(
+                .lendRun(address, to: run.worker, reassigns: true, lease: run.lease), ownerEpoch: run.epoch
+            ) { _ in }
+        }
+        return true
     }
 }

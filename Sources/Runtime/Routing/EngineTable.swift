@@ -96,7 +96,8 @@ package final class EngineTable: Sendable {
     }
 
     /// Puts all engines on hold, including those that come later, or resumes them. One call at a time.
-    package func setHeld(_ isHeld: Bool, keepsLeases: Bool = false) {
+    package func setHeld(_ isHeld: Bool, keepsLeases: Bool) {
+        context.isFleetHeld.withLock { $0 = isHeld && !keepsLeases }
         guard context.isHeld.withLock({ exchange(&$0, with: isHeld) }) != isHeld else { return }
         for engine in engines { if isHeld { engine.hold(keepsLeases: keepsLeases) } else { engine.resumeAfterHold() } }
     }

@@ -18,6 +18,17 @@ extension WorkflowState {
         run.status == .running && !run.isDormant && run.owner == node && executors[node]?.tenure == run.tenure
     }
 
+    /// Whether a node owns a run, or serves its worker for the grace period of a pause.
+    package func isExecuted(_ run: borrowing Run, by node: NodeID) -> Bool {
+        if isOwned(run, by: node) { return true }
+        guard run.lease != nil, let owner = run.pausedOwner else { return false }
+        return owner.node == node && isLive(owner)
+    }
+
+    package func isLive(_ owner: Run.PausedOwner) -> Bool {
+        executors[owner.node].map { $0.isAlive && $0.registration == owner.registration } == true
+    }
+
     /// The sequence numbers of the runs that a node owns.
     package func runs(ownedBy node: NodeID) -> AssignmentIndex.Sequences {
         executors[node].flatMap { assignments.owned[Tenure(node, $0)] } ?? AssignmentIndex.Sequences()
@@ -45,6 +56,23 @@ extension WorkflowState {
     mutating func reassign(_ sequence: UInt64, at time: Int64) {
         if let key = startOrder[sequence] { update(key) { $0.noteInterruption(at: time) } }
         assign(sequence)
+    }
+
+    /// Has a live node record the steps that a paused run's worker is finishing.
+    /// - Returns: false if there is no such run or node.
+    mutating func reassignPaused(_ address: RunAddress, lease: UInt64, _ context: ApplyContext) -> Bool {
+        let key = RunKey(context.namespace, address.workflowID)
+        let node = runs.read(key) { run -> NodeID? in
+            guard run.pausedOwner != nil, run.lease?.id == lease, run.epoch == context.ownerEpoch else { return nil }
+            return leastLoadedNode(for: run.type)?.node
+        }
+        guard let node = node ?? nil, let registration = executors[node]?.registration else { return false }
+        let tenure = executors[node]?.tenure ?? 0
+        transition(key) { run in
+            (run.pausedOwner, run.tenure) = (Run.PausedOwner(node: node, registration: registration), tenure)
+            run.epoch += 1
+        }
+        return true
     }
 
     /// Gives a dormant run or an orphan an owner now, because its function has something to react to.

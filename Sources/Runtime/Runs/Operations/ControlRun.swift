@@ -1,5 +1,6 @@
 import FlotillaActors
 import FlotillaIO
+import FlotillaRaft
 package import FlotillaValues
 
 extension WorkflowOperation {
@@ -99,7 +100,9 @@ extension WorkflowState {
             transition(key) { run in
                 if run.status == .running { run.noteInterruption(at: context.time) }
                 run.status = .paused
-                (run.owner, run.pausedOwner) = (nil, hasGracePeriod ? owner : nil)
+                // A lease between two owners waits for the next one, as if its owner was lost after the pause.
+                let lost = run.lease.map { _ in Run.PausedOwner(node: run.owner ?? NodeID(0), registration: 0) }
+                (run.owner, run.pausedOwner) = (nil, hasGracePeriod ? owner ?? lost : nil)
                 run.intervention = request
             }
         case (.resume, let status) where run.traps != nil && status != .paused:
@@ -127,7 +130,7 @@ extension WorkflowState {
 
     private func mayContinue(_ run: Run, on owner: Run.PausedOwner) -> Bool {
         guard let executor = executors[owner.node] else { return false }
-        return executor.isAlive && executor.registration == owner.registration
+        return isLive(owner)
             && (run.hasOutdatedExecution ? !executor.capabilities.isEmpty : executor.capabilities.contains(run.type))
     }
 }

@@ -74,6 +74,7 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        if reassigns, let lease, state.reassignPaused(address, lease: lease.id, context) { return OperationResult() }
         var sequence: UInt64 = 0
         // A moved run gives no lease to a worker that was chosen before the move, but its lease can be adopted.
         let isRunning = state.runs.read(RunKey(context.namespace, address.workflowID)) { $0.status == .running } == true

@@ -97,11 +97,19 @@ extension RunExecution {
     fileprivate func haltAfterGracePeriod(_ length: Duration? = nil) {
         let (loop, gracePeriod) = (environment.loop, length ?? environment.limits.stepGracePeriod)
         loop.execute { [weak self] in
-            let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in _ = self?.halt(.drained)
-            }
+            let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in self?.endGracePeriod() }
             guard self?.onStop({ loop.execute { loop.cancel(timer) } }) == nil else { return }
             loop.cancel(timer)
         }
+    }
+
+    /// A worker keeps the results of its steps until a lost owner has a successor, unless it is closing.
+    private func endGracePeriod() {
+        guard !isShuttingDown, remoteOwner?.hasOpenProposal == true else {
+            _ = halt(.drained)
+            return
+        }
+        haltAfterGracePeriod(.seconds(1))
     }
 
     /// Gives up the run after its grace period, so that it does not wait for the node's other steps.
@@ -153,11 +161,12 @@ extension WorkflowEngine {
             }
         }
         let hasRemote = listeners.contains { $0 is RemoteListener }
+        let finishing = busy.map(\.execution) + leased
         // A single node would get its released runs back, and its end would put their next steps in doubt.
-        if hasRemote ? hasPeers : !busy.isEmpty, let registration,
+        if hasRemote && hasPeers || !busy.isEmpty, let registration,
             environment.context.featureLevel.agreed >= FeatureLevel.release3
         {
-            let draining = busy.map(\.execution.recorded.sequence)
+            let draining = finishing.map(\.recorded.sequence)
             // If it fails, the handover at the node's end moves the runs.
             environment.submit(.loseExecutor(node: node, registration: registration, draining: draining), ownerEpoch: 0)
             {
@@ -165,7 +174,7 @@ extension WorkflowEngine {
             }
         }
         for listener in busy { listener.drain() }
-        return busy.map(\.execution) + leased
+        return finishing
     }
 }
 
@@ -174,7 +183,8 @@ extension WorkflowEngine {
 
     /// A worker learns of a hold, and records its running steps, only through the run's owner.
     func adoptsUnderHold(_ run: Run) -> Bool {
-        run.lease != nil && isHeld && !environment.context.isDrained.withLock { $0 }
+        run.lease != nil && environment.context.isFleetHeld.withLock { $0 }
+            && !environment.context.isDrained.withLock { $0 }
     }
 
     /// Gives the running steps their grace period, after `EngineContext.isHeld` was set. The runs stay assigned.

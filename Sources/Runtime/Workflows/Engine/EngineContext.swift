@@ -43,8 +43,9 @@ package final class EngineContext: Sendable {
     package let payloadWarning = Lock<String?>(nil)
     /// See `FleetGeneration.tokenOffset`.
     package let tokenOffset: UInt64
-    /// Set while the fleet is on hold: no workflow function runs.
+    /// Set while the fleet or this node is on hold: no workflow function runs.
     package let isHeld = Lock(false)
+    package let isFleetHeld = Lock(false)
     /// Whether an operator has drained this node. It is then also held.
     package let isDrained = Lock(false)
     /// Set while this node's workflow code does not respond: the node takes no runs that other nodes can execute.

@@ -50,6 +50,10 @@ extension WorkflowEngine: WorkflowObserver {
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
                 } else if let run, isRegistered, let listener = state.listener(ofPaused: run.value, key, on: node) {
                     draining.append(listener)
+                } else if let run, isRegistered, machine.state.isExecuted(run.value, by: node) {
+                    let assignment = Assignment(key: key, epoch: run.value.epoch)
+                    if adoptsUnderHold(run.value) { state.heldLeases.insert(assignment) }
+                    state.receive(assignment)
                 } else {
                     if let here = state.running[key], !(run.map { here.hasEndedItself($0.value) } ?? false) {
                         let wasEnded = run.map { $0.value.status == .terminated } ?? !moved.contains(key)
@@ -184,7 +188,7 @@ extension WorkflowEngine: WorkflowObserver {
             guard execution.recorded.lease != nil else { return await execution.releaseUnstarted() }
             listener.drain()
         }
-        if adoptsUnderHold(execution.recorded) { listener.drain() }
+        if execution.recorded.status == .paused || adoptsUnderHold(execution.recorded) { listener.drain() }
         let definition = definitions[execution.recorded.type]
         guard definition != nil || remote != nil else { return await giveBack(execution) }
         if let beginsAt = definition?.beginsAt, let input = try? await execution.input(),
@@ -277,7 +281,7 @@ extension WorkflowEngine: WorkflowObserver {
             return run
         }
         return try await environment.withMachine { [node, state] machine in
-            guard let run = machine.state.runs.shared(key), machine.state.isOwned(run.value, by: node),
+            guard let run = machine.state.runs.shared(key), machine.state.isExecuted(run.value, by: node),
                 run.value.epoch == assignment.epoch
             else { return nil }
             return state.withLock { state in

@@ -75,6 +75,8 @@ package protocol OwnerProxy: Sendable {
     /// - Parameter completion: called once: on the loop, or by the code that stops the execution.
     func propose(_ operation: Operation, completion: @escaping @Sendable (Result<Answer, any Error>) -> Void)
 
+    var hasOpenProposal: Bool { get }
+
     /// Calls `body` on the loop with `Run.excerpt(about:)`, unless the execution has stopped.
     func inspect(about key: StepKey?, _ body: @escaping @Sendable (Run) -> Void)
 

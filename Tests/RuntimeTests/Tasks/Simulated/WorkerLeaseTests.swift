@@ -393,4 +393,49 @@ struct WorkerLeaseTests {
             }
         }
     }
+
+    @Test(
+        "a step that ends within the grace period of a pause is recorded although its owner crashes",
+        arguments: [1, 3], [0, 40])
+    func crashDuringPause(nodes: Int, downtime: Int) async throws {
+        try await withRun(of: 6, nodes: nodes) { simulation, owner in
+            _ = try await simulation.control("a", .pause)
+            await simulation.advance(by: .seconds(1))
+            simulation.crash(owner)
+            await simulation.advance(by: .seconds(downtime))
+            simulation.restart(owner)
+            await simulation.advance(by: .seconds(30))
+            #expect(running == 0 && ledger.withLock { $0.count } == 1)
+            _ = try await simulation.control("a", .resume)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 6)
+        }
+        #expect(repeated == [])
+    }
+
+    @Test("a cancellation during the stop of the only node ends its own run, beside one on a worker")
+    func cancelDuringStop() async throws {
+        let local = Workflow<Int, Int>("local", version: 1) { _, context in
+            try await work("pack", .seconds(4), context)
+            try await work("ship", .zero, context)
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [local]) { simulation in
+            try await simulation.untilFormed()
+            try await workers.run(["w"], [slow], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(slow, id: "a", input: 20)
+                _ = try await simulation.submit(local, id: "b", input: 0)
+                await simulation.advance(by: .seconds(1))
+                let node = try simulation.node(1)
+                async let stopped: Void = simulation.stop(1)
+                await simulation.advance(by: .seconds(1))
+                _ = try await node.control("b", .cancel)
+                await stopped
+                simulation.restart(1)
+                #expect(try await simulation.result(of: "a", as: Int.self) == 20)
+                #expect(try await simulation.ask { try await $0.describe("b").info.status } == .cancelled)
+            }
+        }
+        #expect(repeated == [] && ledger.withLock { $0.count } == 3)
+    }
 }

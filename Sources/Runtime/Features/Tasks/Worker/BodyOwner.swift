@@ -37,6 +37,10 @@ final class BodyOwner: OwnerProxy, SpanSink {
     /// Whether the function waits for an object or a task.
     var hasRemoteCall: Bool { state.withLock { $0.remoteCalls > 0 } }
 
+    var hasOpenProposal: Bool {
+        state.withLock { $0.open.values.contains { if case .propose = $0.call { true } else { false } } }
+    }
+
     /// Changes the owner, and repeats the calls without an answer. Each of them may be carried out twice.
     func attach(_ sink: Sink?) {
         state.withLock { state in
