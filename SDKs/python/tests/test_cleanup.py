@@ -586,3 +586,21 @@ async def test_a_timeout_during_the_last_step_of_a_saga_does_not_skip_the_finall
     async with node_with(locking) as node:
         await (await node.start(locking)).result()
     assert effects == ["unlock", "notify"]
+
+
+async def test_a_cleanup_step_that_fails_before_a_continuation_is_reported():
+    @flotilla.step
+    async def release():
+        raise OSError("unreachable")
+
+    @flotilla.workflow
+    async def looping(left: int):
+        if left:
+            try:
+                await flotilla.continue_as_new(0)
+            finally:
+                await release()
+
+    async with node_with(looping) as node:
+        await (await node.start(looping, 1, id="loop")).result()
+        assert "release#0 has failed" in str((await node.get_run("loop~1").describe())["warnings"])

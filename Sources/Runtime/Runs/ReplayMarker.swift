@@ -58,6 +58,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case received
         /// An operator has retried the failure whose time is the occurrence. The records between may be its handler's.
         case retried
+        /// A retry has forgotten the failure or the cancellation of this step.
+        case redone
+        /// This step has failed in the cleanup before the run continued as new.
+        case uncleaned
         /// The source of this fork has compensated for the steps from this one on.
         case undone
     }

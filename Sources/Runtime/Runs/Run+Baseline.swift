@@ -37,10 +37,20 @@ extension Run {
     }
 
     /// Exempts only the records after a retried failure. The deploy that fixes it may differ before it, too.
-    mutating func acceptHistory(afterFailureAt time: Int64?, _ context: ApplyContext) {
+    mutating func acceptHistory(afterFailureAt time: Int64?, redoing steps: [StepKey], _ context: ApplyContext) {
         guard let time, context.featureLevel >= FeatureLevel.release4 else { return acceptHistory(context) }
-        let marker = ReplayMarker(.retried, RecordKey(.step, StepKey("failure", UInt64(clamping: time))))
-        record(Array("true".utf8), as: marker.key, context)
+        // The value says whether the markers list all steps that are redone.
+        let isListed = steps.count <= 100
+        record(Array("\(isListed)".utf8), as: ReplayMarker.retried(at: time).key, context)
+        for step in isListed ? steps : [] {
+            record(Array("true".utf8), as: ReplayMarker(.redone, RecordKey(.step, step)).key, context)
+        }
         record(Array("\(min(time, checkedUntil))".utf8), as: Self.baselineKey, context)
+    }
+}
+
+extension ReplayMarker {
+    package static func retried(at time: Int64) -> ReplayMarker {
+        ReplayMarker(.retried, RecordKey(.step, StepKey("failure", UInt64(clamping: time))))
     }
 }

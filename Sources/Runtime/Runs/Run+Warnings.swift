@@ -68,7 +68,9 @@ extension ReplayMarker {
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
-        case .retried, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact, .stale,
+        case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
+        case .retried, .redone, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact,
+            .stale,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected:
             nil
         }

@@ -11,7 +11,9 @@ extension WorkflowState {
         transition(key) { run in
             if let plan {
                 if run.hasRecords(after: plan) {
-                    run.acceptHistory(afterFailureAt: run.firstFailure(of: plan), context)
+                    run.acceptHistory(
+                        afterFailureAt: run.firstFailure(of: plan), redoing: plan.steps + plan.interruptedSteps, context
+                    )
                 }
                 run.forget(plan, context)
                 run.interruptedAt = 0

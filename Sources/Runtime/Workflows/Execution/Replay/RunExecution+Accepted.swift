@@ -30,6 +30,21 @@ extension RunExecution {
         _ = markAdded(call)
     }
 
+    /// Checks a new step that the function calls before a retried failure. It may replace one that ended after that.
+    func checkRetried(_ call: RecordKey, madeAt position: Int64) throws {
+        let failedAt = recorded.checkedUntil
+        guard position < failedAt, failedAt < .max, call.isEffect, !ChildKey.isStart(call.key),
+            recorded.steps[ReplayMarker.retried(at: failedAt).key]?.value == Array("true".utf8),
+            recorded.steps[ReplayMarker(.redone, call).key] == nil,
+            let later = state.withLock({ $0.unclaimed.firstExemptEffect(after: position) })
+        else { return }
+        if isStrict { return try admit(call, before: later, hasEffect: true) }
+        environment.logger.log(
+            .warning,
+            "run \(key) starts step \(call.key), which is new before the retried failure; if it replaces the recorded "
+                + "step \(later.key), its effect happens twice", metadata)
+    }
+
     /// Call this when the function is idle and nothing can be delivered.
     func narrowBaseline() {
         let dropped = state.withLock { state -> [RecordKey]? in

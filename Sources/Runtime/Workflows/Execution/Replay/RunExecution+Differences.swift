@@ -43,6 +43,7 @@ extension RunExecution {
         try checkRace("starts \(call.kind) \(call.key)")
         try checkNewBranchErrors()
         guard let later else {
+            try checkRetried(call, madeAt: position)
             markBypassedCalls()
             return markIfAccepted(call, madeAt: position)
         }
@@ -342,9 +343,9 @@ extension RunExecution {
         let marker = ReplayMarker(.suspected, RecordKey(.step, StepKey(kind, 0)))
         let wasShown = recorded.steps[marker.key]?.recordedAt ?? .max < recorded.replayBaseline
         if isAccepted, wasShown || !recorded.isBaselineOfOperator {
-            state.withLock { $0.lifecycle.acceptedSuspicion = headline }
+            state.withLock { _ = $0.lifecycle.acceptedSuspicions.insert(headline) }
         }
-        guard state.withLock({ $0.lifecycle.acceptedSuspicion != headline }) else { return false }
+        guard state.withLock({ !$0.lifecycle.acceptedSuspicions.contains(headline) }) else { return false }
         record(marker, beforeStop: true)
         _ = pause(
             "in strict mode, \(suspicion.cut(600))", accepting: "lets it take effect",

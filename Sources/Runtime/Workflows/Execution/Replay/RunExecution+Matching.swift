@@ -50,11 +50,13 @@ extension RunExecution {
     func stepKey(_ name: String, arguments: [UInt8]?, isUndo: Bool = false) throws -> StepKey {
         guard let arguments, usesFingerprints else {
             let isUndo = isUndo && followsRelease4
-            return state.withLock { state in
+            let step = state.withLock { state in
                 let step = state.names.next(name, .steps)
                 state.matcher.claim(RecordKey(.step, step), stamp: isUndo ? Fingerprint.unknownUndo : nil)
                 return step
             }
+            if step.occurrence > 0, recorded.timers.count > 0 { try checkPoll(step) }
+            return step
         }
         let masked = state.withLock { $0.tokens }.masking(arguments)
         var call = Fingerprint.of(name, arguments: masked, isUndo: isUndo)

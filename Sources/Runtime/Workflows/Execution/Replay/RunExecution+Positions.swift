@@ -47,6 +47,20 @@ extension RunExecution {
         throw pause("in strict mode, \(marker.warning ?? "")", accepting: "matches the calls by position")
     }
 
+    /// A poll alternates between steps and sleeps of one name. If it ends sooner, the next poll would get its results.
+    func checkPoll(_ step: StepKey) throws {
+        guard let time = recorded.steps[step]?.recordedAt else { return }
+        let isLeftOver = state.withLock { state in
+            let sleep = state.names.cursor(step.name.text, .timers)
+            return recorded.timers[sleep]?.firedAt ?? .max < time && state.unclaimed.has(RecordKey(.sleep, sleep))
+                && state.hasPassedInOrder(time)
+        }
+        guard isLeftOver else { return }
+        throw pause(
+            "the recorded step \(step) belongs to an earlier poll of that name, which this code ends sooner",
+            remedy: "roll back, or guard the change with 'patched'", accepting: "gives this poll those old results")
+    }
+
     // MARK: Conditions
 
     /// Call this if a record says that a condition held, and its predicate did not. The predicate may have been edited.

@@ -19,7 +19,7 @@ struct Lifecycle {
     private(set) var mismatch: String?
 
     /// The first line of the latest likely bug that an operator has accepted.
-    var acceptedSuspicion: String?
+    var acceptedSuspicions: Set<String> = []
     /// Whether this process runs the function, and so knows its steps.
     var isFunctionHere = false
     /// Whether the execution stopped with no step running, so that it leaves none in doubt.

@@ -509,4 +509,33 @@ import Testing
         }
         #expect(world.effects == ["refund"])
     }
+
+    @Test("a poll that ends sooner does not leave its later results to the next poll of that name")
+    func loosenedPoll() async throws {
+        let count = Lock(0)
+        @Sendable func polling(until limit: Int) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                for limit in [limit, 1] {
+                    _ = try await context.poll(every: .milliseconds(100)) { _ in
+                        count.withLock { exchange(&$0, with: $0 + 1) }
+                    } until: {
+                        $0 >= limit
+                    }
+                    try await world.step("ship", context)
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            }
+            return [workflow]
+        }
+        try await play(polling(until: 2)) { simulation in
+            try await deploy(polling(until: 0), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await pauseReason(simulation).contains("earlier poll"))
+            try await accept(simulation)
+            try await deploy(polling(until: 0), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
 }

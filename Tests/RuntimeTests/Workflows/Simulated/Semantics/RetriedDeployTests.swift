@@ -68,4 +68,25 @@ import Testing
             #expect(warnings.joined().contains("its source has undone") == (step == "ship"))
         }
     }
+
+    @Test(
+        "a strict retry pauses only if a step that ended beside the failure was renamed", arguments: ["charge", "pay"])
+    func renamedSibling(name: String) async throws {
+        @Sendable func ordering(_ name: String) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                async let shipped: Void = world.step("ship", context, failures: 1)
+                try await world.step(name, context, seconds: 1)
+                try await shipped
+            }
+            return [workflow.strict()]
+        }
+        try await play(ordering("charge")) { simulation in
+            try await simulation.redeploy(ordering(name))
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status(after: 5) == (name == "pay" ? .paused : .completed))
+            #expect(!world.effects.contains("pay"))
+            if name == "pay" { try await accept(simulation) }
+            #expect(try await simulation.status() == .completed)
+        }
+    }
 }
