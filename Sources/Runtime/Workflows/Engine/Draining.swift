@@ -54,7 +54,7 @@ extension RunExecution {
             return (state.scheduler.takeAnnouncements(), state.idle.sweep(at: position, isLast: true))
         }
         for announce in announcements { announce() }
-        if let idleAt { record(IdlePositions.marker(idleAt)) }
+        if let idleAt { recordIdlePosition(idleAt) }
     }
 
     /// On a worker: starts nothing while the owner stops, or continues under the next one.

@@ -49,7 +49,7 @@ extension RunExecution {
             state.isWatched = hasMore || state.idle.isPending
             return (slow, idleAt, state.isWatched)
         }
-        if let idleAt { record(IdlePositions.marker(idleAt)) }
+        if let idleAt { recordIdlePosition(idleAt) }
         for step in slow where recorded.begunAt(of: step) == nil {
             submit(.recordProgress(address, step, attempt: 1, value: []))
         }

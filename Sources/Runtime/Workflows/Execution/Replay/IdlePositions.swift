@@ -8,6 +8,8 @@ struct IdlePositions {
     /// The latest such position in the history, and the latest one that an operator has not accepted.
     private(set) var recorded: Int64?
     private(set) var checked: Int64?
+    /// Whether a Swift function has recorded one. The engine does not see the errors of its branches.
+    private(set) var hasUnseenErrors = false
     /// The latest position that is recorded or submitted.
     private var covered = Int64.min
     /// The position to record, and whether a sweep has seen it.
@@ -24,6 +26,7 @@ struct IdlePositions {
             else { return }
             covered = max(covered, position)
             recorded = covered
+            if step.value == Array("false".utf8) { hasUnseenErrors = true }
             if step.recordedAt > run.replayBaseline { checked = max(checked ?? .min, position) }
         }
     }
@@ -53,6 +56,10 @@ struct IdlePositions {
 }
 
 extension RunExecution {
+    func recordIdlePosition(_ position: Int64) {
+        record(IdlePositions.marker(position), value: state.withLock { $0.foreign != nil })
+    }
+
     /// Call this when the function is idle and nothing can be delivered.
     func watchIdlePosition() {
         guard let position = state.withLock({ $0.idlePosition }), followsRelease4 else { return }

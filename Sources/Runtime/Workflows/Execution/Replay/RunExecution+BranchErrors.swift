@@ -39,7 +39,9 @@ extension RunExecution {
                 state.unclaimed.hasRecord(after: position) || state.scheduler.hasOldCallInTurn
                 || isRetried && state.unclaimed.firstExemptEffect(after: position) != nil
             // Only versions that record these types record fingerprints and idle positions.
-            let isProven = wasPassed && state.matcher.hasRecords || state.positionOfLaterWait != nil
+            let isProven =
+                !state.idle.hasUnseenErrors
+                && (wasPassed && state.matcher.hasRecords || state.positionOfLaterWait != nil)
             // The fleet's upgrade may end during this execution, which then records the marker before its next call.
             guard !mayRecord || (wasPassed || isProven) && !isAccepted else { return true }
             state.newBranchErrors.append(.init(marker: marker, text: text, position: position, isProven: isProven))

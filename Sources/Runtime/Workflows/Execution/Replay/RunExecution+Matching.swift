@@ -185,9 +185,9 @@ extension RunExecution {
     // MARK: Markers
 
     /// - Parameter beforeStop: the execution stops next, which would drop an operation that is queued.
-    func record(_ marker: ReplayMarker, beforeStop: Bool = false) {
+    func record(_ marker: ReplayMarker, value: Bool = true, beforeStop: Bool = false) {
         guard !isDryRun, !isOver else { return }
-        let operation = WorkflowOperation.recordStep(address, marker.key, value: Array("true".utf8))
+        let operation = WorkflowOperation.recordStep(address, marker.key, value: Array("\(value)".utf8))
         if beforeStop { forward(operation) { _ in } } else { submit(operation) }
     }
 
