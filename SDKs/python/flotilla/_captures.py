@@ -5,10 +5,13 @@ import dis
 import functools
 import inspect
 import sys
-from collections import deque
 from collections.abc import Callable
+from datetime import date
+from decimal import Decimal
+from enum import Enum
 from types import CellType, CodeType, FrameType
 from typing import Any
+from uuid import UUID
 
 
 def cells_of(function: Callable[..., Any], outermost: CodeType) -> dict[str, CellType]:
@@ -28,19 +31,27 @@ def cells_of(function: Callable[..., Any], outermost: CodeType) -> dict[str, Cel
 
 
 def values_of(cells: dict[str, CellType]) -> dict[str, object]:
-    """Leaves out collections, which steps often fill, and variables that are not set yet."""
+    """Leaves out values that a step could change, and variables that are not set yet."""
     values = {}
     for name, cell in cells.items():
         with contextlib.suppress(ValueError):
-            if not issubclass(type(cell.cell_contents), list | dict | set | deque | bytearray):
+            if issubclass(type(cell.cell_contents), str | bytes | int | float | Decimal | Enum | UUID | date):
                 values[name] = cell.cell_contents
     return values
 
 
 @functools.lru_cache(maxsize=1_024)
 def _replayed(code: CodeType) -> frozenset[str]:
+    """Returns the parameters and the loop variables. Other variables often hold settings or the time."""
+    names = set(code.co_varnames[: code.co_argcount + code.co_kwonlyargcount])
+    is_target = False
+    for each in dis.get_instructions(code):
+        if is_target and each.opname == "STORE_DEREF":
+            names.add(each.argval)
+        continues = each.opname in ("STORE_DEREF", "STORE_FAST", "STORE_FAST_STORE_FAST", "UNPACK_SEQUENCE")
+        is_target = each.opname == "FOR_ITER" or (is_target and continues)
     # A step that assigns a variable does not do so in a replay.
-    return frozenset(code.co_cellvars) - _assigned_inside(code)
+    return frozenset(names - _assigned_inside(code))
 
 
 def _assigned_inside(code: CodeType) -> set[str]:

@@ -181,7 +181,8 @@ def test_a_description_depends_on_the_module_but_not_on_how_its_process_was_star
     assert sms not in mail
 
 
-async def test_a_nested_step_is_matched_by_the_variables_that_it_captures():
+@pytest.mark.parametrize("is_parameter", [True, False])
+async def test_a_nested_step_is_matched_by_the_variables_that_it_captures(is_parameter):
     sent, kinds = [], ["welcome"]
 
     async def mail(kind):
@@ -193,8 +194,8 @@ async def test_a_nested_step_is_matched_by_the_variables_that_it_captures():
 
     @flotilla.workflow
     async def greeting():
-        for kind in kinds:
-            await mail(kind)
+        for _, kind in enumerate(kinds):
+            await (mail(kind) if is_parameter else flotilla.step(lambda: sent.append(kind))())  # noqa: B023
         await proceed.receive()
 
     async with node_with(greeting) as node:
@@ -213,13 +214,13 @@ async def test_captured_settings_and_what_steps_change_do_not_pause_a_strict_run
 
     @flotilla.workflow(strict=True)
     async def counting():
-        count, seen = 0, []
+        count, seen, address = 0, [], host
 
         @flotilla.step
         async def visit():
             nonlocal count
             count += 1
-            seen.append(host)
+            seen.append((host, address))
 
         @flotilla.step
         async def report():
