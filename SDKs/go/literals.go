@@ -26,13 +26,16 @@ func mayPointToNull(t reflect.Type) bool {
 }
 
 // literalWarning keeps other warnings about a type from hiding this one.
-type literalWarning struct{ reflect.Type }
+type literalWarning struct {
+	reflect.Type
+	text string
+}
 
 // warnOfEmptyLiteral only logs, since most programs mean the same by the filled value.
 func (s *session) warnOfEmptyLiteral(value any, subject string) {
 	if t := reflect.TypeOf(value); s != nil && t != nil && shapeOf(t).hasLiteral {
 		if d := findEmptyLiteral(reflect.ValueOf(value), map[visit]bool{}); d.severity != unchanged {
-			s.warnOnce(literalWarning{t}, d.describe(subject))
+			s.warnOnce(literalWarning{t, d.text}, d.describe(subject))
 		}
 	}
 }

@@ -773,3 +773,34 @@ async def test_accepting_a_changed_argument_does_not_accept_a_bug_behind_it():
         await run.resume(accept=True)
         assert "ammount" in await until_paused(run)
     assert effects == ["ship"]
+
+
+@pytest.mark.parametrize("delay", [0, 0.001, 0.3])
+async def test_a_strict_retry_of_unchanged_branches_with_cleanup_does_not_pause(delay):
+    failures = [OSError("down")]
+
+    @flotilla.step
+    async def act(name: str):
+        if name == "fail" and failures:
+            raise failures.pop()
+        await asyncio.sleep(delay)
+
+    async def chain(name):
+        for number in range(3):
+            await act.options(name=name)(f"{number}")
+
+    @flotilla.workflow(strict=True)
+    async def order():
+        try:
+            async with asyncio.TaskGroup() as group:
+                for branch in chain("a"), act("fail"), chain("b"):
+                    group.create_task(branch)
+        finally:
+            await act.options(name="release")("")
+
+    async with node_with(order) as node:
+        run = await node.start(order)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        await run.result(timeout=20)

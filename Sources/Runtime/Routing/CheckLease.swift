@@ -18,10 +18,10 @@ package struct CheckLease: RunRequest {
         let (run, environment) = (try await engine.recordedRun(RunKey(defaultNamespace, id)), engine.environment)
         guard run.lease?.id == lease else { return false }
         guard let owner = run.pausedOwner, let pausedAt = run.intervention?.requestedAt else { return true }
-        // No index lists paused runs, so this question finds those whose steps nobody records any more.
         let age = Duration.nanoseconds(environment.loop.wallNow.nanoseconds &- pausedAt)
-        let isLost = try await environment.withMachine { !$0.state.isLive(owner) }
-        if isLost || age > environment.limits.stepGracePeriod * 2 {
+        guard age < environment.limits.stepGracePeriod + .seconds(60) else { return false }
+        // No index lists paused runs, so this question finds those whose steps nobody records any more.
+        if try await environment.withMachine({ !$0.state.isLive(owner) }) {
             let address = RunAddress(workflowID: id, runID: run.runID)
             environment.submit(
                 .lendRun(address, to: run.worker, reassigns: true, lease: run.lease), ownerEpoch: run.epoch

@@ -94,22 +94,24 @@ extension RunExecution {
         throw CancellationError()
     }
 
-    fileprivate func haltAfterGracePeriod(_ length: Duration? = nil) {
+    fileprivate func haltAfterGracePeriod(_ length: Duration? = nil, extensions: Int = 60) {
         let (loop, gracePeriod) = (environment.loop, length ?? environment.limits.stepGracePeriod)
         loop.execute { [weak self] in
-            let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in self?.endGracePeriod() }
+            let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in
+                self?.endGracePeriod(extensions: extensions)
+            }
             guard self?.onStop({ loop.execute { loop.cancel(timer) } }) == nil else { return }
             loop.cancel(timer)
         }
     }
 
     /// A worker keeps the results of its steps until a lost owner has a successor, unless it is closing.
-    private func endGracePeriod() {
-        guard !isShuttingDown, remoteOwner?.hasOpenProposal == true else {
+    private func endGracePeriod(extensions: Int) {
+        guard extensions > 0, !isShuttingDown, remoteOwner?.hasOpenProposal == true else {
             _ = halt(.drained)
             return
         }
-        haltAfterGracePeriod(.seconds(1))
+        haltAfterGracePeriod(.seconds(1), extensions: extensions - 1)
     }
 
     /// Gives up the run after its grace period, so that it does not wait for the node's other steps.

@@ -438,4 +438,17 @@ struct WorkerLeaseTests {
         }
         #expect(repeated == [] && ledger.withLock { $0.count } == 3)
     }
+
+    @Test("a run that is paused after its owner's loss records its step, and starts no other")
+    func pauseAfterCrash() async throws {
+        try await withRun(of: 2) { simulation, owner in
+            simulation.crash(owner)
+            _ = try await simulation.control("a", .pause)
+            await simulation.advance(by: .seconds(30))
+            #expect(running == 0 && ledger.withLock { $0.count } == 1)
+            _ = try await simulation.control("a", .resume)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 2)
+        }
+        #expect(repeated == [])
+    }
 }

@@ -53,7 +53,7 @@ struct BorrowedBody: Sendable {
             changeCount.withLock { $0 = -1 }
             return stop(.lost)
         }
-        if run.type != execution.recorded.type { execution.drain() }
+        if run.type != execution.recorded.type || run.status == .paused { execution.drain() }
         if run.cancellation != nil { try hear(.endRequested) }
         changeCount.withLock { count in
             // The new owner counts from here. A function that was evicted before has missed its terms.

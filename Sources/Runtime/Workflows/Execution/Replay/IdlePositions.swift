@@ -8,8 +8,8 @@ struct IdlePositions {
     /// The latest such position in the history, and the latest one that an operator has not accepted.
     private(set) var recorded: Int64?
     private(set) var checked: Int64?
-    /// Whether a Swift function has recorded one. The engine does not see the errors of its branches.
-    private(set) var hasUnseenErrors = false
+    /// The latest one of a Swift function. The engine does not see the errors of its branches.
+    private(set) var ofSwift: Int64?
     /// The latest position that is recorded or submitted.
     private var covered = Int64.min
     /// The position to record, and whether a sweep has seen it.
@@ -26,7 +26,7 @@ struct IdlePositions {
             else { return }
             covered = max(covered, position)
             recorded = covered
-            if step.value == Array("false".utf8) { hasUnseenErrors = true }
+            if step.value == Array("false".utf8) { ofSwift = max(ofSwift ?? .min, position) }
             if step.recordedAt > run.replayBaseline { checked = max(checked ?? .min, position) }
         }
     }

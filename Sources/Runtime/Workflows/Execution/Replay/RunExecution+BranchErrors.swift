@@ -40,7 +40,7 @@ extension RunExecution {
                 || isRetried && state.unclaimed.firstExemptEffect(after: position) != nil
             // Only versions that record these types record fingerprints and idle positions.
             let isProven =
-                !state.idle.hasUnseenErrors
+                state.idle.ofSwift.map { $0 < position } != false
                 && (wasPassed && state.matcher.hasRecords || state.positionOfLaterWait != nil)
             // The fleet's upgrade may end during this execution, which then records the marker before its next call.
             guard !mayRecord || (wasPassed || isProven) && !isAccepted else { return true }

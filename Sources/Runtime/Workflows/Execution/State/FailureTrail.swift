@@ -104,7 +104,9 @@ extension RunExecution {
     /// Notes the error of a step, or of a record that looks like one, for a later retry.
     func noteFailure(_ error: any Error, of step: StepKey, _ failure: WorkflowFailure? = nil) {
         let isBranchCancelled = Task.isCancelled
-        if failure != nil, !isBranchCancelled, isContinuing { warn(ReplayMarker(.uncleaned, RecordKey(.step, step))) }
+        if let failure, failure != .cancelledStep, failure != .interruptedStep, isContinuing {
+            warn(ReplayMarker(.uncleaned, RecordKey(.step, step)))
+        }
         state.withLock { state in
             if failure == .interruptedStep {
                 state.failures.noteCancelled(RetryPlan(interruptedSteps: [step]))
