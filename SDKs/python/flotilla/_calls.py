@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from . import _cleanup, _failures
+from . import _cleanup, _failures, _renames
 from . import _frames as frames
-from ._decoding import Decoder
+from ._decoding import Decoder, parse
 from ._loop import Branch
 
 if TYPE_CHECKING:
@@ -85,6 +85,9 @@ class Call(asyncio.Future[None]):
         error: BaseException = await self.execution.decode(_failures.recorded, self.payload, what, False)
         if isinstance(error, asyncio.CancelledError):
             return self.branch.take_cancellation()
+        is_replayed_step = self.traceback is None and self.number in self.execution.invocations
+        if is_replayed_step and (change := _renames.of_error(parse(self.payload))):
+            self.execution.suspect(change)
         _failures.set_origin(error, self.number)
         if self.traceback:
             _failures.add_note(error, f"\nThe step's last attempt:\n{self.traceback}")

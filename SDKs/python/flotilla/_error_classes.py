@@ -23,6 +23,7 @@ _CUT_MESSAGE_MAX = 4_000
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
+_ANCESTORS = "$ancestors"
 
 _by_name: dict[str, type[Exception]] = {}
 _names: dict[type[BaseException], str] = {}
@@ -75,6 +76,9 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
             value = _members(link)
             if base is not type(link) or link is not problem:
                 value[_BASE], value[_PLACE] = _names[base], [type(link).__module__, type(link).__qualname__]
+            # A step may import the class, and a replay does not.
+            if between := [name_of(each) for each in type(link).__mro__[1:] if base in each.__mro__[1:]]:
+                value[_ANCESTORS] = between
             if link is not problem:
                 value[_WRAPPED] = name_of(type(link))
             return value
@@ -263,7 +267,9 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     if _BASE not in marks:
         kind = _by_name.get(name)
     elif (kind := _by_name.get(marks[_BASE])) is not None:
-        kind = _subclass(kind, marks.get(_WRAPPED, name), marks.get(_PLACE, []))
+        names = [marks.get(_WRAPPED, name), *marks.get(_ANCESTORS, [])]
+        found = [_subclass(kind, each, marks.get(_PLACE, [])) for each in names]
+        kind = next((each for each in found if each is not kind), kind)
     if kind is None:
         is_task = name == "TaskFailure" and marks.keys() >= {"type", "message"}
         return (TaskFailure(marks["type"], marks["message"]) if is_task else None), True

@@ -12,7 +12,7 @@ from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
 from ._decoding import Decoder, convert, parse
-from ._encoding import duration, encode, options
+from ._encoding import duration, encode, options, warn
 from ._loop import Branch, Scope, WorkflowLoop, log
 from .errors import FlotillaError, RunCancelled, TimedOut, WorkflowCodeError, WrongState
 
@@ -287,6 +287,11 @@ class Execution(WorkflowLoop):
         if self.is_in_turn and not self._is_silent:
             frame = frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", options(acceptable=True), reason.encode())
             self.host.output.append(frame)
+
+    def suspect(self, change: str) -> None:
+        """Reports a class that seems to have changed, and pauses a strict run."""
+        warn(f"in workflow {self.info.workflow}, {change}")
+        self.pause_if_strict(change)
 
     def is_in_cleanup(self) -> bool:
         return _cleanup.is_running()

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Generic, overload
 from uuid import UUID, uuid4
 
-from . import _attempts
+from . import _attempts, _renames
 from . import _frames as frames
 from ._codec import ANY, Codec
 from ._decoding import decoder, parse
@@ -120,6 +120,8 @@ async def latest(key: str, type: object = Any) -> Any:
     if execution := running():
         value = await execution.decode(decode, payload, f"checkpoint '{key}'")
         await pause_if_ambiguous(value, type, f"checkpoint '{key}'")
+        if change := _renames.of_field(parse(payload), value):
+            execution.suspect(change)
         return value
     return read(type, payload)
 

@@ -3,6 +3,7 @@
 import functools
 from typing import Any, get_args
 
+from . import _renames
 from ._codec import ANY, Codec, fields_of
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode, members_of, warn
@@ -50,6 +51,8 @@ def doubt_about(value: object, hint: object) -> str | None:
 def read(hint: object, payload: bytes) -> Any:
     """Decodes a value in a step."""
     value = convert(decoder(hint), parse(payload))
+    if change := _renames.of_field(parse(payload), value):
+        warn(change)
     if doubt := doubt_about(value, hint):
         raise DecodingError(doubt)
     return value

@@ -1,0 +1,64 @@
+"""Errors, checkpoints and progress whose classes are missing or renamed in a replay."""
+
+import contextlib
+from dataclasses import make_dataclass
+
+import pytest
+
+import flotilla
+from flotilla import _error_classes, _saved_values
+from support import node_with, redeploy, until_paused
+
+pytestmark = pytest.mark.flotilla
+
+proceed = flotilla.Signal("proceed")
+
+
+def record(name, field, bases=()):
+    return make_dataclass(name, [(field, int, 0)], bases=bases)
+
+
+def test_an_error_whose_module_is_not_loaded_keeps_its_nearest_ancestor():
+    base = flotilla.error(type("PaymentProblem", (Exception,), {}))
+    recoverable = type("Recoverable", (base,), {})
+    lazy = type("LazyDecline", (recoverable,), {})
+    value = _error_classes.value_of(lazy("no"))
+    lazy.__name__ = "Unloaded"
+    assert type(_error_classes.restore({"type": "LazyDecline", "value": value})[0]) is recoverable
+
+
+@pytest.mark.parametrize("change", ["class", "field", "checkpoint"])
+async def test_a_rename_pauses_a_strict_run(change):
+    kinds = {"error": flotilla.error(record("Short", "cents", (Exception,))), "saved": record("Saved", "offset")}
+
+    def deploy():
+        if change == "class":
+            del _error_classes._by_name["Short"]
+        elif change == "field":
+            flotilla.error(record("Short", "missing", (Exception,)))
+        else:
+            kinds["saved"] = record("Saved", "cursor")
+
+    @flotilla.step
+    async def charge():
+        raise kinds["error"](500)
+
+    @flotilla.workflow(strict=True)
+    async def paying():
+        await flotilla.checkpoint("place", {"offset": 5})
+        await flotilla.latest("place", kinds["saved"])
+        with contextlib.suppress(Exception):
+            await charge()
+        await proceed.receive()
+
+    async with node_with(paying) as node:
+        await redeploy(run := await node.start(paying), deploy)
+        assert {"class": "Short", "field": "cents", "checkpoint": "offset"}[change] in str(await until_paused(run))
+        await run.resume(accept=True)
+        await run.signal(proceed, None)
+        await run.result(timeout=20)
+
+
+def test_a_renamed_field_of_progress_is_logged(caplog):
+    _saved_values.read(record("Progress", "cursor"), b'{"offset":5}')
+    assert "'offset'" in caplog.text
