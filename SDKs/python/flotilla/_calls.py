@@ -1,12 +1,13 @@
 """The open calls of an execution, which wait for the library's replies."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from . import _cleanup, _failures, _renames
+from . import _cleanup, _error_classes, _failures, _renames
 from . import _frames as frames
-from ._decoding import Decoder, parse
+from ._decoding import Decoder, DecodingError, parse
 from ._loop import Branch
 
 if TYPE_CHECKING:
@@ -85,13 +86,32 @@ class Call(asyncio.Future[None]):
         error: BaseException = await self.execution.decode(_failures.recorded, self.payload, what, False)
         if isinstance(error, asyncio.CancelledError):
             return self.branch.take_cancellation()
-        is_replayed_step = self.traceback is None and self.number in self.execution.invocations
-        if is_replayed_step and (change := _renames.of_error(parse(self.payload))):
-            self.execution.suspect(change)
+        if self.traceback is None and self.number in self.execution.invocations:
+            self._check_class((parse(self.payload).get("failure") or {}).get("cause"))
         _failures.set_origin(error, self.number)
         if self.traceback:
             _failures.add_note(error, f"\nThe step's last attempt:\n{self.traceback}")
         return error
+
+    def _check_class(self, cause: dict[str, Any] | None) -> None:
+        """Checks the registered error of a step that has failed in an earlier execution."""
+        if not cause or cause["type"] == "WorkflowError":
+            return
+        restored = _error_classes.restore(cause)[0]
+        if change := _renames.of_error(cause, restored):
+            self.execution.suspect(change)
+
+        def check_again() -> None:
+            # An `except` clause may create the class that it names, as with botocore.
+            with contextlib.suppress(DecodingError):
+                if type(_error_classes.restore(cause)[0]) is not type(restored):
+                    self.execution.doubt(
+                        f"the error class {cause['type']!r} was loaded only after its error was replayed, so load it "
+                        "when the program starts"
+                    )
+
+        if restored is None or _error_classes.name_of(type(restored)) != cause["type"]:
+            self.execution.call_soon(check_again)
 
 
 class Timer(asyncio.TimerHandle):

@@ -47,6 +47,10 @@ def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[
         if (known.__module__, known.__qualname__) != (kind.__module__, kind.__qualname__):
             raise ValueError(f"{known!r} is already registered as {label!r}; pass another name")
         _by_name[label], _names[kind] = kind, label
+        try:
+            kind.__new__(kind)
+        except Exception:
+            warn(f"{kind.__qualname__} cannot be restored, so workflows get StepFailed; raise a class of your own")
         return kind
 
     return register if kind is None else register(kind)
@@ -207,6 +211,14 @@ def _escaped(item: object) -> object:
     return item
 
 
+def _message(argument: object) -> object:
+    """An error of `requests`, for example, has only the exception that it wraps."""
+    with contextlib.suppress(Exception):
+        if isinstance(argument, BaseException) and _size(argument) > _VALUE_BYTES_MAX:
+            return str(argument)
+    return argument
+
+
 def _cut(item: object) -> object:
     return item[: _CUT_MESSAGE_MAX - 1] + "…" if isinstance(item, str) and len(item) > _CUT_MESSAGE_MAX else item
 
@@ -225,7 +237,7 @@ def _encodable(problem: BaseException, attributes: dict[str, object]) -> dict[st
     """Drops what has no JSON form, and then cuts or drops the largest attributes until the rest fits."""
     attributes = {name: _escaped(item) for name, item in attributes.items()}
     if isinstance(args := attributes.get("args"), tuple):
-        items = map(_escaped, args)
+        items = (_escaped(_message(each)) for each in args)
         attributes["args"] = [
             each if isinstance(each, str) or _size(each) <= _VALUE_BYTES_MAX else None for each in items
         ]

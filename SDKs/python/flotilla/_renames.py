@@ -3,8 +3,6 @@
 import dataclasses
 from typing import Any
 
-from ._error_classes import restore
-
 
 def of_field(recorded: object, value: object) -> str | None:
     """Describes a recorded member that a record ignores while one of its fields takes a default."""
@@ -23,11 +21,8 @@ def of_field(recorded: object, value: object) -> str | None:
     return f"{type(value).__qualname__} ignores the recorded member {ignored[0]!r}, and {unset[0]!r} takes its default"
 
 
-def of_error(members: dict[str, Any]) -> str | None:
+def of_error(cause: dict[str, Any], error: BaseException | None) -> str | None:
     """Describes how the class of a step's recorded error has changed."""
-    cause = (members.get("failure") or {}).get("cause")
-    if not cause or cause["type"] == "WorkflowError":
-        return None
-    if (error := restore(cause)[0]) is None:
+    if error is None:
         return f"the error class {cause['type']!r} is not registered; import its module, or register it with that name="
     return of_field(cause["value"], error)

@@ -62,3 +62,46 @@ async def test_a_rename_pauses_a_strict_run(change):
 def test_a_renamed_field_of_progress_is_logged(caplog):
     _saved_values.read(record("Progress", "cursor"), b'{"offset":5}')
     assert "'offset'" in caplog.text
+
+
+async def test_a_run_pauses_if_its_handler_loads_the_class_of_a_replayed_error():
+    base, made, effects = flotilla.error(type("ClientProblem", (Exception,), {})), [], []
+
+    def no_such_key():
+        made[:] = made or [type("NoSuchKey", (base,), {})]
+        return made[0]
+
+    @flotilla.step
+    async def act(what: str):
+        if what == "fetch":
+            raise no_such_key()()
+        effects.append(what)
+
+    @flotilla.workflow
+    async def fetching():
+        try:
+            await act("fetch")
+        except no_such_key():
+            what = "create"
+        except base:
+            what = "abort"
+        await proceed.receive()
+        await act(what)
+
+    async with node_with(fetching) as node:
+        await redeploy(run := await node.start(fetching), lambda: setattr(made.pop(), "__name__", "Unloaded"))
+        await run.signal(proceed, None)
+        assert "NoSuchKey" in str(await until_paused(run))
+        await run.resume()
+        await run.result(timeout=20)
+    assert effects == ["create"]
+
+
+def test_an_error_that_wraps_another_in_its_arguments_keeps_that_message():
+    kind = flotilla.error(type("Wrapping", (Exception,), {}))
+    assert _error_classes.value_of(kind(TimeoutError("read timed out")))["args"] == ["read timed out"]
+
+
+def test_registering_a_class_that_cannot_be_restored_is_logged(caplog):
+    flotilla.error(type("Opaque", (Exception,), {"__new__": lambda kind, code: Exception.__new__(kind)}))
+    assert "Opaque cannot be restored" in caplog.text
