@@ -210,7 +210,7 @@ func (s *session) report(err error, mayBeCancelled bool) errorReport {
 func report(err error, mayBeCancelled bool) (r errorReport) {
 	err = explainNil(err)
 	// The error's methods may panic. Sprint survives that.
-	r = errorReport{Type: "Error", Message: cut(fmt.Sprint(err), messageSizeMax)}
+	r = errorReport{Type: "Error", Message: cutEscaped(fmt.Sprint(err), messageSizeMax)}
 	defer func() { _ = recover() }()
 	whole := err
 	findError(err, func(err error) bool {
@@ -247,6 +247,19 @@ func report(err error, mayBeCancelled bool) (r errorReport) {
 		return false
 	})
 	return r
+}
+
+// cutEscaped counts control characters and invalid bytes by their size in JSON.
+func cutEscaped(text string, size int) string {
+	for i, c := range text {
+		if c < ' ' || c == '\uFFFD' {
+			size -= 5
+		}
+		if i >= size {
+			return cut(text, i)
+		}
+	}
+	return cut(text, len(text))
 }
 
 func cut(text string, size int) string {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -261,6 +262,11 @@ func (c comparison) values(a, b reflect.Value) difference {
 	switch kind := a.Kind(); {
 	case a.CanInterface() && shapeOf(a.Type()).isCustom:
 		return c.custom(a, b)
+	case a.Type() == typeOf[sync.Map]() && a.CanInterface():
+		if hasEntries(a) && !hasEntries(b) {
+			return difference{changed, "", "JSON lacks the entries of a sync.Map; use a map, or tag it with `json:\"-\"`"}
+		}
+		return difference{}
 	case c.isInAny && encodesItself(a):
 		return c.besideEmbedded(a, b)
 	case kind == reflect.String:
@@ -298,6 +304,17 @@ func (c comparison) values(a, b reflect.Value) difference {
 		return worst
 	}
 	return lostUnless(a.Interface() == b.Interface())
+}
+
+func hasEntries(v reflect.Value) (found bool) {
+	if !v.CanAddr() {
+		v = addressable(v)
+	}
+	v.Addr().Interface().(*sync.Map).Range(func(_, _ any) bool {
+		found = true
+		return false
+	})
+	return found
 }
 
 func lostUnless(isEqual bool) difference {

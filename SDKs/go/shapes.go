@@ -110,8 +110,11 @@ func isUnsettable(owner reflect.Type, field reflect.StructField) bool {
 
 // isLeftOut reports whether a field is no part of its struct's value.
 func isLeftOut(owner reflect.Type, field reflect.StructField) bool {
-	if field.Tag.Get("json") == "-" || field.Name == "_" || field.Type.Size() == 0 || pointee(field.Type).PkgPath() == "sync" {
+	if field.Tag.Get("json") == "-" || field.Name == "_" || field.Type.Size() == 0 {
 		return true
+	}
+	if t := pointee(field.Type); t.PkgPath() == "sync" {
+		return t != typeOf[sync.Map]() || !field.IsExported()
 	}
 	if field.IsExported() {
 		return false

@@ -37,10 +37,28 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 		data, err := encodeResult(s, name, result)
 		return data, Permanent(err)
 	}, o.isRetryable})
+	if failed, ok := err.(*Error); ok && failed.Failure != nil {
+		w.execution.checkRegistered(failed.Failure)
+	}
 	if value, err = recorded[T](w, name, payload, err); err == nil && w.execution.current.lastFlags&wire.Compare != 0 {
 		compare(w.execution, "step", name, payload, value)
 	}
 	return value, err
+}
+
+// checkRegistered reports a step's error that was recorded under a name which this code lacks, and pauses a strict run.
+func (e *execution) checkRegistered(failure *Failure) {
+	if failure.Cause == nil || failure.Cause.Type == "WorkflowError" {
+		return
+	}
+	for _, entry := range registered() {
+		if entry.name == failure.Cause.Type {
+			return
+		}
+	}
+	text := "the recorded error type '" + cut(failure.Cause.Type, 200) + "' is not registered under that name"
+	e.session.warnOnce(text, text)
+	e.write(wire.Frame{Kind: wire.Mismatch, Options: []byte(`{"ifStrict":true}`), Payload: []byte(text)})
 }
 
 // Do is Step for code without a result.

@@ -1,0 +1,43 @@
+package flotilla_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	. "flotilla.example/flotilla"
+)
+
+func TestASyncMapWithEntriesIsRefused(t *testing.T) {
+	type batch struct{ Failed *sync.Map }
+	value := batch{new(sync.Map)}
+	logOfResult(t, value)
+	value.Failed.Store("a", 1)
+	refusesResult(t, value, "entries of a sync.Map")
+}
+
+type binaryError struct{ Status int }
+
+func (binaryError) Error() string { return "binary" }
+
+func TestAnErrorWhoseMessageHasManyControlCharactersKeepsItsType(t *testing.T) {
+	RegisterError[binaryError]("binaryError")
+	returns(t, true)(runOnce(t, Config{Log: new(journal).log}, func(w *Context) (bool, error) {
+		return errors.As(Do(w, "fetch", func(context.Context) error {
+			return fmt.Errorf("%w: %s", binaryError{500}, strings.Repeat("a\x00", 20_000))
+		}), new(binaryError)), nil
+	}))
+}
+
+func TestARecordedErrorWhoseNameIsNotRegisteredIsLogged(t *testing.T) {
+	log, old := new(journal), new(Error)
+	must(t, json.Unmarshal([]byte(`{"code":"stepFailed","failure":{"cause":{"type":"Renamed","value":{}}}}`), old))
+	must(t, second(runOnce(t, Config{Log: log.log}, func(w *Context) (bool, error) {
+		return Do(w, "charge", func(context.Context) error { return old }) != nil, nil
+	})))
+	equal(t, strings.Count(log.String(), "'Renamed' is not registered"), 1)
+}
