@@ -88,7 +88,7 @@ final class Errors {
         }
         if (error.getClass() != type.type) {
             value = value.with("$class", error.getClass().getName()).with("$fields",
-                    within(VALUE_MAX / 2, Fields.encodable(error, Fields.of(error.getClass(), type.type), values)));
+                    within(roomBeside(value), Fields.encodable(error, Fields.of(error.getClass(), type.type), values)));
         }
         value = within(VALUE_MAX, value);
         if (!type.hasData) value = withBaseFields(value, type, error);
@@ -146,7 +146,7 @@ final class Errors {
         if (fields.isEmpty()) return value;
         Map<String, Json> lost = new LinkedHashMap<>(Fields.encodable(error, fields, values).members());
         Fields.encodable(copy(value, type), fields, values).members().forEach(lost::remove);
-        return lost.isEmpty() ? value : annexed(value, type, "$baseFields", within(VALUE_MAX / 2, Json.of(lost)));
+        return lost.isEmpty() ? value : annexed(value, type, "$baseFields", within(roomBeside(value), Json.of(lost)));
     }
 
     /** Adds the stored message, if a constructor or getMessage would add its text a second time. */
@@ -164,11 +164,18 @@ final class Errors {
         return larger.bytes().length <= VALUE_MAX ? larger : value;
     }
 
+    /** Leaves room for a second copy of the message. */
+    private static int roomBeside(Json value) {
+        return Math.max(VALUE_MAX / 2, VALUE_MAX - 2 * value.bytes().length - 1_000);
+    }
+
     /** Drops the largest members until the rest fits. */
-    private static Json within(int size, Json object) {
+    private Json within(int size, Json object) {
         while (object.bytes().length > size && !object.members().isEmpty()) {
-            object = object.with(Collections.max(object.members().entrySet(),
-                    Comparator.comparingInt(member -> member.getValue().bytes().length)).getKey(), null);
+            String largest = Collections.max(object.members().entrySet(),
+                    Comparator.comparingInt(member -> member.getValue().bytes().length)).getKey();
+            values.warnOnce("the member " + largest + " of an exception is too large to be recorded");
+            object = object.with(largest, null);
         }
         return object;
     }
@@ -229,6 +236,14 @@ final class Errors {
         RuntimeException cause = cause(recorded);
         boolean isThrown = error.get("isOwn").isTrue() && recorded.get("value").get("$wrapped").isNull();
         return cause != null && isThrown ? cause : exception(error, cause == null ? ownCause(error) : cause);
+    }
+
+    /** Returns the name under which a step's exception was recorded if this code lacks it, and otherwise null. */
+    String unknownType(Json error) {
+        Json cause = error.get("failure").get("cause");
+        Json base = cause.get("value").get("$base");
+        String name = (base.isNull() ? cause.get("type") : base).asText();
+        return cause.get("value").isNull() || byName.containsKey(name) || "WorkflowError".equals(name) ? null : name;
     }
 
     static FlotillaException plain(Json error) {

@@ -214,6 +214,15 @@ final class Fiber implements Runnable {
         return recorded(kind + " '" + name + "'", () -> values.decode(json, type, ErrorCode.UNDECODABLE_RESULT));
     }
 
+    /** Reports a step's exception whose class may have been renamed, and pauses a strict run. */
+    void checkRegistered(Frame reply) {
+        String name = reply.kind == Wire.FAILURE ? execution.host.errors.unknownType(Json.wrap(reply.payload)) : null;
+        if (name == null) return;
+        String text = "the recorded exception type '" + name + "' is not registered; keep that name with ExceptionType.named";
+        execution.host.values.warnOnce(text);
+        execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true).text(text));
+    }
+
     /** Has the engine look for members of a recorded input or result that its decoded value lacks. */
     void compare(String subject, String name, byte[] json, Object value, TypeRef<?> type) {
         if (value == null || value instanceof Json || json.length == 0 || json[0] != '{' && json[0] != '[') return;

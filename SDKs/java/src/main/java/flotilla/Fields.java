@@ -1,5 +1,7 @@
 package flotilla;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.util.ArrayList;
@@ -24,6 +26,19 @@ final class Fields {
         return fields;
     }
 
+    /** Returns a field's name in a record. One that hides a field of a superclass also names its class. */
+    static String key(Field field) {
+        Class<?> owner = field.getDeclaringClass();
+        boolean hides = of(owner.getSuperclass(), Object.class).stream().anyMatch(
+                other -> other.getName().equals(field.getName()) && !RoundTrip.isOfJdk(other.getDeclaringClass()));
+        return hides ? owner.getSimpleName() + "." + field.getName() : field.getName();
+    }
+
+    /** A substring may end in half a surrogate pair, which the engine cannot parse. */
+    private static Object wellFormed(Object value) {
+        return value instanceof String text ? new String(text.getBytes(UTF_8), UTF_8) : value;
+    }
+
     /** Returns the JSON of those fields whose types can encode and decode them. */
     static Json encodable(Object object, List<Field> fields, Values values) {
         Map<String, Json> members = new LinkedHashMap<>();
@@ -32,9 +47,9 @@ final class Fields {
             try {
                 if (Modifier.isTransient(field.getModifiers()) || !field.trySetAccessible()) continue;
                 TypeRef<?> type = TypeRef.ofType(field.getGenericType());
-                Json json = values.json(field.get(object), type);
+                Json json = values.json(wellFormed(field.get(object)), type);
                 values.warnIfChanged(field.get(object), values.result(json, type), subject);
-                members.put(field.getName(), json);
+                members.put(key(field), json);
             } catch (IllegalAccessException | FlotillaException e) {
                 values.warnOnce(subject + " is not recorded, because its type cannot encode or decode it;"
                         + " add a converter, or mark it as transient");

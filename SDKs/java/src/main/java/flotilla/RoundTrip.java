@@ -164,6 +164,9 @@ final class RoundTrip {
     }
 
     private Difference compare(Object a, Object b, Set<Pair> seen) {
+        if (b instanceof JsonNode copy && copy.isNull() && (a == null || a instanceof JsonNode tree && tree.isMissingNode())) {
+            return new Difference(Severity.IGNORED, "", "a null or missing JsonNode becomes a NullNode; test it with isNull");
+        }
         if (a == b || a == null) return Difference.NONE;
         if (isScalar(a) && a.equals(b)) return Difference.NONE;
         if (b == null && isEmpty(a)) return EMPTIED;

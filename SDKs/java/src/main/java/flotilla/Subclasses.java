@@ -24,12 +24,12 @@ final class Subclasses {
             RuntimeException error = blank(type, message.isNull() ? storedMessage(base) : message.get("text").asText());
             for (Field field : Fields.of(type == base.getClass() ? type : registered, RuntimeException.class)) {
                 if (!field.trySetAccessible()) return inPlaceOf(type, base, values);
-                Json json = corrected.get(field.getName());
+                Json json = corrected.get(Fields.key(field));
                 field.set(error, json == null ? field.get(base) : values.result(json, TypeRef.ofType(field.getGenericType())));
             }
             for (Field field : Fields.of(type, registered)) {
                 if (!field.trySetAccessible()) return inPlaceOf(type, base, values);
-                Json json = fields.get(field.getName());
+                Json json = fields.get(Fields.key(field));
                 if (!json.isNull()) field.set(error, values.result(json, TypeRef.ofType(field.getGenericType())));
             }
             if (base.getCause() != null && error.getCause() == null) error.initCause(base.getCause());

@@ -103,6 +103,7 @@ public final class WorkflowContext extends RunContext {
             // The branch's own code has not seen the cancellation, so its next call gets it.
             fiber.hasHeard = false;
         }
+        fiber.checkRegistered(reply);
         T value = fiber.decode(fiber.value(reply).payload, type, "step", name);
         if (reply.has(Wire.FLAG_COMPARE)) fiber.compare("step", name, reply.payload, value, type);
         return value;

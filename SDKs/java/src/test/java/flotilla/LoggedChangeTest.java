@@ -230,4 +230,50 @@ class LoggedChangeTest {
                 w -> String.valueOf(assertThrows(DateTimeException.class, () -> w.step("fail", action)).getCause()),
                 ExceptionType.of(DateTimeException.class, DateTimeException::new)));
     }
+
+    @SuppressWarnings("serial")
+    static class Http extends DateTimeException {
+        private final int code;
+
+        Http(int code) {
+            super("refused");
+            this.code = code;
+        }
+    }
+
+    @SuppressWarnings("serial")
+    static final class Refusal extends Http {
+        private final String code;
+
+        Refusal(String code) {
+            super(402);
+            this.code = code;
+        }
+    }
+
+    @Test
+    void aLargeFieldThatHidesAnotherAndEndsInHalfAnEmojiComesBack() {
+        StepAction action = step -> {
+            throw new Refusal("x".repeat(35_000) + (char) 0xD83D);
+        };
+        assertEquals("402 35001", outputOf(w -> {
+            Refusal error = assertThrows(Refusal.class, () -> w.step("fail", action));
+            return ((Http) error).code + " " + error.code.length();
+        }, ExceptionType.of(DateTimeException.class, DateTimeException::new)));
+    }
+
+    record Answer(com.fasterxml.jackson.databind.JsonNode error) {}
+
+    @Test
+    void aNullTreeThatBecomesANullNodeIsReported() {
+        var copy = new Answer(com.fasterxml.jackson.databind.node.NullNode.getInstance());
+        assertContains("NullNode", new RoundTrip(JacksonCodec.defaultMapper()).between(new Answer(null), copy).text());
+    }
+
+    @Test
+    void aRecordedExceptionWhoseNameIsNotRegisteredIsFound() {
+        Json cause = Json.object("type", "Renamed", "value", Json.object("message", "no"));
+        var errors = new Errors(new Values(new JacksonCodec()), java.util.List.of());
+        assertEquals("Renamed", errors.unknownType(Json.object("failure", Json.object("cause", cause))));
+    }
 }
