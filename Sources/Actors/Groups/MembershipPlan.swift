@@ -92,7 +92,11 @@ struct MembershipPlan {
         let most = disks.isEmpty ? next.count : min(next.count, 2 * disks.count - 1)
         let left = disksFirst(candidates).prefix(most)
         guard left.count == next.count || ready.count == spares.count else { return next }
-        return Array(left.dropLast(left.count.isMultiple(of: 2) ? 1 : 0))
+        let odd = Array(left.dropLast(left.count.isMultiple(of: 2) ? 1 : 0))
+        // Voters of whom most are lost could never take over.
+        let live = odd.filter { configuration.node(of: $0).map(wanted.lost.contains) != true }
+        guard !live.isEmpty, live.count * 2 < odd.count, disks.isEmpty || live.allSatisfy(hasDisk) else { return odd }
+        return live + odd.filter { !live.contains($0) }.prefix(live.count - 1)
     }
 
     /// Who votes after the next step, an odd number; empty where nothing can be done.

@@ -121,7 +121,9 @@ extension NodeServices {
         wasMember.withLock { $0 = true }
         try await managementGroup.barrier()
         let state = directory.state
-        guard let own = state.nodes[me] else { return "it is removed, but a group still needs its vote" }
+        guard let own = state.nodes[me] else {
+            return "it is removed, but a group still needs its vote; keep its data, and restart it if it stops"
+        }
         let others = state.nodes.values.filter { $0.node != me }
         guard !state.successors(of: own).isEmpty else {
             guard state.departing.isEmpty else { return "other nodes are still leaving" }

@@ -80,6 +80,9 @@ package struct FleetView: Sendable {
 
     /// Such as "node 3, silent for 12 s".
     package func whyAbsent(_ node: NodeID) -> String {
+        if state.nodes[node] == nil, state.departing[node] != nil {
+            return "\(node) is removed and was not asked, but still votes while it runs: keep it running"
+        }
         if isSilent(node), let silence = observation.silence[node] {
             return "\(node) is silent for \(silence / 1_000_000_000) s"
         }

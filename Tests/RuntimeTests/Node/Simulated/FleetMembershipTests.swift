@@ -341,6 +341,21 @@ struct FleetMembershipTests {
         }
     }
 
+    @Test("the last live node gets the votes of two that are removed at once while two others are down")
+    func removalsBesideDeadNodes() async throws {
+        try await withFleet(of: 5) { simulation in
+            try await simulation.untilFormed()
+            await simulation.advance(by: .seconds(5))
+            let voters = try await simulation.fleet(1).voters.map { Int($0.rawValue) }
+            for node in 1...5 where !voters.contains(node) { simulation.crash(node) }
+            await simulation.advance(by: .seconds(1))
+            async let first: Void = simulation.node(voters[2]).removeNode(NodeID(UInt64(voters[0])))
+            try await simulation.node(voters[2]).removeNode(NodeID(UInt64(voters[1])))
+            try await first
+            try await simulation.untilAllGroups(haveVoters: [voters[2]], within: .seconds(40))
+        }
+    }
+
     @Test("the fleet records a node's advertised address")
     func advertise() async throws {
         try await withFleet(of: 1) {
