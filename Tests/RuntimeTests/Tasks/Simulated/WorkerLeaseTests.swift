@@ -451,4 +451,21 @@ struct WorkerLeaseTests {
         }
         #expect(repeated == [])
     }
+
+    @Test("a run that polls for its child's work gives that child its slot")
+    func pollingParent() async throws {
+        let parent = Workflow<Int, Int>("parent", version: 1) { _, context in
+            let child = try await context.child(slow, input: 0)
+            try await context.poll(every: .milliseconds(700)) { _ in ledger.withLock { $0.count == 2 } }
+            return try await child.result()
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [parent, slow], concurrency: 1, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(parent, id: "a", input: 0)
+                await simulation.advance(by: .seconds(30))
+                #expect(try await simulation.ask { try await $0.describe("a").info.status } == .completed)
+            }
+        }
+    }
 }

@@ -135,7 +135,11 @@ struct BorrowedBody: Sendable {
     private func untilRest(after pause: Duration) async -> Int64?? {
         while true {
             do { try await loop.sleep(for: pause / 2) } catch { return nil }
-            if let until = changeCount.withLock({ _ in execution.evict(after: pause) }) { return .some(until) }
+            // Runs that poll would keep their slots forever, also from the children that they wait for.
+            let slice = max(.seconds(15), pause * 2)
+            if let until = changeCount.withLock({ _ in execution.evict(after: pause, timeSlice: slice) }) {
+                return .some(until)
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ import FlotillaValues
 struct EvictionState {
     /// The last call or delivery.
     private var lastActivity: MonotonicTime
+    private let startedAt: MonotonicTime
     /// The number of records that this execution has submitted.
     private var recordCount: UInt64 = 0
     /// An evicted function would miss the outcome of a command in flight, and nothing would wake it.
@@ -18,7 +19,7 @@ struct EvictionState {
     /// A replay costs time for each record, so a long history must be idle for longer.
     private static let idleTimePerRecord: Duration = .milliseconds(1)
 
-    init(at now: MonotonicTime) { lastActivity = now }
+    init(at now: MonotonicTime) { (lastActivity, startedAt) = (now, now) }
 
     mutating func touch(at now: MonotonicTime) { lastActivity = now }
     mutating func countRecord() { recordCount += 1 }
@@ -41,10 +42,13 @@ struct EvictionState {
     }
 
     /// Returns the idle time that this history requires, if the function has been idle for that long.
-    func elapsedIdleTime(atLeast base: Duration, replayedRecords: UInt64, at now: MonotonicTime) -> Duration? {
+    func elapsedIdleTime(atLeast base: Duration, timeSlice: Duration?, replayedRecords: UInt64, at now: MonotonicTime)
+        -> Duration?
+    {
         guard openCommands == 0 else { return nil }
         let records = Int64(clamping: replayedRecords + recordCount)
-        let time = min(max(base, Self.idleTimePerRecord * records), RunExecution.evictionDelays.upperBound)
+        var time = min(max(base, Self.idleTimePerRecord * records), RunExecution.evictionDelays.upperBound)
+        if let timeSlice, startedAt.duration(to: now) > max(timeSlice, time * 2) { time = min(time, .milliseconds(20)) }
         return lastActivity.advanced(by: time) <= now ? time : nil
     }
 }
@@ -63,13 +67,14 @@ extension RunExecution {
     }
 
     /// Stops the execution if its function has only waited for `delay`.
+    /// - Parameter timeSlice: after this time in memory, or longer for a long history, a short wait is enough.
     /// - Returns: nil if it continues. Otherwise, its earliest deadline, if it has one.
-    package func evict(after delay: Duration) -> Int64?? {
+    package func evict(after delay: Duration, timeSlice: Duration? = nil) -> Int64?? {
         let (now, wallNow) = (environment.loop.now, environment.loop.wallNow.nanoseconds)
         return state.withLock { state -> Int64?? in
             guard !state.isOver, state.receipts.isEmpty, !state.idle.isPending, state.foreign?.isIdle != false,
                 let idleTime = state.eviction.elapsedIdleTime(
-                    atLeast: delay, replayedRecords: state.claims.recordCount, at: now)
+                    atLeast: delay, timeSlice: timeSlice, replayedRecords: state.claims.recordCount, at: now)
             else { return nil }
             let (onlyWaits, deadline) = state.scheduler.waiting
             guard onlyWaits else { return nil }
