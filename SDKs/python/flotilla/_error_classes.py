@@ -267,6 +267,12 @@ def _subclass(base: type[Exception], name: str, place: list[str]) -> type[Except
     return next(iter(found.values())) if len(found) == 1 else base
 
 
+def is_known(cause: dict[str, Any]) -> bool:
+    """Whether the class of a recorded exception, or its base, is registered."""
+    marks = cause["value"] if isinstance(cause["value"], dict) else {}
+    return marks.get(_BASE, cause["type"]) in _by_name
+
+
 def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     """Returns a recorded exception, and whether another one wrapped it.
 

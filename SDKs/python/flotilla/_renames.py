@@ -3,6 +3,8 @@
 import dataclasses
 from typing import Any
 
+from ._error_classes import is_known
+
 
 def of_field(recorded: object, value: object) -> str | None:
     """Describes a recorded member that a record ignores while one of its fields takes a default."""
@@ -23,6 +25,6 @@ def of_field(recorded: object, value: object) -> str | None:
 
 def of_error(cause: dict[str, Any], error: BaseException | None) -> str | None:
     """Describes how the class of a step's recorded error has changed."""
-    if error is None:
+    if error is None and not is_known(cause):
         return f"the error class {cause['type']!r} is not registered; import its module, or register it with that name="
     return of_field(cause["value"], error)

@@ -105,3 +105,23 @@ def test_an_error_that_wraps_another_in_its_arguments_keeps_that_message():
 def test_registering_a_class_that_cannot_be_restored_is_logged(caplog):
     flotilla.error(type("Opaque", (Exception,), {"__new__": lambda kind, code: Exception.__new__(kind)}))
     assert "Opaque cannot be restored" in caplog.text
+
+
+async def test_a_registered_error_that_cannot_be_restored_does_not_pause_a_strict_replay():
+    kind = flotilla.error(type("Sealed", (Exception,), {"__new__": lambda kind, code: Exception.__new__(kind)}))
+
+    @flotilla.step
+    async def validate():
+        raise kind(1)
+
+    @flotilla.workflow(strict=True)
+    async def checking():
+        with contextlib.suppress(flotilla.StepFailed):
+            await validate()
+        await proceed.receive()
+        return "done"
+
+    async with node_with(checking) as node:
+        await redeploy(run := await node.start(checking))
+        await run.signal(proceed, None)
+        assert await run.result(timeout=20) == "done"

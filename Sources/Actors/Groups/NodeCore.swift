@@ -340,7 +340,7 @@ public final class NodeCore: Sendable {
     /// The warning about connections from nodes of other fleets, if any. Loop only.
     public var strangersCallNow: String? { transport.assumeOnLoop { $0.strangersCall } }
 
-    /// Where that node listens, while it keeps calling. On the loop.
+    /// That node's address, while it keeps calling. On the loop.
     package var strangersAddress: String? {
         transport.assumeOnLoop { $0.lastStranger }.flatMap {
             $0.time.duration(to: loop.now) < .seconds(30) ? $0.address : nil

@@ -18,7 +18,7 @@ struct Lifecycle {
     /// Why the run has to be paused.
     private(set) var mismatch: String?
 
-    /// The first line of the latest likely bug that an operator has accepted.
+    /// The first line of each likely bug that an operator has accepted.
     var acceptedSuspicions: Set<String> = []
     /// Whether this process runs the function, and so knows its steps.
     var isFunctionHere = false
