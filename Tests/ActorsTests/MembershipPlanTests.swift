@@ -118,4 +118,14 @@ import Testing
             next(configuration(voters: [1], learners: [2]), desired: [2], caughtUp: [2])
                 == change(.remove(ReplicaID(1)), .promote(ReplicaID(2))))
     }
+
+    @Test("a removed leader that waits for a member beside lost ones hands over, because its view may be stale")
+    func staleLeader() {
+        var wanted = DesiredMembers([2, 4, 5].map(NodeID.init), votersMax: 3)
+        wanted.lost = [NodeID(4)]
+        let plan = MembershipPlan(
+            configuration: configuration(voters: [1, 2, 4], learners: [5]), wanted: wanted, caughtUp: [],
+            active: [ReplicaID(2)], leader: ReplicaID(1))
+        #expect(plan.nextStep == .handOver(to: [ReplicaID(2)]))
+    }
 }

@@ -31,7 +31,14 @@ struct MembershipPlan {
         if mayAdd, let node = wanted.nodes.first(where: { configuration.replica(on: $0) == nil }) {
             return .change(ConfigurationChange([.addLearner(node)]))
         }
-        return voterChange
+        return voterChange ?? resignation
+    }
+
+    /// A removed node stops hearing from management, so its plan may wait for members that were replaced since.
+    private var resignation: Step? {
+        guard !isWanted(leader), !wanted.lost.isEmpty else { return nil }
+        let heirs = voters.filter { isWanted($0) && active.contains($0) }
+        return heirs.isEmpty ? nil : .handOver(to: heirs)
     }
 
     private func isWanted(_ replica: ReplicaID) -> Bool {

@@ -31,6 +31,10 @@ enum NodeCommands {
         let id = try id(options.arguments[0], options)
         _ = try client.send("DELETE", "/v1/nodes/\(id)")
         Terminal.writeLine("Removed node \(id).")
+        let groups = (try? client.get("/v1/status"))?["groups"]?.elements ?? []
+        if groups.contains(where: { $0["voters"]?.elements == [.integer(id)] }) {
+            Terminal.writeLine("It is still the only voter. Keep it running until 'flotilla status' shows another.")
+        }
     }
 
     private static let drain = command(

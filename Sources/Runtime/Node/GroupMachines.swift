@@ -131,7 +131,7 @@ final class GroupMachines: Sendable {
 
     /// Tells the groups when members have been unreachable for the member timeout, or are back. With every tick.
     func watchMembers(_ core: NodeCore) {
-        let (nodes, timeout) = directory.read { ($0.nodes, $0.policy.memberFailureTimeout) }
+        let (nodes, timeout) = directory.read { ($0.nodes, $0.silenceUntilLost) }
         // Nodes that share no cluster exchange heartbeats only once a second.
         let limit = max(timeout, FleetStatus.silenceLimit * 1.5)
         let lost = Set(nodes.keys.lazy.filter { core.silence(of: $0) ?? .zero > limit })

@@ -181,7 +181,8 @@ extension NodeServices {
         view.management = try? await managementGroup.membership()
         var questions: [NodeID: [GroupID]] = [:]
         for cluster in clusters {
-            for node in cluster.members.keys { questions[node, default: []].append(cluster.group) }
+            let leaving = state.departures(from: cluster.group).map(\.node).filter { !view.isSilent($0) }
+            for node in cluster.members.keys + leaving { questions[node, default: []].append(cluster.group) }
         }
         let asked = questions.sorted { $0.key < $1.key }
         for (question, inspections) in zip(

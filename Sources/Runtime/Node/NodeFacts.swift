@@ -32,9 +32,9 @@ extension NodeServices {
 
     fileprivate func gatherFacts() async -> FleetFacts {
         let state = directory.state
-        let asked = Set(state.nodes.keys).union([core.node]).sorted()
+        let asked = Set(state.nodes.keys).union([core.node] + state.leavingNodes).sorted()
         let replies = await concurrently(asked) {
-            await self.answers(of: $0, about: state.clusters(on: $0).map(\.group))
+            await self.answers(of: $0, about: state.clusters(on: $0).map(\.group) + state.clustersLeft(by: $0))
         }
         let answers = zip(asked, replies).compactMap { node, reply in reply.map { (key: node, value: $0) } }
         // Observed afterwards: nodes that share no group exchange heartbeats rarely, and would appear silent.
@@ -43,9 +43,10 @@ extension NodeServices {
         for (node, answer) in answers {
             if let inspections = answer.inspections { view.add(inspections, of: node) }
         }
-        var facts = FleetFacts(view: view, machines: answers.compactMap(\.value.machine), queues: [])
+        let members = answers.filter { state.nodes[$0.key] != nil || $0.key == core.node }
+        var facts = FleetFacts(view: view, machines: members.compactMap(\.value.machine), queues: [])
         facts.exclusion = core.removal.value.map { ("\(core.node)", $0) }
-        let nodes = answers.filter { $0.value.machine != nil || $0.value.inspections != nil }.map(\.key)
+        let nodes = members.filter { $0.value.machine != nil || $0.value.inspections != nil }.map(\.key)
         for feature in features { await feature.addFacts(to: &facts, asking: nodes) }
         return facts
     }

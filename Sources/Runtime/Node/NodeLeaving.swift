@@ -85,8 +85,7 @@ extension NodeServices {
         let end = core.loop.now.advanced(by: .seconds(8))
         while directory.read({ $0.nodes.count == 1 && $0.departing[node] != nil }), core.removal.value == nil {
             guard core.loop.now < end else {
-                throw NodeError(
-                    .refused,
+                return logger.warning(
                     "\(node) is removed, but has not handed its votes over yet; keep it running until 'flotilla status' "
                         + "no longer lists it among the voters")
             }

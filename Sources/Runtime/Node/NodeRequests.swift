@@ -54,8 +54,7 @@ extension Node {
     /// Permanently removes a node from the fleet, and its replicas from all groups.
     ///
     /// The machine can rejoin as a new member with an empty data directory.
-    /// - Throws: `NodeError` if the node is unknown, is the last node, or has the only disk that is reachable. It
-    ///   also throws after the removal if the one remaining node has not got the votes within 8 seconds.
+    /// - Throws: `NodeError` if the node is unknown, is the last node, or has the only disk that is reachable.
     public func removeNode(_ node: NodeID) async throws {
         try await running().checkRemoval(of: node)
         let group = try await running().managementGroup

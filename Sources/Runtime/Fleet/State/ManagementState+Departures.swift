@@ -35,6 +35,19 @@ extension ManagementState {
             .reduce(into: [:]) { $0[$1.node, default: []].insert($1.instance) }
     }
 
+    /// The removed nodes whose votes a group may still count on.
+    package var leavingNodes: [NodeID] { departing.keys.filter { nodes[$0] == nil }.sorted() }
+
+    /// The clusters that may still count on a node which management has taken out of them.
+    package func clustersLeft(by node: NodeID) -> [GroupID] {
+        departing[node]?.keys.filter { $0 != Self.group }.sorted() ?? []
+    }
+
+    /// How long groups wait for a silent member. A removed node is about to stop, so its vote cannot wait as long.
+    package var silenceUntilLost: Duration {
+        leavingNodes.isEmpty ? policy.memberFailureTimeout : min(policy.memberFailureTimeout, .seconds(15))
+    }
+
     /// Why a removed node's ID cannot be registered yet.
     package func pendingDeparture(of node: NodeID) -> String? {
         guard nodes[node] == nil, let groups = departing[node], !mutated(.forgetsDepartures) else { return nil }

@@ -136,4 +136,36 @@ struct NodeDrainTests {
             try await simulation.node(1).drainNode(NodeID(3), isDraining: false)
         }
     }
+
+    private static let patient: @Sendable (inout NodeConfiguration) -> Void = {
+        var policy = ExecutionClusterPolicy()
+        policy.memberFailureTimeout = .seconds(300)
+        if $0.founds { $0.executionClusterPolicy = policy }
+    }
+
+    @Test("two nodes leave beside two dead ones, although the member timeout is long")
+    func besideDeadNodes() async throws {
+        try await withSimulation(seed: 1, nodes: 5, workflows: [], configure: Self.patient) { simulation in
+            await simulation.advance(by: .seconds(20))
+            for number in 4...5 { simulation.crash(number) }
+            await simulation.advance(by: .seconds(3))
+            for number in 1...2 {
+                try await simulation.node(number).leave()
+                simulation.crash(number)
+            }
+            try await simulation.untilAllGroups(haveVoters: [3], within: .seconds(5))
+        }
+    }
+
+    @Test("the status counts the votes of removed nodes that still run")
+    func removedVoters() async throws {
+        try await withSimulation(seed: 1, nodes: 5, workflows: [], configure: Self.patient) { simulation in
+            await simulation.advance(by: .seconds(20))
+            for number in 4...5 { simulation.crash(number) }
+            await simulation.advance(by: .seconds(3))
+            for node in [NodeID(1), NodeID(2)] { try await simulation.node(3).removeNode(node) }
+            await simulation.advance(by: .seconds(3))
+            #expect(try await simulation.node(3).fleet().clusters.compactMap(\.problem) == [])
+        }
+    }
 }
