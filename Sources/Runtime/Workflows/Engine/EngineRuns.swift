@@ -30,7 +30,7 @@ extension WorkflowEngine: WorkflowObserver {
                 let run = machine.state.runs.shared(key)
                 if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
-                    if adoptsUnderHold(run.value) { state.heldLeases.insert(assignment) }
+                    if adoptsUnderHold(run.value) { state.heldLeases[key] = assignment.epoch }
                     if let stop = state.evictNamesake(of: assignment, run.value.runID) {
                         stops.append((stop, .terminated))
                     }
@@ -52,7 +52,7 @@ extension WorkflowEngine: WorkflowObserver {
                     draining.append(listener)
                 } else if let run, isRegistered, machine.state.isExecuted(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
-                    if adoptsUnderHold(run.value) { state.heldLeases.insert(assignment) }
+                    if adoptsUnderHold(run.value) { state.heldLeases[key] = assignment.epoch }
                     state.receive(assignment)
                 } else {
                     if let here = state.running[key], !(run.map { here.hasEndedItself($0.value) } ?? false) {
@@ -145,7 +145,7 @@ extension WorkflowEngine: WorkflowObserver {
         }
         let now = environment.loop.now
         let begin = state.withLock { state in
-            for run in owned where run.isHeldLease { state.heldLeases.insert(run.assignment) }
+            for run in owned where run.isHeldLease { state.heldLeases[run.assignment.key] = run.assignment.epoch }
             if sequences.count == portion { state.readAfter = state.readAfter ?? sequences.last }
             return state.takeRoom(for: owned.filter { !state.holdBack($0.assignment, $0.traps, now) }.map(\.assignment))
         }
@@ -156,7 +156,8 @@ extension WorkflowEngine: WorkflowObserver {
 
     package func launch(_ assignment: Assignment, in group: inout DiscardingTaskGroup) {
         let (begun, isFirst) = state.withLock { state in
-            let isHeldLease = !state.heldLeases.isEmpty && state.heldLeases.remove(assignment) != nil
+            let isHeldLease = !state.heldLeases.isEmpty && state.heldLeases[assignment.key] == assignment.epoch
+            if isHeldLease { state.heldLeases[assignment.key] = nil }
             let begun = state.isDraining || isHeld && !isHeldLease ? nil : state.begin(assignment)
             return (begun, begun != nil && noteRun(in: &state))
         }

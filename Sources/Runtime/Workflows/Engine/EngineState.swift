@@ -13,7 +13,7 @@ package struct Assignment: Hashable, Sendable {
 /// What the engine remembers besides the group's state.
 package struct EngineState {
     /// The assignments that begin despite a hold, to give the steps on their workers a grace period.
-    var heldLeases: Set<Assignment> = []
+    var heldLeases: [RunKey: UInt64] = [:]
 
     package struct Running {
         package var epoch: UInt64
@@ -220,6 +220,7 @@ package struct EngineState {
         firstRecords[key] = nil
         resting.remove(key)
         suspects.remove(key)
+        if !heldLeases.isEmpty { heldLeases[key] = nil }
         wakeCount[key] = nil
     }
 
