@@ -58,7 +58,8 @@ struct TokenMask {
         lengths.insert(token.utf8.count)
     }
 
-    func masking(_ arguments: [UInt8]) -> [UInt8] {
+    /// - Parameter rename: chooses the awakeable that stands for each one found.
+    func masking(_ arguments: [UInt8], as rename: (StepKey) -> StepKey = { $0 }) -> [UInt8] {
         guard !names.isEmpty else { return arguments }
         let prefix = Array(AwakeableToken.prefix.utf8)
         var (masked, rest) = ([UInt8](), arguments[...])
@@ -69,7 +70,7 @@ struct TokenMask {
                 let token = lengths.map({ rest.prefix($0) }).first(where: { names[$0] != nil }),
                 let name = names[token]
             {
-                masked += prefix + "\(name)".utf8
+                masked += prefix + "\(rename(name))".utf8
                 rest = rest.dropFirst(token.count)
             } else {
                 masked.append(rest.removeFirst())

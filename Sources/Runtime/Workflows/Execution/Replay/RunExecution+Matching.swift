@@ -64,7 +64,39 @@ extension RunExecution {
         if let salt = try fingerprintSalt(), !state.withLock({ $0.matcher.hasUnclaimedRecord(of: call) }) {
             call = Fingerprint.of(name, arguments: masked, salt: salt, isUndo: isUndo)
         }
-        return try match(name, .step) { $0.matchStep(call, cursor: &$1, at: $2) }
+        let swapped = masked == arguments ? nil : swappedAwakeable(in: arguments, of: name, call)
+        var isByPosition = false
+        let step = try match(name, .step) { matcher, cursor, position in
+            let decision = matcher.matchStep(call, cursor: &cursor, at: position)
+            if case .take(_, _, .byPosition) = decision { isByPosition = true }
+            return decision
+        }
+        guard let swapped, isByPosition else { return step }
+        throw pause(
+            "step '\(name)' has sent the token of the awakeable \(swapped), and this code gives it another of that name",
+            remedy: "create the awakeables in the recorded order", accepting: "lets this code get another call's answer"
+        )
+    }
+
+    /// Returns the awakeable with whose token a call is recorded, if the call now has another one of that name.
+    private func swappedAwakeable(in arguments: [UInt8], of name: String, _ call: UInt64) -> StepKey? {
+        guard state.withLock({ !$0.matcher.unclaimed.isEmpty && !$0.matcher.hasUnclaimedRecord(of: call) }), !isAccepted
+        else { return nil }
+        let (tokens, salt) = state.withLock { ($0.tokens, $0.matcher.salt ?? []) }
+        var first: StepKey?
+        _ = tokens.masking(arguments) {
+            first = first ?? $0
+            return $0
+        }
+        guard let own = first else { return nil }
+        // Each candidate costs a hash.
+        let near = own.occurrence - min(own.occurrence, 64)...own.occurrence + 64
+        return near.map { StepKey(own.name.text, $0) }.first { other in
+            guard recorded.messages?.awakeables[other] != nil else { return false }
+            let masked = tokens.masking(arguments) { $0 == own ? other : $0 == other ? own : $0 }
+            let candidate = Fingerprint.of(name, arguments: masked, salt: salt)
+            return state.withLock { $0.matcher.hasUnclaimedRecord(of: candidate) }
+        }
     }
 
     /// The same for a timer.
