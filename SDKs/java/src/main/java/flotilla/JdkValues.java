@@ -10,6 +10,8 @@ import java.util.Arrays;
 import java.util.Calendar;
 import java.util.Comparator;
 import java.util.Date;
+import java.util.EnumMap;
+import java.util.EnumSet;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -81,6 +83,10 @@ final class JdkValues {
         if (a instanceof SortedMap && !(b instanceof SortedMap) || a instanceof SortedSet && !(b instanceof SortedSet)) {
             return new Difference(Severity.IGNORED, "",
                     "its copy does not sort later additions; declare it as a SortedMap or a SortedSet, with no comparator");
+        }
+        if (a instanceof EnumSet && !(b instanceof EnumSet) || a instanceof EnumMap && !(b instanceof EnumMap)) {
+            return new Difference(Severity.IGNORED, "",
+                    "its copy does not sort later additions; declare it as an EnumSet or an EnumMap");
         }
         if (a instanceof Queue && a.getClass() != b.getClass() && !RoundTrip.isOfJdk(a.getClass())) {
             return new Difference(Severity.IGNORED, "", "it becomes a plain queue without a bound; use a List");

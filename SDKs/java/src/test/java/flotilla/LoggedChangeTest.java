@@ -117,6 +117,13 @@ class LoggedChangeTest {
         }
     }
 
+    record Days(java.util.Set<java.time.DayOfWeek> open) {}
+
+    @Test
+    void anEnumSetThatStopsSortingIsLogged() {
+        assertContains("does not sort", logOfResult(new Days(java.util.EnumSet.of(java.time.DayOfWeek.FRIDAY)), new JacksonCodec()));
+    }
+
     @Test
     void aJdkValueWhoseStateIsNotInItsJsonIsRefused() {
         var reversed = java.nio.ByteBuffer.allocate(4).order(java.nio.ByteOrder.LITTLE_ENDIAN);
