@@ -47,7 +47,10 @@ func ConditionValue[T any](w *Context, name string, find func() (T, bool), opts 
 	if open.err != nil {
 		return value, open.err
 	}
-	return awaited[T](w, name, payload, err)
+	if value, err = awaited[T](w, name, payload, err); err == nil {
+		compare(w.execution, "condition", name, payload, value)
+	}
+	return value, err
 }
 
 // recheck tells the library whether a condition still holds. If its predicate fails, the wait ends with that error.

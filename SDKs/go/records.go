@@ -43,7 +43,8 @@ func Checkpoint(r Recorder, key string, value any) error {
 }
 
 // Latest returns the last value that the run has recorded under a key, and whether there is one. A value that
-// does not decode as T pauses the run. In a step, it is an ErrUndecodableResult instead.
+// does not decode as T pauses the run. In a step, it is an ErrUndecodableResult, which pauses the run if the step
+// returns it.
 func Latest[T any](r Recorder, key string) (value T, ok bool, err error) {
 	payload, err := r.record(wire.Frame{Kind: wire.Latest, Name: key})
 	if err != nil || len(payload) == 0 {
@@ -51,7 +52,11 @@ func Latest[T any](r Recorder, key string) (value T, ok bool, err error) {
 	}
 	if w, ok := r.(*Context); ok {
 		value, err = recorded[T](w, key, payload, nil)
+		compare(w.execution, "checkpoint", key, payload, value)
+	} else if a, ok := r.(*Attempt); ok {
+		value, err = readInStep[T](a.work, "checkpoint", key, payload, "checkpoint '"+key+"'")
 	} else {
+		// The caller's type embeds one of those.
 		value, err = decodeAs[T](payload, ErrUndecodableResult, "checkpoint '"+key+"'")
 	}
 	return value, err == nil, err

@@ -22,6 +22,8 @@ type registeredError struct {
 	matches func(error) bool
 	// restore returns a problem if the value does not fit, and two nils if there is nothing to restore.
 	restore func(value []byte, inner []error) (restored, problem error)
+	// compareFields reports the recorded members that the type ignores. It is nil for a sentinel.
+	compareFields func(e *execution, step string, value []byte)
 	// sentinel is nil for a type.
 	sentinel error
 }
@@ -51,7 +53,7 @@ var registry struct {
 }
 
 // RegisterError lets errors of type E survive recording, so that errors.As finds them in the error of a step or a run.
-// They pass through JSON, in the first execution too. An exported field of type error keeps its message, and a field
+// They pass through JSON, in the first execution too. A field of type error keeps its message, and a field
 // that cannot be encoded comes back as zero.
 //
 // The name identifies the type in histories and in other languages. If a recorded error no longer decodes as E, its
@@ -60,6 +62,11 @@ func RegisterError[E error](name string) {
 	register(registeredError{
 		name:    name,
 		matches: func(err error) bool { _, ok := err.(E); return ok },
+		compareFields: func(e *execution, step string, value []byte) {
+			if restored, err := decodeRecord[E](value); err == nil {
+				compare(e, "error", step, value, restored)
+			}
+		},
 		restore: func(value []byte, inner []error) (error, error) {
 			if isNull(value) {
 				return nil, nil
@@ -255,8 +262,9 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 			return nil
 		}
 		fields := exportedFields(reflect.ValueOf(err))
-		extra.Messages = messagesOf(fields, sizeMax/8)
-		extra.Timeouts = timeoutsOf(fields)
+		wrapped := errorFields(addressable(reflect.ValueOf(err)))
+		extra.Messages = messagesOf(wrapped, sizeMax/8)
+		extra.Timeouts = timeoutsOf(wrapped)
 		extra.Lists = listsOf(fields, sizeMax/4)
 		if whole, _ := encode(faithful(reflect.ValueOf(err)), "an error"); !fits(whole) && fits([]byte("[]")) {
 			// The elements of a list of errors do not decode. The type still matches.
@@ -304,10 +312,23 @@ func exportedFields(v reflect.Value) (fields []errorField) {
 	return fields
 }
 
+// errorFields returns the fields of type error. It includes unexported ones, because Error and Unwrap rely on them.
+func errorFields(v reflect.Value) (fields []errorField) {
+	if v = reflect.Indirect(v); v.Kind() != reflect.Struct || !v.CanAddr() {
+		return nil
+	}
+	for _, field := range reflect.VisibleFields(v.Type()) {
+		if value, err := v.FieldByIndexErr(field.Index); err == nil && field.Type == typeOf[error]() {
+			fields = append(fields, errorField{field, reflect.NewAt(field.Type, value.Addr().UnsafePointer()).Elem()})
+		}
+	}
+	return fields
+}
+
 func messagesOf(fields []errorField, sizeMax int) map[string]string {
 	messages := map[string]string{}
 	for _, field := range fields {
-		if field.Type == typeOf[error]() && !field.value.IsNil() {
+		if !field.value.IsNil() {
 			messages[field.Name] = cut(fmt.Sprint(field.value.Interface()), sizeMax)
 		}
 	}
@@ -321,7 +342,7 @@ func timeoutsOf(fields []errorField) map[string]bool {
 			error
 			Timeout() bool
 		})
-		if ok && field.Type == typeOf[error]() && !isNilPointer(cause) && cause.Timeout() {
+		if ok && !isNilPointer(cause) && cause.Timeout() {
 			timeouts[field.Name] = true
 		}
 	}
@@ -365,9 +386,9 @@ func withoutAnnex(value []byte) []byte {
 
 // fillErrorFields gives each field of type error the registered error with its message, or else a plain one.
 func fillErrorFields(restored reflect.Value, extra annex, inner []error) {
-	for _, field := range exportedFields(restored) {
+	for _, field := range errorFields(restored) {
 		message, ok := extra.Messages[field.Name]
-		if !ok || field.Type != typeOf[error]() || !field.value.CanSet() {
+		if !ok {
 			continue
 		}
 		var wrapped error = &wrappedError{message, inner}

@@ -38,7 +38,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 		return data, Permanent(err)
 	}, o.isRetryable})
 	if failed, ok := err.(*Error); ok && failed.Failure != nil {
-		w.execution.checkRegistered(failed.Failure)
+		w.execution.checkRegistered(name, failed.Failure)
 	}
 	if value, err = recorded[T](w, name, payload, err); err == nil && w.execution.current.lastFlags&wire.Compare != 0 {
 		compare(w.execution, "step", name, payload, value)
@@ -46,13 +46,16 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	return value, err
 }
 
-// checkRegistered reports a step's error that was recorded under a name which this code lacks, and pauses a strict run.
-func (e *execution) checkRegistered(failure *Failure) {
+// checkRegistered reports a step's error that has lost its registered name or a field since it was recorded.
+func (e *execution) checkRegistered(step string, failure *Failure) {
 	if failure.Cause == nil || failure.Cause.Type == "WorkflowError" {
 		return
 	}
 	for _, entry := range registered() {
 		if entry.name == failure.Cause.Type {
+			if entry.compareFields != nil {
+				entry.compareFields(e, step, withoutAnnex(failure.Cause.Value))
+			}
 			return
 		}
 	}
@@ -183,8 +186,19 @@ func Progress[T any](a *Attempt) (progress T, ok bool, err error) {
 	if a.work == nil || len(a.work.frame.Payload) == 0 {
 		return progress, false, nil
 	}
-	progress, err = decodeAs[T](a.work.frame.Payload, ErrUndecodableResult, "the progress")
+	progress, err = readInStep[T](a.work, "progress", "", a.work.frame.Payload, "the progress")
 	return progress, err == nil, err
+}
+
+// readInStep decodes progress or a checkpoint. If the step fails with the error, the engine pauses the run.
+func readInStep[T any](w *work, kind, name string, payload []byte, subject string) (T, error) {
+	value, err := decodeAs[T](payload, ErrUndecodableResult, subject)
+	if problem, ok := err.(*Error); ok {
+		w.write(wire.Frame{Kind: wire.Mismatch, Payload: []byte(cut(problem.Message, messageSizeMax))})
+	} else {
+		compare(w, kind, name, payload, value)
+	}
+	return value, err
 }
 
 // StoredPayload is a small reference to bytes in the fleet's payload store.

@@ -113,8 +113,11 @@ func decodeRecord[T any](data []byte) (T, error) {
 	return value, err
 }
 
-// compare has the engine look for members of a recorded input or result that its decoded value lacks.
-func compare[T any](e *execution, subject, name string, payload []byte, value T) {
+// reporter is an execution or an attempt.
+type reporter interface{ write(wire.Frame) }
+
+// compare has the engine look for members of a recorded value that its decoded copy lacks.
+func compare[T any](e reporter, subject, name string, payload []byte, value T) {
 	defer func() { _ = recover() }()
 	if bytes.IndexByte(payload, '{') < 0 {
 		return

@@ -90,7 +90,7 @@ func (e *execution) isFromOtherContext(err error) bool {
 // awaitStop holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
 func (w *work) awaitStop() bool {
 	// This stops the attempt's timeouts, which would record a failure too.
-	w.session.conn.Send(wire.Frame{Kind: wire.Queued, Scope: w.frame.Call})
+	w.write(wire.Frame{Kind: wire.Queued})
 	ctx, cancel := context.WithTimeout(w.ctx, w.session.closeWithin)
 	defer cancel()
 	select {
@@ -133,6 +133,12 @@ func (w *work) answer(f wire.Frame) {
 	w.session.mutex.Unlock()
 	w.session.conn.Queue(f)
 	w.session.conn.FlushSoon()
+}
+
+// write sends a report that has no answer.
+func (w *work) write(f wire.Frame) {
+	f.Scope = w.frame.Call
+	w.session.conn.Send(f)
 }
 
 func (w *work) log(level Level, message string, fields ...any) {

@@ -7,15 +7,15 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _django, _failures
+from . import _django, _failures, _renames
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
-from ._decoding import parse
-from ._encoding import encode
+from ._decoding import DecodingError, convert, decoder, parse
+from ._encoding import encode, options
 from ._execution import Execution, running
 from ._loop import log
-from ._saved_values import UNDECLARED, read
+from ._saved_values import UNDECLARED, doubt_about
 from ._work import Work
 from .errors import ContextEnded, WrongState
 
@@ -111,6 +111,23 @@ class Attempt(Work):
         else:
             super().answer(frame)
 
+    def read(self, hint: object, payload: bytes, kind: str, name: str = "") -> Any:
+        """Decodes progress or a checkpoint. If the step fails with the error, the engine pauses the run."""
+        try:
+            value = convert(decoder(hint), parse(payload))
+            if doubt := doubt_about(value, hint):
+                raise DecodingError(doubt)
+        except DecodingError as error:
+            self._report_mismatch(name, b"", str(error).encode(errors="replace"))
+            raise
+        if both := _renames.comparison(payload, value):
+            self._report_mismatch(name, options(compare=kind), both)
+        return value
+
+    def _report_mismatch(self, name: str, how: bytes, payload: bytes) -> None:
+        frame = frames.pack(frames.MISMATCH, 0, self.number, 0, 0, name, how, payload)
+        self.on_loop(functools.partial(self.host.send, frame))
+
     def heartbeat(self, progress: bytes) -> None:
         """Sends a heartbeat, from any thread."""
         if self.is_aborted:
@@ -196,7 +213,7 @@ class StepContext:
     def last_progress(self, type: object = Any) -> Any: ...
     def last_progress(self, type: object = Any) -> Any:
         """Returns the progress that an earlier attempt has saved, or None."""
-        return read(type, self._attempt.progress) if self._attempt.progress else None
+        return self._attempt.read(type, self._attempt.progress, "progress") if self._attempt.progress else None
 
     async def store(self, data: bytes) -> dict[str, Any]:
         """Puts bytes into the node's payload store, and returns a small reference to them."""

@@ -98,8 +98,10 @@ class Call(asyncio.Future[None]):
         if not cause or cause["type"] == "WorkflowError":
             return
         restored = _error_classes.restore(cause)[0]
-        if change := _renames.of_error(cause, restored):
-            self.execution.suspect(change)
+        if restored is None and not _error_classes.is_known(cause):
+            remedy = "import its module, or register it with that name="
+            self.execution.suspect(f"the error class {cause['type']!r} is not registered; {remedy}")
+        self.execution.compare("error", self.label, *_renames.members_of_error(cause["value"], restored))
 
         def check_again() -> None:
             # An `except` clause may create the class that it names, as with botocore.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _cleanup, _defaults, _failures, _refusals
+from . import _cleanup, _defaults, _failures, _refusals, _renames
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -268,16 +268,9 @@ class Execution(WorkflowLoop):
             self._first_cancel += 1
 
     def compare(self, subject: str, name: str, payload: bytes, value: object) -> None:
-        """Has the engine look for members of a recorded input or result that its decoded value lacks."""
-        if type(value) is str or b"{" not in payload or not self.is_in_turn or self._is_silent:
-            return
-        try:
-            decoded = encode(value)
-        except FlotillaError:
-            return
-        if decoded != payload and parse(decoded) != parse(payload):
+        """Has the engine look for members of a recorded value that its decoded copy lacks."""
+        if self.is_in_turn and not self._is_silent and (both := _renames.comparison(payload, value)):
             # Not through `post`: the test kit must not compare a frame that only a replay sends.
-            both = b"[%b,%b]" % (payload, decoded)
             self.host.output.append(
                 frames.pack(frames.MISMATCH, 0, 0, self.number, 0, name, options(compare=subject), both)
             )

@@ -219,4 +219,6 @@ async def condition(
         call.look = None
     if not payload:
         raise TimedOut(f"condition '{name}' did not hold in time")
-    return await execution.decode(codec.decode, payload, f"condition '{name}'")
+    found = await execution.decode(codec.decode, payload, f"condition '{name}'")
+    execution.compare("condition", name, payload, found)
+    return found

@@ -8,13 +8,13 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Generic, overload
 from uuid import UUID, uuid4
 
-from . import _attempts, _renames
+from . import _attempts
 from . import _frames as frames
 from ._codec import ANY, Codec
 from ._decoding import decoder, parse
 from ._encoding import Duration, duration, encode, moment, options, seconds
 from ._execution import required, running
-from ._saved_values import UNDECLARED, codec_of, doubt_about, read
+from ._saved_values import UNDECLARED, codec_of, doubt_about
 from ._sent_values import encode_in_run
 from ._typing import JSON, TypeForm, Value
 from .errors import WrongState
@@ -120,10 +120,9 @@ async def latest(key: str, type: object = Any) -> Any:
     if execution := running():
         value = await execution.decode(decode, payload, f"checkpoint '{key}'")
         await pause_if_ambiguous(value, type, f"checkpoint '{key}'")
-        if change := _renames.of_field(parse(payload), value):
-            execution.suspect(change)
+        execution.compare("checkpoint", key, payload, value)
         return value
-    return read(type, payload)
+    return _attempts.current_step()._attempt.read(type, payload, "checkpoint", key)
 
 
 async def emit(value: object, stream: str = "progress") -> None:

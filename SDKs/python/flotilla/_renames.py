@@ -1,30 +1,27 @@
-"""Signs that a class has changed since its value was recorded. The engine checks inputs and results itself."""
+"""Prepares recorded values for the engine, which looks for members that their classes have lost."""
 
+import contextlib
 import dataclasses
 from typing import Any
 
-from ._error_classes import is_known
+from ._decoding import parse
+from ._encoding import encode
+from .errors import FlotillaError
 
 
-def of_field(recorded: object, value: object) -> str | None:
-    """Describes a recorded member that a record ignores while one of its fields takes a default."""
-    if dataclasses.is_dataclass(value):
-        fields = [{field.name} for field in dataclasses.fields(value)]
-    else:
-        known = getattr(type(value), "model_fields", {}).items()
-        fields = [{name, field.alias or name, field.serialization_alias or name} for name, field in known]
-    if not isinstance(recorded, dict) or not fields:
-        return None
-    ignored = [name for name in recorded if not name.startswith("$") and not hasattr(value, name)]
-    ignored = [name for name in ignored if not any(name in names for names in fields)]
-    unset = [min(names) for names in fields if names.isdisjoint(recorded)]
-    if not ignored or not unset:
-        return None
-    return f"{type(value).__qualname__} ignores the recorded member {ignored[0]!r}, and {unset[0]!r} takes its default"
+def comparison(payload: bytes, value: object) -> bytes | None:
+    """Returns the list of a recorded value and its decoded copy, unless they are equal."""
+    if type(value) is not str and b"{" in payload:
+        with contextlib.suppress(FlotillaError):
+            if (decoded := encode(value)) != payload and parse(decoded) != parse(payload):
+                return b"[%b,%b]" % (payload, decoded)
+    return None
 
 
-def of_error(cause: dict[str, Any], error: BaseException | None) -> str | None:
-    """Describes how the class of a step's recorded error has changed."""
-    if error is None and not is_known(cause):
-        return f"the error class {cause['type']!r} is not registered; import its module, or register it with that name="
-    return of_field(cause["value"], error)
+def members_of_error(recorded: object, error: object) -> tuple[bytes, dict[str, Any]]:
+    """Returns the recorded members that an error lacks, and its fields that were not recorded."""
+    if not isinstance(recorded, dict) or not dataclasses.is_dataclass(error):
+        return b"", {}
+    ignored = {name: item for name, item in recorded.items() if not name.startswith("$") and not hasattr(error, name)}
+    names = [field.name for field in dataclasses.fields(error) if field.name not in recorded]
+    return encode(ignored), {name: getattr(error, name, None) for name in names}

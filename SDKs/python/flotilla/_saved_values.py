@@ -3,9 +3,7 @@
 import functools
 from typing import Any, get_args
 
-from . import _renames
 from ._codec import ANY, Codec, fields_of
-from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode, members_of, warn
 
 
@@ -46,16 +44,6 @@ def doubt_about(value: object, hint: object) -> str | None:
         if other is not kind and isinstance(other, type) and fields_of(other) == fields_of(kind) != {}:
             return f"{kind.__qualname__} and {other.__qualname__} look alike in JSON; give each a Literal field"
     return None
-
-
-def read(hint: object, payload: bytes) -> Any:
-    """Decodes a value in a step."""
-    value = convert(decoder(hint), parse(payload))
-    if change := _renames.of_field(parse(payload), value):
-        warn(change)
-    if doubt := doubt_about(value, hint):
-        raise DecodingError(doubt)
-    return value
 
 
 _reported: set[object] = set()

@@ -6,7 +6,7 @@ from dataclasses import make_dataclass
 import pytest
 
 import flotilla
-from flotilla import _error_classes, _saved_values
+from flotilla import _error_classes
 from support import node_with, redeploy, until_paused
 
 pytestmark = pytest.mark.flotilla
@@ -59,9 +59,59 @@ async def test_a_rename_pauses_a_strict_run(change):
         await run.result(timeout=20)
 
 
-def test_a_renamed_field_of_progress_is_logged(caplog):
-    _saved_values.read(record("Progress", "cursor"), b'{"offset":5}')
-    assert "'offset'" in caplog.text
+def uploading(kinds):
+    @flotilla.step(retry=flotilla.Retry(2, delay=0.001))
+    def upload():
+        if flotilla.current_step().last_progress(kinds[-1]) is None:
+            flotilla.current_step().heartbeat({"offset": 5})
+            raise ConnectionError
+
+    @flotilla.workflow
+    async def copying():
+        await upload()
+
+    return copying
+
+
+async def test_a_renamed_field_of_progress_is_reported():
+    async with node_with(copying := uploading([record("Progress", "cursor")])) as node:
+        await (run := await node.start(copying)).result(timeout=20)
+        assert "the progress of step" in str(await run.describe())
+
+
+async def test_progress_that_does_not_decode_pauses_the_run_until_its_type_is_fixed():
+    async with node_with(copying := uploading(kinds := [str])) as node:
+        assert "expected str" in str(await until_paused(run := await node.start(copying)))
+        kinds.append(dict)
+        await run.resume()
+        await run.result(timeout=20)
+
+
+@pytest.mark.parametrize("is_reordered", [True, False])
+async def test_awakeables_of_one_name_pause_a_run_if_they_are_reordered_and_not_if_their_step_is_edited(is_reordered):
+    people = ["ann", "bob"]
+
+    @flotilla.step
+    async def ask(person: str, token: str):
+        pass
+
+    @flotilla.workflow
+    async def approving():
+        for person in people:
+            await ask(person, (await flotilla.awakeable("approval")).token)
+        await proceed.receive()
+
+    def deploy():
+        people[:] = ["bob", "ann"] if is_reordered else ["Ann", "Bob"]
+
+    async with node_with(approving) as node:
+        await redeploy(run := await node.start(approving), deploy)
+        await run.signal(proceed, None)
+        if is_reordered:
+            assert "awakeable approval" in str(await until_paused(run)).replace("'", "").replace("\\", "")
+            people.reverse()
+            await run.resume()
+        await run.result(timeout=20)
 
 
 async def test_a_run_pauses_if_its_handler_loads_the_class_of_a_replayed_error():

@@ -149,9 +149,7 @@ final class HostSession: Sendable {
         guard call.call != 0 else {
             // The host expects no response, so an invalid report can only be dropped.
             if case .instance(let instance)? = origin { try? instance.note(call) }
-            if case .step(_, let step, _)? = origin, call.kind == .queued || call.kind == .started {
-                step.heart.setQueued(call.kind == .queued)
-            }
+            if case .step(_, let step, _)? = origin { try? step.heart.note(call) }
             return
         }
         try workCalls.start(call.call) { [pipe] in
@@ -182,6 +180,21 @@ final class HostSession: Sendable {
             default: return try await BranchScope.$current.withValue(scope) { try await context.record(call) }
             }
         }
+    }
+}
+
+extension StepHeart {
+    fileprivate func note(_ report: Frame) throws {
+        if report.kind == .queued || report.kind == .started { setQueued(report.kind == .queued) }
+        guard report.kind == .mismatch else { return }
+        guard let subject = try report.options("compare").text("compare") else {
+            decodingProblem = String(decoding: report.payload, as: UTF8.self)
+            return
+        }
+        let values = try report.value.elements.map(\.bytes)
+        guard values.count == 2, let kind = RunExecution.SavedValue(rawValue: subject) else { return }
+        let name = kind == .progress ? step.name.text : report.name.cut(300)
+        try execution.check(kind, named: name, recorded: values[0], decoded: values[1], isInStep: true)
     }
 }
 

@@ -58,10 +58,15 @@ extension HostedExecution {
         if let subject = try options.text("compare") {
             // The list nests one level deeper than its values, which may be too deep.
             guard let values = try? item.value.elements.map(\.bytes) else { return }
-            guard values.count == 2, subject == "input" || subject == "step" else {
-                throw ProtocolError("it must compare two values of the input or of a step")
+            let saved = RunExecution.SavedValue(rawValue: subject)
+            guard values.count == 2, subject == "input" || subject == "step" || saved != nil else {
+                throw ProtocolError("it must compare two values of a known kind")
             }
             // An error means that the run is paused.
+            if let saved {
+                try? execution.check(saved, named: item.name.cut(300), recorded: values[0], decoded: values[1])
+                return
+            }
             try? subject == "input"
                 ? execution.checkInput(recorded: values[0], decoded: values[1])
                 : execution.checkResult(of: item.name.cut(300), recorded: values[0], decoded: values[1])

@@ -88,10 +88,15 @@ extension RunExecution {
             environment.logger.log(
                 .warning, "the last heartbeat of step \(step) of run \(key) may not be recorded: \(error)", metadata)
         }
+        throw await dropAttempt(of: step)
+    }
+
+    /// Leaves an attempt unrecorded, and waits for the execution to stop.
+    func dropAttempt(of step: StepKey) async -> CancellationError {
         state.withLock { $0.scheduler.endGracePeriod(of: RecordKey(.step, step)) }
         executor.wake()
         await withUnsafeContinuation { waiter in _ = onStop { waiter.resume() } }
-        throw CancellationError()
+        return CancellationError()
     }
 
     fileprivate func haltAfterGracePeriod(_ length: Duration? = nil, extensions: Int = 60) {

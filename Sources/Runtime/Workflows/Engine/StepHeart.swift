@@ -20,13 +20,14 @@ package final class StepHeart: Sendable {
         /// Nothing is recorded before.
         var recordsAgainAt: MonotonicTime
         var hasEnded = false
+        var decodingProblem: String?
         /// Nil while the attempt waits for a thread of its host.
         var startedAt: MonotonicTime?
         /// How often the attempt has used each name for a call inside the step.
         var innerCounts: [ByteText: UInt64] = [:]
     }
 
-    let execution: RunExecution
+    package let execution: RunExecution
     package let step: StepKey
     private let attempt: Int
     /// In JSON, how far the attempt before was; nil where it did not say that, or there was none.
@@ -40,6 +41,12 @@ package final class StepHeart: Sendable {
         self.progressBefore = progressBefore
         let now = execution.environment.loop.now
         state = Lock(State(beatAt: now, recordsAgainAt: now, startedAt: now))
+    }
+
+    /// The message of the error that the attempt got for a recorded value that does not decode.
+    package var decodingProblem: String? {
+        get { state.withLock { $0.decodingProblem } }
+        set { state.withLock { $0.decodingProblem = newValue } }
     }
 
     /// Made when it is asked for: most steps have no use for it.
@@ -206,9 +213,14 @@ extension StepContext {
     public func lastProgress<Progress: Codable & Sendable>(as type: Progress.Type = Progress.self) throws -> Progress? {
         guard let bytes = heart.progressBefore else { return nil }
         do {
-            return try JSONCoding.decode(type, from: bytes)
+            let progress = try JSONCoding.decode(type, from: bytes)
+            try heart.execution.check(
+                .progress, named: heart.step.name.text, recorded: bytes, as: progress, isInStep: true)
+            return .some(progress)
         } catch {
-            throw WorkflowError(.undecodableResult, "the progress of the previous attempt is not a \(type): \(error)")
+            let problem = "the progress of the previous attempt is not a \(type): \(error)"
+            heart.decodingProblem = problem
+            throw WorkflowError(.undecodableResult, problem)
         }
     }
 }

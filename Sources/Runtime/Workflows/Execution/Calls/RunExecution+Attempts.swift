@@ -178,7 +178,10 @@ extension RunExecution {
             // The body hears of it in this backoff.
             return try await nextAttempt(at: step, soon)
         }
-        if call.runs != .atMostOnce { try await dropIfShuttingDown(error, of: step, heart) }
+        if call.runs != .atMostOnce {
+            try await dropIfShuttingDown(error, of: step, heart)
+            try await pauseIfUndecodable(error, heart)
+        }
         var error = error
         if call.runs == .atMostOnce, call.policy != nil, (error as? WorkflowError)?.code == .stepTimedOut {
             error = Self.unknownOutcome(of: step, "timed out")

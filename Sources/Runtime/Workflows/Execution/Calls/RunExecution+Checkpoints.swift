@@ -82,10 +82,14 @@ extension RunExecution {
                 ? withWriter(of: key, { $0.latest }) : state.withLock({ $0.checkpoints.latestValue(of: key) })
         else { return nil }
         do {
+            let value: Value = try decode(latest, "checkpoint '\(name)'")
+            try check(.checkpoint, named: name, recorded: try readable(latest), as: value, isInStep: isInStep)
             // Nothing is a value as well.
-            return .some(try decode(latest, "checkpoint '\(name)'") as Value)
-        } catch let error as WorkflowError where error.code == .undecodableResult && !isInStep {
-            throw mismatch(error.message)
+            return .some(value)
+        } catch let error as WorkflowError where error.code == .undecodableResult {
+            guard let heart = enclosingStep?.context.heart else { throw mismatch(error.message) }
+            heart.decodingProblem = error.message
+            throw error
         }
     }
 }

@@ -79,7 +79,10 @@ extension RunExecution {
             look()
         }
         switch reply {
-        case .outcome(.value(let bytes)): return try recordedValue(bytes, of: record, "condition \(condition)")
+        case .outcome(.value(let bytes)):
+            let values: [Value] = try recordedValue(bytes, of: record, "condition \(condition)")
+            try check(.condition, named: condition.name.text, recorded: try readable(bytes), as: values)
+            return values
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }

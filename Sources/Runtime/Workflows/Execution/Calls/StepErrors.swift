@@ -86,8 +86,9 @@ extension RunExecution {
         guard let thrown = failed.thrown else { return nil }
         guard semantics == .v2 else { return (try? environment.codec.decode(thrown)).flatMap(error(thrown:)) }
         let bytes = try readable(thrown)
+        let decoded: ThrownError
         do {
-            return try JSONCoding.decode(ThrownError.self, from: bytes).error
+            decoded = try JSONCoding.decode(ThrownError.self, from: bytes)
         } catch {
             // A Swift node has recorded it, and another language has its own type of that name.
             if isForeign, let value = try? JSONText(verbatim: bytes).members["value"] {
@@ -97,6 +98,8 @@ extension RunExecution {
                 "the recorded error of step \(step) is not a \(failed.failure.type): \(error)",
                 at: RecordKey(.step, step))
         }
+        try check(.error, named: step.name.text, recorded: bytes, as: decoded)
+        return decoded.error
     }
 }
 

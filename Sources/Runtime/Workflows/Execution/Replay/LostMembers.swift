@@ -8,6 +8,8 @@ package struct LostMembers {
     package private(set) var paths: [String] = []
     /// The first of them that seems renamed: it stands beside a member that the record lacks, and that is empty.
     package private(set) var renamed: (from: String, to: String)?
+    /// The first of them that stands beside any member that the record lacks.
+    private(set) var replaced: String?
 
     /// Returns nil if no member that holds data is lost.
     package init?(recorded: [UInt8], decoded: [UInt8]) {
@@ -41,6 +43,7 @@ package struct LostMembers {
                 let value = values.first(where: { $0 != $0.emptied || filledKinds.contains($0) })
             else { continue }
             paths.append(prefix + name)
+            if !added.isEmpty { replaced = replaced ?? prefix + name }
             guard renamed == nil, filledKinds.isEmpty,
                 let other = added.first(where: { $0.value[0].isDefault(for: value) })
             else { continue }

@@ -33,6 +33,48 @@ extension RunExecution {
         try report(lost.paths[0], of: subject)
     }
 
+    /// A value that the run has written itself, and whose reader may want only a part of it.
+    package enum SavedValue: String {
+        case error, condition, checkpoint, progress
+    }
+
+    /// Call this when such a value is decoded. Only a member that another one replaces counts.
+    /// - Parameter isInStep: a step is the reader. It is not interrupted, because it can start over.
+    /// - Throws: `CancellationError` if the run is paused.
+    package func check(
+        _ value: SavedValue, named name: String, recorded json: [UInt8], decoded: [UInt8], isInStep: Bool = false
+    ) throws {
+        guard followsRelease4, !isAccepted, let lost = LostMembers(recorded: json, decoded: decoded),
+            let path = lost.replaced
+        else { return }
+        let subject = value == .error || value == .progress ? "the \(value) of step '\(name)'" : "\(value) '\(name)'"
+        guard !isInStep else { return warn(ofLossIn: subject) }
+        // Unchanged code may read a checkpoint as another type than it wrote.
+        if value != .checkpoint, let (from, to) = lost.renamed { throw pause(renaming: from, to: to, in: subject) }
+        try report(path, of: subject)
+    }
+
+    /// The same for a Swift value.
+    func check(
+        _ kind: SavedValue, named name: String, recorded json: [UInt8], as value: some Encodable, isInStep: Bool = false
+    ) throws {
+        guard !isForeign, LostMembers.arePossible(in: json), let decoded = try? JSONCoding.encode(value) else { return }
+        try check(kind, named: name, recorded: json, decoded: decoded, isInStep: isInStep)
+    }
+
+    /// Pauses the run if an attempt has failed because its progress or a checkpoint does not decode.
+    func pauseIfUndecodable(_ error: any Error, _ heart: StepHeart) async throws {
+        guard let problem = heart.decodingProblem, followsRelease4, !isAccepted,
+            WorkflowFailure(error).message.contains(problem.prefix(100))
+        else { return }
+        _ = Self.$holdsFunction.withValue(true) {
+            pause(
+                "step \(heart.step) cannot read a recorded value: \(problem.cut(600))",
+                accepting: "lets the attempt fail")
+        }
+        throw await dropAttempt(of: heart.step)
+    }
+
     /// Call this when a recorded result decodes, and may have become another value.
     package func pauseUnlessAccepted(_ doubt: String) {
         if followsRelease4, !isAccepted {
@@ -68,6 +110,10 @@ extension RunExecution {
                 "in strict mode, \(text)", remedy: "let the type read that member", accepting: "drops that member")
         }
         notes?.note(loss: text)
+        warn(ofLossIn: subject)
+    }
+
+    private func warn(ofLossIn subject: String) {
         // A name is not encrypted, and the keys of a dictionary are data.
         warn(ReplayMarker(.ignoredMember, RecordKey(.step, StepKey(subject, 0))))
     }

@@ -70,6 +70,28 @@ import Testing
         }
     }
 
+    @Test("progress that no longer decodes pauses the run, and a rollback continues it")
+    func progress() async throws {
+        @Sendable func copying<Progress: Codable & Sendable>(_: Progress.Type) -> [any RegisterableWorkflow] {
+            [
+                Semantics.workflow { context in
+                    _ = try await context.step("copy", retry: RetryPolicy(attempts: 2)) { step in
+                        guard try step.lastProgress(as: Progress.self) == nil else { return 0 }
+                        try await step.heartbeat(7)
+                        throw WorkflowError(.unavailable, "reset")
+                    }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            ]
+        }
+        try await play(copying(String.self)) { simulation in
+            #expect(try await pauseReason(simulation).contains("cannot read a recorded value"))
+            try await deploy(copying(Int.self), simulation)
+            try await accept(simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+    }
+
     // MARK: Objects
 
     private func wallet<State: Codable & Sendable>(

@@ -246,6 +246,26 @@ final class Errors {
         return cause.get("value").isNull() || byName.containsKey(name) || "WorkflowError".equals(name) ? null : name;
     }
 
+    /** Returns the recorded members of a step's exception and those of its copy, or null if there is nothing to compare. */
+    Json withCopy(Json error) {
+        try {
+            Json cause = error.get("failure").get("cause");
+            RuntimeException copy = cause(cause);
+            if (copy == null) return null;
+            ExceptionType<?> type = typeOf(copy);
+            Map<String, Json> recorded = new LinkedHashMap<>(cause.get("value").members());
+            recorded.keySet().removeIf(name -> name.startsWith("$"));
+            Map<String, Json> decoded = new LinkedHashMap<>(type.encode(copy, values).members());
+            for (String annex : List.of("$fields", "$baseFields")) recorded.putAll(cause.get("value").get(annex).members());
+            List<Field> fields = Fields.of(copy.getClass(), type.hasData ? type.type : RuntimeException.class);
+            decoded.putAll(Fields.encodable(copy, fields, values).members());
+            return decoded.keySet().containsAll(recorded.keySet()) ? null : Json.of(List.of(Json.of(recorded), Json.of(decoded)));
+        } catch (RuntimeException e) {
+            // Restoring the exception reports that.
+            return null;
+        }
+    }
+
     static FlotillaException plain(Json error) {
         return exception(error, null);
     }

@@ -1,7 +1,6 @@
 package flotilla;
 
 import java.util.ArrayDeque;
-import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.locks.LockSupport;
@@ -214,26 +213,23 @@ final class Fiber implements Runnable {
         return recorded(kind + " '" + name + "'", () -> values.decode(json, type, ErrorCode.UNDECODABLE_RESULT));
     }
 
-    /** Reports a step's exception whose class may have been renamed, and pauses a strict run. */
-    void checkRegistered(Frame reply) {
-        String name = reply.kind == Wire.FAILURE ? execution.host.errors.unknownType(Json.wrap(reply.payload)) : null;
+    /** Reports a step's exception whose class or fields may have been renamed. */
+    void checkRegistered(String step, Frame reply) {
+        if (reply.kind != Wire.FAILURE) return;
+        Json error = Json.wrap(reply.payload);
+        Json both = execution.host.errors.withCopy(error);
+        if (both != null) execution.send(new Frame(Wire.MISMATCH, step).options("compare", "error").payload(both.bytes()));
+        String name = execution.host.errors.unknownType(error);
         if (name == null) return;
         String text = "the recorded exception type '" + name + "' is not registered; keep that name with ExceptionType.named";
         execution.host.values.warnOnce(text);
         execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true).text(text));
     }
 
-    /** Has the engine look for members of a recorded input or result that its decoded value lacks. */
+    /** Has the engine look for members of a recorded value that its decoded copy lacks. */
     void compare(String subject, String name, byte[] json, Object value, TypeRef<?> type) {
-        if (value == null || value instanceof Json || json.length == 0 || json[0] != '{' && json[0] != '[') return;
-        try {
-            Json decoded = execution.host.values.json(value, type);
-            if (decoded.equals(Json.wrap(json))) return;
-            execution.send(new Frame(Wire.MISMATCH, name).options("compare", subject)
-                    .payload(Json.of(List.of(Json.wrap(json), decoded)).bytes()));
-        } catch (Values.Unencodable e) {
-            // An input class need not be encodable.
-        }
+        Frame frame = execution.host.values.comparison(subject, name, json, value, type);
+        if (frame != null) execution.send(frame);
     }
 
     /** Decodes every recorded value and exception. If that fails, the run is paused until its code is corrected. */

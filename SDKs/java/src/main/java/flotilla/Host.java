@@ -137,7 +137,7 @@ final class Host implements Link.Listener {
 
     private boolean awaitStop(Work work, Duration limit) {
         // This stops the attempt's timeouts, which would record a failure too.
-        link.send(new Frame(Wire.QUEUED).scope(work.frame.call));
+        work.report(new Frame(Wire.QUEUED));
         CompletableFuture.anyOf(stopSent, work.aborted)
                 .completeOnTimeout(null, TimeUnit.NANOSECONDS.convert(limit), TimeUnit.NANOSECONDS).join();
         return stopSent.isDone();

@@ -21,7 +21,16 @@ public final class StepContext extends RunContext {
 
     @Override
     <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
-        return values.decode(json, type, ErrorCode.UNDECODABLE_RESULT);
+        try {
+            T value = values.decode(json, type, ErrorCode.UNDECODABLE_RESULT);
+            Frame comparison = values.comparison(kind, name, json, value, type);
+            if (comparison != null) work.report(comparison);
+            return value;
+        } catch (FlotillaException e) {
+            // The engine pauses the run if the step fails with this message.
+            work.report(new Frame(Wire.MISMATCH).text(e.getMessage()));
+            throw e;
+        }
     }
 
     @Override

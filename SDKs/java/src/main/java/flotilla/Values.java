@@ -286,4 +286,17 @@ final class Values {
     <T> T result(Json json, TypeRef<T> type) {
         return decode(json.bytes(), type, ErrorCode.UNDECODABLE_RESULT);
     }
+
+    /** Returns the frame that has the engine compare a recorded value with its decoded copy, or null if they are equal. */
+    Frame comparison(String subject, String name, byte[] json, Object value, TypeRef<?> type) {
+        if (value == null || value instanceof Json || json.length == 0 || json[0] != '{' && json[0] != '[') return null;
+        try {
+            Json decoded = json(value, type);
+            return decoded.equals(Json.wrap(json)) ? null : new Frame(Wire.MISMATCH, name).options("compare", subject)
+                    .payload(Json.of(List.of(Json.wrap(json), decoded)).bytes());
+        } catch (Unencodable e) {
+            // An input class need not be encodable.
+            return null;
+        }
+    }
 }

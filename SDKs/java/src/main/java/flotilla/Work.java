@@ -137,4 +137,9 @@ final class Work {
         if (reply.kind == Wire.REFUSAL) throw host.errors.restore(Json.wrap(reply.payload));
         return reply.payload;
     }
+
+    /** Sends a frame that has no answer. */
+    void report(Frame report) {
+        host.link.send(report.scope(frame.call));
+    }
 }

@@ -39,7 +39,9 @@ public final class WorkflowContext extends RunContext {
 
     @Override
     <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
-        return Input.decodeReceived(execution.fiber(), json, type, kind, name);
+        T value = Input.decodeReceived(execution.fiber(), json, type, kind, name);
+        if (kind.equals("checkpoint") || kind.equals("condition")) execution.fiber().compare(kind, name, json, value, type);
+        return value;
     }
 
     @Override
@@ -103,7 +105,7 @@ public final class WorkflowContext extends RunContext {
             // The branch's own code has not seen the cancellation, so its next call gets it.
             fiber.hasHeard = false;
         }
-        fiber.checkRegistered(reply);
+        fiber.checkRegistered(name, reply);
         T value = fiber.decode(fiber.value(reply).payload, type, "step", name);
         if (reply.has(Wire.FLAG_COMPARE)) fiber.compare("step", name, reply.payload, value, type);
         return value;

@@ -160,6 +160,50 @@ class StrictTest {
     }
 
     @Test
+    void aRenamedFieldOfACheckpointPausesAStrictRun() {
+        Workflow<Void, String> reading = workflow("reading", w -> {
+            w.checkpoint("quote", new Quote("half"));
+            return w.latest("quote", Renamed.class).orElseThrow().voucher();
+        });
+        assertContains("'coupon' of checkpoint", endOf(node(), reading.strict()).reason().orElseThrow());
+    }
+
+    @Test
+    void aStepThatFailsOnACheckpointPausesAnyRun() {
+        Workflow<Void, String> reading = workflow("reading", w -> {
+            w.checkpoint("total", 7);
+            return w.step("read", String.class, step -> step.latest("total", String.class).orElseThrow());
+        });
+        assertContains("cannot read a recorded value", endOf(node(), reading).reason().orElseThrow());
+    }
+
+    @Test
+    void aRenamedFieldOfAnExceptionPausesAnyRun(@TempDir Path data) {
+        Workflow<Void, String> order = workflow("order", w -> {
+            try {
+                w.step("redeem", step -> {
+                    throw new IllegalStateException("half");
+                });
+            } catch (IllegalStateException e) {
+                w.emit("waits");
+            }
+            return w.receive(WORD);
+        });
+        var old = ExceptionType.of(IllegalStateException.class, Quote.class,
+                e -> new Quote(e.getMessage()), quote -> new IllegalStateException(quote.coupon()));
+        try (Node node = Node.builder().data(data).add(order, old).open()) {
+            start(node, order).stream("progress", String.class).findFirst();
+        }
+        var next = ExceptionType.of(IllegalStateException.class, Renamed.class,
+                e -> new Renamed(e.getMessage()), quote -> new IllegalStateException(quote.voucher()));
+        try (Node node = Node.builder().data(data).add(order, next).open()) {
+            Run<String> run = node.run(order, "order");
+            get(run.signal(WORD, "done"));
+            assertContains("'coupon' of the error", settled(run).reason().orElseThrow());
+        }
+    }
+
+    @Test
     void acceptingABugOnceLetsItUndoAndFailTheRun() {
         Workflow<Void, String> buggy = workflow("buggy", w -> w.compensating(saga -> {
             saga.undo("refund", effect("refund"));
