@@ -7,7 +7,7 @@ import Testing
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
 
-/// What a user's tests of workflows look like; TestingWorkflows.md shows them.
+/// What a user's tests of workflows look like; docs/guides/testing.md shows them.
 @Suite struct TestKitTests {
     // PAGE skipping
     @Test("a payment that nobody answers ends after three days, which take no time")
@@ -83,7 +83,7 @@ import Testing
             $0.hasPrefix("    ") ? $0.dropFirst(4) : $0
         }
         let readme = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
-            "../../Sources/Runtime/Flotilla/Flotilla.docc/TestingWorkflows.md")
+            "../../docs/guides/testing.md")
         let text = try String(contentsOf: readme, encoding: .utf8).split(separator: "\n").joined(separator: "\n")
         #expect(code.count > 10)
         #expect(text.contains(code.joined(separator: "\n")))
