@@ -84,7 +84,7 @@ class Object(Generic[S]):
     @overload
     def method(self, function: Callable[[State[S]], Out], /, *, name: str | None = None) -> Method[None, Out]: ...
     def method(self, function: Callable[..., Out], /, *, name: str | None = None) -> Method[Any, Out]:
-        """Declares a method: a short, deterministic function of a `State` and at most one input."""
+        """Declares a method: a short function of a `State` and at most one input."""
         method: Method[Any, Out] = Method(self, function, name)
         if self._methods.setdefault(method.name, method) is not method:
             raise ValueError(f"the object {self.name} already has a method {method.name}")
