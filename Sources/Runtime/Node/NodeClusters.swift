@@ -180,8 +180,11 @@ extension NodeServices {
         var view = FleetView(state: state, observation: await core.observe(state))
         view.management = try? await managementGroup.membership()
         var questions: [NodeID: [GroupID]] = [:]
+        let silent = await core.onLoop { [core] in
+            state.departing.keys.filter { core.silence(of: $0) ?? .zero > FleetStatus.silenceLimit }
+        }
         for cluster in clusters {
-            let leaving = state.departures(from: cluster.group).map(\.node).filter { !view.isSilent($0) }
+            let leaving = state.departures(from: cluster.group).map(\.node).filter { !silent.contains($0) }
             for node in cluster.members.keys + leaving { questions[node, default: []].append(cluster.group) }
         }
         let asked = questions.sorted { $0.key < $1.key }

@@ -53,7 +53,8 @@ extension Node {
 
     /// Permanently removes a node from the fleet, and its replicas from all groups.
     ///
-    /// The machine can rejoin as a new member with an empty data directory.
+    /// The machine can rejoin as a new member with an empty data directory. If it was the only voter, keep it running
+    /// until `status()` shows another.
     /// - Throws: `NodeError` if the node is unknown, is the last node, or has the only disk that is reachable.
     public func removeNode(_ node: NodeID) async throws {
         try await running().checkRemoval(of: node)

@@ -1,5 +1,6 @@
 import FlotillaActors
 package import FlotillaRaft
+import FlotillaValues
 
 // Replicas that are to go. What management wants is not what is: until a group's own configuration holds no replica on a
 // node, a machine that comes under that node's id without its data would be taken for the replica that it was, and vote
@@ -45,7 +46,8 @@ extension ManagementState {
 
     /// How long groups wait for a silent member. A removed node is about to stop, so its vote cannot wait as long.
     package var silenceUntilLost: Duration {
-        leavingNodes.isEmpty ? policy.memberFailureTimeout : min(policy.memberFailureTimeout, .seconds(15))
+        let isWaiting = departing.contains { nodes[$0] == nil && ($1[Self.group] != nil || $1[.common] != nil) }
+        return isWaiting ? min(policy.memberFailureTimeout, .seconds(15)) : policy.memberFailureTimeout
     }
 
     /// Why a removed node's ID cannot be registered yet.

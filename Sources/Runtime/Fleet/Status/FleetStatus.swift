@@ -81,7 +81,7 @@ package struct FleetView: Sendable {
     /// Such as "node 3, silent for 12 s".
     package func whyAbsent(_ node: NodeID) -> String {
         if state.nodes[node] == nil, state.departing[node] != nil {
-            return "\(node) is removed, but its vote is still needed: start it again with its data"
+            return "\(node) is removed, but its vote is still needed: start it with its data, or repair its network"
         }
         if isSilent(node), let silence = observation.silence[node] {
             return "\(node) is silent for \(silence / 1_000_000_000) s"
