@@ -43,8 +43,8 @@ func Checkpoint(r Recorder, key string, value any) error {
 }
 
 // Latest returns the last value that the run has recorded under a key, and whether there is one. A value that
-// does not decode as T pauses the run. In a step, it is an ErrUndecodableResult, which pauses the run if the step
-// returns it.
+// does not decode as T pauses the run. In a step, it is an ErrUndecodableResult, which pauses the run if an
+// at-least-once step returns it.
 func Latest[T any](r Recorder, key string) (value T, ok bool, err error) {
 	payload, err := r.record(wire.Frame{Kind: wire.Latest, Name: key})
 	if err != nil || len(payload) == 0 {

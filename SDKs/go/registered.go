@@ -64,7 +64,7 @@ func RegisterError[E error](name string) {
 		matches: func(err error) bool { _, ok := err.(E); return ok },
 		compareFields: func(e *execution, step string, value []byte) {
 			if restored, err := decodeRecord[E](value); err == nil {
-				compare(e, "error", step, value, restored)
+				compare(e, "error", step, withoutPromoted(value, restored), restored)
 			}
 		},
 		restore: func(value []byte, inner []error) (error, error) {
@@ -318,7 +318,10 @@ func errorFields(v reflect.Value) (fields []errorField) {
 		return nil
 	}
 	for _, field := range reflect.VisibleFields(v.Type()) {
-		if value, err := v.FieldByIndexErr(field.Index); err == nil && field.Type == typeOf[error]() {
+		if field.Type != typeOf[error]() || !field.IsExported() && field.Tag.Get("json") == "-" {
+			continue
+		}
+		if value, err := v.FieldByIndexErr(field.Index); err == nil {
 			fields = append(fields, errorField{field, reflect.NewAt(field.Type, value.Addr().UnsafePointer()).Elem()})
 		}
 	}
@@ -384,11 +387,28 @@ func withoutAnnex(value []byte) []byte {
 	return value
 }
 
+// withoutPromoted removes the fields of embedded structs, which decodableMembers may record where no decoder reads them.
+func withoutPromoted(value []byte, err error) []byte {
+	var members map[string]json.RawMessage
+	t := reflect.TypeOf(err)
+	if t == nil || pointee(t).Kind() != reflect.Struct || json.Unmarshal(value, &members) != nil {
+		return value
+	}
+	for _, field := range reflect.VisibleFields(pointee(t)) {
+		if len(field.Index) > 1 {
+			delete(members, memberName(field))
+		}
+	}
+	value, _ = encode(members, "an error") // Its members are valid JSON.
+	return value
+}
+
 // fillErrorFields gives each field of type error the registered error with its message, or else a plain one.
 func fillErrorFields(restored reflect.Value, extra annex, inner []error) {
 	for _, field := range errorFields(restored) {
 		message, ok := extra.Messages[field.Name]
-		if !ok {
+		// UnmarshalJSON may have set an unexported one.
+		if !ok || !field.IsExported() && !field.value.IsNil() {
 			continue
 		}
 		var wrapped error = &wrappedError{message, inner}

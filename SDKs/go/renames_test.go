@@ -17,15 +17,15 @@ type shortOfAmount struct{ Amount int }
 
 func (shortOfAmount) Error() string { return "short" }
 
-type gatewayError struct{ cause error }
+type relayError struct{ cause error }
 
-func (e gatewayError) Error() string { return "gateway: " + e.cause.Error() }
+func (e relayError) Error() string { return "gateway: " + e.cause.Error() }
 
 func init() {
 	// The first type of a name decodes its records.
 	RegisterError[shortOfAmount]("ShortOf")
 	RegisterError[shortOfCents]("ShortOf")
-	RegisterError[gatewayError]("Gateway")
+	RegisterError[relayError]("Relay")
 }
 
 func TestARenamedFieldOfAnErrorPausesTheRun(t *testing.T) {
@@ -68,8 +68,8 @@ func TestAStepThatFailsOnItsProgressPausesTheRun(t *testing.T) {
 
 func TestAnErrorKeepsTheMessageOfItsUnexportedCause(t *testing.T) {
 	returns(t, "gateway: reset")(runOnce(t, Config{}, func(w *Context) (string, error) {
-		var found gatewayError
-		errors.As(Do(w, "charge", failing(gatewayError{errors.New("reset")})), &found)
+		var found relayError
+		errors.As(Do(w, "charge", failing(relayError{errors.New("reset")})), &found)
 		return found.Error(), nil
 	}))
 }

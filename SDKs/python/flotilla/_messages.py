@@ -193,13 +193,18 @@ async def condition(
     context = contextvars.copy_context()
     call = execution.call(frames.CONDITION, name, options(timeout=duration(timeout), recheck=True))
     failures: list[BaseException] = []
+    is_exact = True
 
     def look() -> bytes | None:
+        nonlocal is_exact
         try:
             value = None if failures else context.run(predicate)
             if returns is None:
                 return b"true" if value else None
-            return None if value is None else codec.encode(value, is_internal=True)
+            if value is None:
+                return None
+            encoded, is_exact = codec.check(value, is_internal=True)
+            return encoded
         except Exception as problem:
             failures.append(problem)
             execution.note_error(problem)
@@ -220,5 +225,6 @@ async def condition(
     if not payload:
         raise TimedOut(f"condition '{name}' did not hold in time")
     found = await execution.decode(codec.decode, payload, f"condition '{name}'")
-    execution.compare("condition", name, payload, found)
+    if is_exact:
+        execution.compare("condition", name, payload, found)
     return found

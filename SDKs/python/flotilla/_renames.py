@@ -19,9 +19,9 @@ def comparison(payload: bytes, value: object) -> bytes | None:
 
 
 def members_of_error(recorded: object, error: object) -> tuple[bytes, dict[str, Any]]:
-    """Returns the recorded members that an error lacks, and its fields that were not recorded."""
+    """Returns the recorded members that are or were fields of an error, and its fields."""
     if not isinstance(recorded, dict) or not dataclasses.is_dataclass(error):
         return b"", {}
-    ignored = {name: item for name, item in recorded.items() if not name.startswith("$") and not hasattr(error, name)}
-    names = [field.name for field in dataclasses.fields(error) if field.name not in recorded]
-    return encode(ignored), {name: getattr(error, name, None) for name in names}
+    fields = {field.name: getattr(error, field.name, None) for field in dataclasses.fields(error)}
+    names = [name for name in recorded if name in fields or not (name.startswith("$") or hasattr(error, name))]
+    return encode({name: recorded[name] for name in names}), fields

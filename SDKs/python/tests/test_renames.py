@@ -81,7 +81,8 @@ async def test_a_renamed_field_of_progress_is_reported():
 
 async def test_progress_that_does_not_decode_pauses_the_run_until_its_type_is_fixed():
     async with node_with(copying := uploading(kinds := [str])) as node:
-        assert "expected str" in str(await until_paused(run := await node.start(copying)))
+        run = await node.start(copying)
+        assert "expected str" in str(await until_paused(run))
         kinds.append(dict)
         await run.resume()
         await run.result(timeout=20)

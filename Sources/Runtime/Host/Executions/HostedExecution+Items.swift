@@ -60,7 +60,8 @@ extension HostedExecution {
             guard let values = try? item.value.elements.map(\.bytes) else { return }
             let saved = RunExecution.SavedValue(rawValue: subject)
             guard values.count == 2, subject == "input" || subject == "step" || saved != nil else {
-                throw ProtocolError("it must compare two values of a known kind")
+                throw ProtocolError(
+                    "it must compare two values of an input, a step, an error, a condition or a checkpoint")
             }
             // An error means that the run is paused.
             if let saved {

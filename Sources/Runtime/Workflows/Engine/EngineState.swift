@@ -12,7 +12,7 @@ package struct Assignment: Hashable, Sendable {
 
 /// What the engine remembers besides the group's state.
 package struct EngineState {
-    /// The assignments that begin despite a hold, to give the steps on their workers a grace period.
+    /// The epochs of the runs that begin despite a hold, to give the steps on their workers a grace period.
     var heldLeases: [RunKey: UInt64] = [:]
 
     package struct Running {

@@ -73,7 +73,7 @@ extension RunExecution {
         }
         guard let swapped, isByPosition else { return step }
         throw pause(
-            "step '\(name)' has sent the token of the awakeable \(swapped), and this code gives it another of that name",
+            "the call '\(name)' was recorded with the token of the awakeable \(swapped), and now has a later one's token",
             remedy: "create the awakeables in the recorded order", accepting: "lets this code get another call's answer"
         )
     }
@@ -89,13 +89,14 @@ extension RunExecution {
             return $0
         }
         guard let own = first else { return nil }
-        // Each candidate costs a hash.
-        let near = own.occurrence - min(own.occurrence, 64)...own.occurrence + 64
+        // A new order gives at least one call a later token. Looking the other way would also find an edited loop.
+        let near = own.occurrence - min(own.occurrence, 64)..<own.occurrence
         return near.map { StepKey(own.name.text, $0) }.first { other in
-            guard recorded.messages?.awakeables[other] != nil else { return false }
             let masked = tokens.masking(arguments) { $0 == own ? other : $0 == other ? own : $0 }
             let candidate = Fingerprint.of(name, arguments: masked, salt: salt)
-            return state.withLock { $0.matcher.hasUnclaimedRecord(of: candidate) }
+            return state.withLock {
+                $0.matcher.takenByPosition[candidate] != nil || $0.matcher.hasUnclaimedRecord(of: candidate)
+            }
         }
     }
 

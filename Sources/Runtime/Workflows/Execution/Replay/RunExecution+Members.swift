@@ -64,7 +64,7 @@ extension RunExecution {
 
     /// Pauses the run if an attempt has failed because its progress or a checkpoint does not decode.
     func pauseIfUndecodable(_ error: any Error, _ heart: StepHeart) async throws {
-        guard let problem = heart.decodingProblem, followsRelease4, !isAccepted,
+        guard let problem = heart.decodingProblem, followsRelease4, !isAccepted || !recorded.isBaselineOfOperator,
             WorkflowFailure(error).message.contains(problem.prefix(100))
         else { return }
         _ = Self.$holdsFunction.withValue(true) {

@@ -257,9 +257,10 @@ final class Errors {
             recorded.keySet().removeIf(name -> name.startsWith("$"));
             Map<String, Json> decoded = new LinkedHashMap<>(type.encode(copy, values).members());
             for (String annex : List.of("$fields", "$baseFields")) recorded.putAll(cause.get("value").get(annex).members());
-            List<Field> fields = Fields.of(copy.getClass(), type.hasData ? type.type : RuntimeException.class);
+            boolean hasBaseFields = !cause.get("value").get("$baseFields").isNull();
+            List<Field> fields = Fields.of(copy.getClass(), hasBaseFields ? RuntimeException.class : type.type);
             decoded.putAll(Fields.encodable(copy, fields, values).members());
-            return decoded.keySet().containsAll(recorded.keySet()) ? null : Json.of(List.of(Json.of(recorded), Json.of(decoded)));
+            return decoded.equals(recorded) ? null : Json.of(List.of(Json.of(recorded), Json.of(decoded)));
         } catch (RuntimeException e) {
             // Restoring the exception reports that.
             return null;
