@@ -123,10 +123,14 @@ package final class HTTPFront: Sendable {
         if isWatched { try? await loop.sleep(for: Self.noticeTime) }
     }
 
+    /// Ends the long polls, whose clients can wait at another node.
+    package func endPolls() {
+        for poll in state.withLock({ $0.polls.values }) { poll.cancel() }
+    }
+
     /// Takes no more connections, and returns when the open requests are answered or their time is up.
     package func leave() async {
-        // Whoever waits here can as well wait at another node.
-        for poll in state.withLock({ $0.polls.values }) { poll.cancel() }
+        endPolls()
         await server.drain(within: Self.answerTimeLimit)
     }
 

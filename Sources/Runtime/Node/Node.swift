@@ -160,7 +160,14 @@ public final class Node: Sendable {
     /// Until the task is cancelled, and the HTTP requests and the steps that were running by then have finished.
     private func run(_ services: NodeServices, _ http: HTTPFront?) async throws {
         // Not a child of this task: the node has to work on meanwhile.
-        let work = Task { try await services.run() }
+        let work = Task {
+            async let _: Void = {
+                // A removed node hears of no further result.
+                try await services.removal.value()
+                http?.endPolls()
+            }()
+            try await services.run()
+        }
         let leaveFailure = Lock<(any Error)?>(nil)
         try await withTaskCancellationHandler {
             try await work.value

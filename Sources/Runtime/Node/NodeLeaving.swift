@@ -61,6 +61,7 @@ extension NodeServices {
         let state = directory.state
         guard let own = state.nodes[node] else { return }
         let view = FleetView(state: state, observation: await core.observe(state))
+        if state.mode != .single, !view.isSilent(node) { try await checkClusters(of: node, in: state) }
         guard !view.isSilent(node), state.nodes.count > 1,
             await view.liveSuccessors(of: own).isEmpty ? true : isAlone(node, in: state)
         else { return }
@@ -71,6 +72,19 @@ extension NodeServices {
             .refused,
             "\(node) cannot be removed, because no node that can take its data is reachable; start one of those nodes, "
                 + "or add a new one")
+    }
+
+    /// A cluster without a quorum cannot copy its data, and is recovered only from a member.
+    private func checkClusters(of node: NodeID, in state: ManagementState) async throws {
+        let clusters = state.clusters(on: node)
+        let view = await view(state, asking: clusters)
+        for cluster in clusters where view.inspections[cluster.group]?[node] != nil {
+            guard let cause = view.lostQuorum(of: cluster) else { continue }
+            throw NodeError(
+                .refused,
+                "\(node) cannot be removed, because it has the data of cluster \(cluster.id), which has no quorum: \(cause). "
+                    + "Start those nodes, or run 'flotilla cluster recover' first")
+        }
     }
 
     /// Whether the only other node fails to answer. One that has just died, or was dead at this start, is not silent yet.

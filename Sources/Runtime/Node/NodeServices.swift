@@ -214,8 +214,8 @@ final class NodeServices: Sendable {
             count <= 1 ? core.strangersCallNow : configuration.founds && configuration.leavesOnStop ? callOfSeed : nil
         let mistake =
             isRemoved
-            ? "\(identity.node) was removed from its fleet: stop it; it can rejoin with an empty data directory and "
-                + "--join" : call
+            ? "\(identity.node) was removed from its fleet: stop it once no group needs its vote; it can then rejoin "
+                + "with an empty data directory and --join" : call
         directory.setMistake(mistake ?? core.removal.value)
     }
 

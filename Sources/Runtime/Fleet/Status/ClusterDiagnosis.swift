@@ -42,7 +42,7 @@ extension FleetView {
     }
 
     /// Which voters a cluster lacks for its quorum. Nil if it has one, or is being recovered.
-    func lostQuorum(of cluster: ExecutionCluster) -> String? {
+    package func lostQuorum(of cluster: ExecutionCluster) -> String? {
         let answers = inspections[cluster.group] ?? [:]
         guard let own = best(of: answers)?.membership else {
             return cluster.members.isEmpty ? nil : missingVoters(cluster.voters, answers)

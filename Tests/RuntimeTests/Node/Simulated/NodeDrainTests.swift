@@ -168,4 +168,22 @@ struct NodeDrainTests {
             #expect(try await simulation.node(3).fleet().clusters.compactMap(\.problem) == [])
         }
     }
+
+    @Test("the survivor of a cluster without a quorum cannot be removed")
+    func survivor() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            var policy = ExecutionClusterPolicy()
+            policy.singleClusterBelow = 6
+            if $0.founds { $0.executionClusterPolicy = policy }
+        }
+        try await withSimulation(seed: 1, nodes: 6, workflows: [], configure: configure) { simulation in
+            await simulation.advance(by: .seconds(15))
+            try await simulation.node(1).createCluster(on: [4, 5, 6].map(NodeID.init), pinnedType: "order")
+            await simulation.advance(by: .seconds(2))
+            for number in 5...6 { simulation.crash(number) }
+            await simulation.advance(by: .seconds(3))
+            let error = await #expect(throws: NodeError.self) { try await simulation.node(1).removeNode(NodeID(4)) }
+            #expect(error?.message.contains("cluster recover") == true)
+        }
+    }
 }
