@@ -203,11 +203,15 @@ package final class RunExecutor: TaskExecutor {
         }
         guard isHere else { return nil }
         // What can begin beside the step does.
-        while state.withLock({ $0.jobs.isEmpty }), host?.functionIsIdle() == true {}
+        func isIdle(_ state: inout State) -> Bool {
+            // Cleared before the host is asked, so that a wake-up after its answer is kept.
+            state.isWoken = false
+            return state.jobs.isEmpty
+        }
+        while state.withLock(isIdle), host?.functionIsIdle() == true {}
         let (turn, next) = state.withLock { state in
             let turn = state.turn
             state.turn = 0
-            state.isWoken = false
             return (turn, state.beginTurn())
         }
         if let next { take(next) }
