@@ -189,6 +189,12 @@ extension HostedExecution: ForeignFunction {
     }
 
     func didSettle() {
+        let isBlocked = state.withLock { state in
+            // The call that owns a scope only waits for the host.
+            !state.hasReturned && state.tree.calls.count < state.tree.scopes.count
+                && state.tree.calls.keys.allSatisfy { state.tree.scopes[$0] != nil }
+        }
+        if isBlocked { execution.pauseIfBlocked() }
         for query in state.withLock({ exchange(&$0.settling, with: []) }) { query.fulfill(()) }
     }
 

@@ -312,6 +312,7 @@ extension RunExecution {
                 try admit(call, madeAt: position, undoing: traits.undoCause)
             }
             try checkNewBranchErrors()
+            noteUnreached()
         } catch {
             // The execution has kept the reason.
         }

@@ -369,7 +369,7 @@ extension RecordKey {
 extension StepKey {
     package static let patchPrefix = "$patched/"
 
-    fileprivate var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
+    var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
 
     var hasKey: Bool { name.text.utf8.last == UInt8(ascii: "]") }
 

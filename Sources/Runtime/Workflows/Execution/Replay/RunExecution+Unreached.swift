@@ -1,0 +1,34 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// Code that differs from the history without making a new call, returning or throwing.
+
+extension RunExecution {
+    /// Call this when nothing but the engine can wake the function. Without a pending call, it is in a deadlock.
+    package func pauseIfBlocked() {
+        guard !isDryRun, state.withLock({ !$0.isOver && $0.scheduler.isEmpty }), let later = laterRecord else { return }
+        _ = pause(
+            "this code blocks forever before the recorded \(later.kind) \(later.key), for example on a lock",
+            accepting: "leaves the run blocked")
+    }
+
+    /// Reports the open calls and the patches that a dry run has left out. No recorded outcome shows those.
+    func noteUnreached() {
+        if let later = laterRecord,
+            state.withLock({ $0.claims.startedCalls.contains(later) && !$0.scheduler.hasAddedCall })
+        {
+            notes?.note(loss: "this code never reaches the open \(later.kind) \(later.key)")
+        }
+        for (key, step) in recorded.steps.sorted() where key.isPatchMarker && step.value == Array("false".utf8) {
+            guard state.withLock({ $0.patches[key.name] == nil }) else { continue }
+            let patch = key.name.text.dropFirst(StepKey.patchPrefix.count)
+            // The SDKs ask for their own patches only when they need them.
+            guard !patch.hasPrefix("flotilla.") else { continue }
+            notes?.note(
+                loss:
+                    "the run has the old side of the patch '\(patch)', and this code does not ask for it; that is safe "
+                    + "only in a rollback")
+        }
+    }
+}
