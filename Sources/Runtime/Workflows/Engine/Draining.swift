@@ -8,15 +8,41 @@ import FlotillaValues
 
 extension RunListener {
     /// Starts the grace period. Idempotent; any thread.
-    package func drain(within gracePeriod: Duration? = nil) {
+    package func drain(for reason: DrainReason = .handover, within gracePeriod: Duration? = nil) {
         execution.recordYoungWaits()
-        let isFirst = execution.state.withLock { state in
-            state.scheduler.isFrozen = true
-            return state.lifecycle.beginDrain()
+        inDrainOrder {
+            let (isFirst, number) = execution.state.withLock { state in
+                state.scheduler.isFrozen = true
+                return (state.lifecycle.beginDrain(reason), state.lifecycle.undoneDrains)
+            }
+            guard isFirst else { return }
+            didBeginDrain()
+            execution.haltAfterGracePeriod(gracePeriod, ofDrain: number)
         }
-        guard isFirst else { return }
-        didBeginDrain()
-        execution.haltAfterGracePeriod(gracePeriod)
+    }
+
+    /// Lets the execution continue if nothing else drains it, so that a short pause interrupts no long step.
+    package func endDrain(for reason: DrainReason) {
+        let remote = (self as? RemoteListener)?.remote
+        guard execution.isDraining, remote?.hasLease != false else { return }
+        inDrainOrder {
+            let hasEnded = execution.state.withLock { state in
+                // Without a running step, it may have decided to stop already.
+                guard !state.scheduler.isShuttingDown, remote != nil || state.scheduler.hasStepsToFinish,
+                    state.lifecycle.endDrain(reason)
+                else { return false }
+                state.scheduler.isFrozen = false
+                return true
+            }
+            guard hasEnded else { return }
+            if let remote { remote.send(.endDrain) } else { execution.executor.wake() }
+        }
+    }
+
+    /// A hold and a pause come from different threads, and a worker must get their changes in the order that they had here.
+    private func inDrainOrder(_ change: () -> Void) {
+        guard let order = (self as? RemoteListener)?.drainOrder else { return change() }
+        order.withLock { _ in change() }
     }
 }
 
@@ -99,11 +125,11 @@ extension RunExecution {
         return CancellationError()
     }
 
-    fileprivate func haltAfterGracePeriod(_ length: Duration? = nil, extensions: Int = 60) {
+    fileprivate func haltAfterGracePeriod(_ length: Duration? = nil, ofDrain number: Int? = nil, extensions: Int = 60) {
         let (loop, gracePeriod) = (environment.loop, length ?? environment.limits.stepGracePeriod)
         loop.execute { [weak self] in
             let timer = loop.schedule(at: loop.now.advanced(by: gracePeriod)) { [weak self] in
-                self?.endGracePeriod(extensions: extensions)
+                self?.endGracePeriod(ofDrain: number, extensions: extensions)
             }
             guard self?.onStop({ loop.execute { loop.cancel(timer) } }) == nil else { return }
             loop.cancel(timer)
@@ -111,8 +137,18 @@ extension RunExecution {
     }
 
     /// A worker keeps the results of its steps until a lost owner has a successor, unless it is closing.
-    private func endGracePeriod(extensions: Int) {
+    private func endGracePeriod(ofDrain number: Int?, extensions: Int) {
+        let isCurrent = state.withLock { state in
+            guard let number else { return true }
+            if state.lifecycle.undoneDrains == number { _ = state.lifecycle.beginDrain() }
+            return state.lifecycle.undoneDrains == number
+        }
+        guard isCurrent else { return }
         guard extensions > 0, !isShuttingDown, remoteOwner?.hasOpenProposal == true else {
+            if hasRunningSteps {
+                environment.logger.log(
+                    .warning, "a step of run \(key) has outlasted its grace period, and is cancelled", metadata)
+            }
             _ = halt(.drained)
             return
         }
@@ -121,7 +157,9 @@ extension RunExecution {
 
     /// Gives up the run after its grace period, so that it does not wait for the node's other steps.
     func releaseIfDrained() async {
-        guard state.withLock({ $0.lifecycle.isDraining && !$0.lifecycle.isTerminated }),
+        // A refusal from the time of a pause can stop the execution after the resume.
+        let wasRefused = stop.value == .lost && state.withLock { $0.lifecycle.undoneDrains > 0 }
+        guard state.withLock({ ($0.lifecycle.isDraining || wasRefused) && !$0.lifecycle.isTerminated }),
             environment.context.featureLevel.agreed >= FeatureLevel.release3
         else { return }
         // A refusal means that the run has ended or has another owner already.
@@ -200,7 +238,7 @@ extension WorkflowEngine {
         for listener in state.withLock({ $0.listeners }) {
             guard keepsLeases, (listener as? RemoteListener)?.remote.needsOwner == false, !listener.execution.isDraining
             else {
-                listener.drain()
+                listener.drain(for: keepsLeases ? .handover : .hold)
                 continue
             }
             // The release of the hold may overtake the execution's end.
@@ -217,6 +255,7 @@ extension WorkflowEngine {
     /// Looks at all of this node's runs again, because their assignments were dropped during the hold.
     package func resumeAfterHold() {
         state.withLock { $0.readAfter = 0 }
+        for listener in state.withLock({ $0.listeners }) { listener.endDrain(for: .hold) }
         ring()
     }
 }

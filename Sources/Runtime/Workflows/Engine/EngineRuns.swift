@@ -12,7 +12,8 @@ extension WorkflowEngine: WorkflowObserver {
         let isRegistered = isRegistered(in: machine.state)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
-        var draining: [any RunListener] = []
+        var draining: [(any RunListener, DrainReason)] = []
+        var resumed: [any RunListener] = []
         var endings: [(Promise<Ending>, Ending)] = []
         let moved = Set(changes.moved)
         var hasPutOff = false
@@ -45,11 +46,15 @@ extension WorkflowEngine: WorkflowObserver {
                     if run.value.hasOutdatedExecution, let listener = state.listener(of: key),
                         listener.execution.epoch == assignment.epoch
                     {
-                        draining.append(listener)
+                        draining.append((listener, .handover))
+                    } else if let listener = state.listener(of: key), listener.execution.epoch == assignment.epoch,
+                        listener.execution.isDraining
+                    {
+                        resumed.append(listener)
                     }
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
                 } else if let run, isRegistered, let listener = state.listener(ofPaused: run.value, key, on: node) {
-                    draining.append(listener)
+                    draining.append((listener, .pause))
                 } else if let run, isRegistered, machine.state.isExecuted(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
                     if adoptsUnderHold(run.value) { state.heldLeases[key] = assignment.epoch }
@@ -77,7 +82,7 @@ extension WorkflowEngine: WorkflowObserver {
         }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
-        for listener in draining { listener.drain() }
+        for (listener, reason) in draining { listener.drain(for: reason) }
         for here in cancels {
             here.cancel.make()
             here.listener?.didRequestCancellation()
@@ -86,6 +91,7 @@ extension WorkflowEngine: WorkflowObserver {
             guard let run = machine.state.runs[key], run.epoch == listener.execution.epoch else { continue }
             if changes.everything { listener.didReplace(run) } else { listener.didChange(run, child: child) }
         }
+        for listener in resumed { listener.endDrain(for: .pause) }
         for (waiter, ending) in endings { waiter.fulfill(ending) }
         environment.bells.ring(changes.everything ? nil : changes.runs + changes.published)
         if hasWork { ring() }

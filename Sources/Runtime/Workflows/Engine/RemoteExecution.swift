@@ -54,6 +54,8 @@ package protocol RemoteExecution: Sendable {
     var hasMissedChanges: Bool { get }
     /// Whether the execution ends with this owner, because its worker is too old to hold a lease.
     var needsOwner: Bool { get }
+    /// Whether a worker has the execution under a lease.
+    var hasLease: Bool { get }
 }
 
 /// An event of a run that its worker needs.
@@ -65,6 +67,8 @@ package enum RunChange: Sendable {
     case drain
     /// The same without a time limit, and only until another owner adopts the execution.
     case ownerStops
+    /// Takes `drain` back.
+    case endDrain
     /// A snapshot has replaced the state, so anything may have been recorded.
     case replaced
 }
@@ -88,6 +92,7 @@ package protocol OwnerProxy: Sendable {
 struct RemoteListener: RunListener {
     let execution: RunExecution
     let remote: any RemoteExecution
+    let drainOrder = Lock(())
 
     var isCatchingUp: Bool { false }
 

@@ -47,7 +47,8 @@ extension RunExecution {
         } catch {
             state.withLock { $0.lifecycle.unreadable = error }
             if !isDryRun {
-                environment.logger.log(.error, "run \(key) stops on this node: \(error.message)", metadata)
+                let place = remoteOwner == nil ? "node" : "worker, which needs the nodes' --payload-keys"
+                environment.logger.log(.error, "run \(key) stops on this \(place): \(error.message)", metadata)
                 let warning = "runs such as \(key) have stopped until this node restarts: \(error.message)"
                 environment.context.payloadWarning.withLock { $0 = $0 ?? warning }
             }

@@ -86,6 +86,7 @@ package final class RunExecution: Sendable {
         mark = isReplay ? nil : environment.context.traps.mark(recorded, address, in: environment.group)
         executor = RunExecutor(on: environment.loop)
         executor.host = self
+        if recorded.cancellation != nil, !followsRelease4 { state.withLock { $0.scheduler.lateMessagesAfter = nil } }
     }
 
     package var runID: RunID { recorded.runID }

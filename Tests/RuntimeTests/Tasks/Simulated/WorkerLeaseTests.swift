@@ -468,4 +468,19 @@ struct WorkerLeaseTests {
             }
         }
     }
+
+    @Test(
+        "a resume takes back the grace period of a pause, and another pause starts it again", arguments: [false, true])
+    func resumedInTime(isPausedAgain: Bool) async throws {
+        try await withRun(of: 30) { simulation, _ in
+            try await simulation.control("a", .pause)
+            await simulation.advance(by: .seconds(1))
+            try await simulation.control("a", .resume)
+            if isPausedAgain { try await simulation.control("a", .pause) }
+            await simulation.advance(by: .seconds(15))
+            try await simulation.control("a", .resume)
+            #expect(try await simulation.node(1).result(of: "a", as: Int.self, timeout: .seconds(60)) == 30)
+        }
+        #expect(repeated.count == (isPausedAgain ? 1 : 0))
+    }
 }

@@ -92,7 +92,7 @@ enum BodyNews: Codable, Sendable {
     /// Only for runs of `SemanticsVersion.v2`, whose workers know it.
     case drain
     /// Only for workers that hold a lease.
-    case ownerStops
+    case ownerStops, endDrain
     /// - Parameter call: counts the worker's lines, from 1.
     case answer(call: Int, Answer)
 

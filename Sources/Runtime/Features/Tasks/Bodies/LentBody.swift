@@ -63,6 +63,7 @@ final class LentBody: RemoteExecution {
     }
     var workerName: String { phase.withLock { if case .streaming(_, let name) = $0 { name } else { "" } } }
     private var lease: WorkerLease? { phase.withLock { if case .streaming(let lease, _) = $0 { lease } else { nil } } }
+    var hasLease: Bool { lease != nil }
     var needsOwner: Bool { phase.withLock { if case .polling = $0 { true } else { false } } }
 
     // MARK: Events
@@ -75,12 +76,15 @@ final class LentBody: RemoteExecution {
             if record.kind == .step { calls.didRecord(record.key) }
         case .childEnded(let child, let run):
             link.send(.childEnded(child: child, excerpt: LinkBytes(run.excerpt(about: child), key)))
+        // The worker would start a step on the terms that wait for it, before it reads this.
+        case .endRequested where run.cancellation == nil && abandon(): dispatchAgain()
         case .endRequested: link.send(.endRequested)
         case .drain where abandon(): finish(.releasedInOrder)
         case .drain where lease != nil || run.semantics == .v2 && link.hasHadContact: link.send(.drain)
         case .drain: finish(.released)
         case .ownerStops where lease != nil: link.send(.ownerStops)
         case .ownerStops: finish(abandon() ? .releasedInOrder : .released)
+        case .endDrain: link.send(.endDrain)
         case .replaced: finish(.disconnected)
         }
     }
@@ -112,9 +116,11 @@ final class LentBody: RemoteExecution {
     func checkRoute() {
         guard let waiting else { return }
         let isOutdated = environment.context.queue(of: run.type) != queue || waiting.offer != offer || isOutdatedObject
-        // An eviction that has missed a change is followed by a new execution at once.
-        if isOutdated, abandon() { finish(.rests(until: nil, changes: -1, isDisturbed: false)) }
+        if isOutdated, abandon() { dispatchAgain() }
     }
+
+    /// An eviction that has missed a change is followed by a new execution at once.
+    private func dispatchAgain() { finish(.rests(until: nil, changes: -1, isDisturbed: false)) }
 
     private var isOutdatedObject: Bool { tasks.newerType(ofObject: run, key, in: environment) != nil }
 

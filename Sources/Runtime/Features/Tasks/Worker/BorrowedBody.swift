@@ -36,7 +36,9 @@ struct BorrowedBody: Sendable {
                 execution.cancel.make()
                 execution.didRequestCancellation()
             }
-        case .drain: execution.drain()
+        // Only the owner knows the reason.
+        case .drain: execution.drain(for: .pause)
+        case .endDrain: execution.endDrain(for: .pause)
         case .ownerStops: execution.setOwnerIsStopping(true)
         case .terms(let terms): try resume(terms)
         case .answer, .terminated: break

@@ -106,7 +106,10 @@ extension RunExecution {
         let step = ChildKey.end(of: child)
         let record = RecordKey(.step, step)
         let look: @Sendable (Run) -> Void = { [self] run in
-            if run.relations?.children[child]?.end != nil { submit(.relation(.takeEnd(address, child: child))) }
+            guard run.relations?.children[child]?.end != nil else { return }
+            // The wait may be cancelled before that is recorded, and be made again.
+            state.withLock { _ = $0.scheduler.expected.insert(record) }
+            submit(.relation(.takeEnd(address, child: child)))
         }
         let position = state.withLock { $0.scheduler.position.ofRecords }
         let watcher = PendingCall.Watcher(child: child, check: look)

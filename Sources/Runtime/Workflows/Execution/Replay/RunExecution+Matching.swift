@@ -31,6 +31,7 @@ extension RunExecution {
             state.withLock { $0.matcher.salt = plain }
         }
         if hasRecords { try await loadArchivedFingerprints() }
+        state.withLock { $0.lifecycle.functionHasBegun = true }
         return try await definition.run(input, WorkflowContext(execution: self))
     }
 

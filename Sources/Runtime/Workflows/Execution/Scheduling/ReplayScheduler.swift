@@ -35,6 +35,10 @@ struct ReplayScheduler {
     var expected: Set<RecordKey> = []
     var inbox: Inbox
     var cancellation: CancellationState
+    /// A message after this time must not overtake the cancellation that was requested before this execution.
+    var lateMessagesAfter: Int64?
+    /// The cancellation is being recorded before such a message.
+    private var isBackdating = false
     /// No call starts, because the execution is a dry run.
     private let isReplay: Bool
     private let semantics: SemanticsVersion
@@ -60,6 +64,12 @@ struct ReplayScheduler {
         position = HistoryPosition(recorded)
         self.cancellation = cancellation
         self.isReplay = isReplay
+        lateMessagesAfter = recorded.cancellation.map { request in
+            // An execution that was alive may have got a message just before it heard of the request.
+            let doubtfulUntil = min(recorded.interruptedAt, request.requestedAt &+ OverdueWait.tolerance)
+            // A cancellation before an acceptance would count as accepted.
+            return max(request.requestedAt, doubtfulUntil, recorded.startedAt, recorded.replayBaseline &+ 1)
+        }
         semantics = recorded.semantics
     }
 }
@@ -172,8 +182,13 @@ extension ReplayScheduler {
     mutating func cancel(_ key: RecordKey, waiter id: UInt64) -> PendingCall.Waiter? {
         guard let call = calls[key], call.kind == .wait, let index = call.waiters.firstIndex(where: { $0.id == id })
         else { return nil }
-        if call.waiters.count == 1 { remove(key) } else { calls.update(key) { _ = $0.waiters.remove(at: index) } }
+        if call.waiters.count == 1 { abandon(key) } else { calls.update(key) { _ = $0.waiters.remove(at: index) } }
         return call.waiters[index].waiter
+    }
+
+    /// Removes a cancelled call. The function may wait for the same child again.
+    private mutating func abandon(_ key: RecordKey) {
+        if let outcome = remove(key)?.outcome, ChildKey.isEnd(key.key) { early[key] = outcome }
     }
 
     @discardableResult
@@ -375,7 +390,7 @@ extension ReplayScheduler {
         /// Ends the wait at this time, and then calls `endRead`.
         case expire(RecordKey, OverdueWait, at: Int64)
         /// Records the position of the cancellation, with the steps that finish first.
-        case recordCancellation(runningSteps: [StepKey])
+        case recordCancellation(runningSteps: [StepKey], at: Int64?)
         /// Records the call that observes the cancellation under `SemanticsVersion.v1`.
         case recordVersion1Cancellation(RecordKey)
         /// The frozen function has no step left to wait for.
@@ -390,7 +405,7 @@ extension ReplayScheduler {
     mutating func next(deliversTimers: Bool = false) -> Action {
         cancellation.noteIdle()
         guard !isFrozen else { return nextWhileFrozen(deliversTimers: deliversTimers) }
-        guard openReads == 0 else { return .none }
+        guard openReads == 0, !isBackdating || !cancellation.isBeingRecorded else { return .none }
         defer { cancellation.version1.lastIdleCall = lastNumber }
         let first = isHoldingMessages ? ready.elements.first { $0.value.kind != .receipt } : ready.first
         if let position = cancellation.position, first.map({ position < $0.key }) ?? true,
@@ -399,6 +414,12 @@ extension ReplayScheduler {
             return action
         }
         if let first, overdue.first != nil, let action = expireWait(before: first.key) { return action }
+        if let first, cancellation.isRequested, isLate(first.key),
+            let action = recordCancellation(at: first.key.time - 1)
+        {
+            isBackdating = cancellation.isBeingRecorded
+            return action
+        }
         if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
         guard !isReplay else { return .settled }
         if cancellation.isRequested, let action = recordCancellation() { return action }
@@ -408,12 +429,22 @@ extension ReplayScheduler {
         return begin(key, number)
     }
 
+    /// Whether all that can be delivered are messages that came after the cancellation, and that no execution has received.
+    private func isLate(_ first: EventPosition) -> Bool {
+        guard let lateMessagesAfter, !isReplay, first.time > lateMessagesAfter, first.time < .max,
+            deliveredUntil < first.time - 1
+        else { return false }
+        return ready.elements.allSatisfy { $0.value.kind == .receipt && !inbox.hasReceipt($0.value.key) }
+    }
+
     /// Picks a wait whose deadline precedes a message that no execution has received.
     private mutating func expireWait(before message: EventPosition) -> Action? {
         guard message.kind == .receipt, !inbox.hasReceipt(message.key), deliveredUntil < message.time - 1,
             case .receipt(.message)? = calls[RecordKey(.receipt, message.key)]?.outcome?.outcome
         else { return nil }
-        while let (deadline, key) = overdue.first, deadline.time < message.time - OverdueWait.tolerance {
+        let cancelledAt = cancellation.isRequested && isLate(message) ? lateMessagesAfter : nil
+        let limit = min(message.time - OverdueWait.tolerance, cancelledAt ?? .max)
+        while let (deadline, key) = overdue.first, deadline.time < limit {
             overdue.remove(deadline)
             // A wait that has started may be recording its end already.
             guard let call = calls[key], case .new = call.phase, let wait = call.traits.overdue else { continue }
@@ -464,7 +495,7 @@ extension ReplayScheduler {
         return .deliver(call.waiters.map(\.waiter), .outcome(outcome.outcome))
     }
 
-    private mutating func recordCancellation() -> Action? {
+    private mutating func recordCancellation(at time: Int64? = nil) -> Action? {
         guard semantics != .v1 else {
             guard let key = cancellation.version1.choose(among: calls) else { return nil }
             cancellation.beginRecording(runningSteps: nil)
@@ -474,7 +505,7 @@ extension ReplayScheduler {
         if case .started? = calls[RecordKey(.step, .continuation)]?.phase { return Action.none }
         let steps = runningSteps
         cancellation.beginRecording(runningSteps: steps)
-        return .recordCancellation(runningSteps: steps)
+        return .recordCancellation(runningSteps: steps, at: time)
     }
 
     /// The steps that a cancellation lets finish: those that run here, and those that an earlier owner may have run.
@@ -504,7 +535,7 @@ extension ReplayScheduler {
                 continue
             }
             if listeners.count == call.waiters.count {
-                remove(key)
+                abandon(key)
             } else {
                 calls.update(key) { $0.waiters.removeAll(where: \.listens) }
             }

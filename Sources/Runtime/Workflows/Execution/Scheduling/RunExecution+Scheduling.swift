@@ -246,7 +246,8 @@ extension RunExecution: RunExecutorHost {
             for waiter in waiters { waiter.resume(returning: reply) }
         case .work(let work): work()
         case .expire(let call, let wait, let time): expire(call, wait, at: time)
-        case .recordCancellation(let steps): recordCancellation(withoutAddedSteps(steps) + unreachedStepsInDoubt)
+        case .recordCancellation(let steps, let time):
+            recordCancellation(withoutAddedSteps(steps) + unreachedStepsInDoubt, at: time)
         case .recordVersion1Cancellation(let call): recordCancellation(Version1Cancellation.name(of: call))
         case .drained:
             _ = halt(.drained)
@@ -277,10 +278,10 @@ extension RunExecution: RunExecutorHost {
                 + "for another branch, use context.condition instead of a loop", metadata)
     }
 
-    private func recordCancellation(_ position: some Encodable) {
+    private func recordCancellation(_ position: some Encodable, at time: Int64? = nil) {
         do {
             let value = try environment.codec.encode(JSONCoding.encode(position))
-            submit(.recordStep(address, StepKey.endRequest, value: value))
+            submit(.recordStep(address, StepKey.endRequest, value: value, at: time))
         } catch {
             environment.logger.log(.error, "the end of run \(key) cannot be recorded: \(error)", metadata)
             _ = halt(.shutdown)

@@ -54,7 +54,7 @@ struct ExecutionState {
     var isOver: Bool { lifecycle.isOver }
 
     mutating func nextAction() -> ReplayScheduler.Action {
-        guard !isOver else { return .none }
+        guard !isOver, lifecycle.functionHasBegun || scheduler.isFrozen else { return .none }
         // A run that is paused or held must not act. A frozen one that is not draining waits for its owner's restart.
         let isHeld = lifecycle.mismatch != nil || lifecycle.isDraining && !scheduler.isShuttingDown
         return scheduler.next(deliversTimers: !isHeld)

@@ -9,7 +9,12 @@ struct Lifecycle {
     private(set) var isOver = false
     private(set) var isTerminated = false
     /// The owner releases the run when the execution has stopped.
-    private(set) var isDraining = false
+    var isDraining: Bool { !drainReasons.isEmpty }
+    private var drainReasons: Set<DrainReason> = []
+    /// Counts the drains that were taken back, so that their timers do nothing.
+    private(set) var undoneDrains = 0
+    /// The user's function has been called. Before that, its executor only looks idle.
+    var functionHasBegun = false
     /// The function has returned, and its result is being recorded.
     var isFinishing = false
     var functionHasEnded = false
@@ -46,7 +51,17 @@ struct Lifecycle {
     mutating func evict() { isOver = true }
 
     /// - Returns: false if the execution was draining already.
-    mutating func beginDrain() -> Bool { !exchange(&isDraining, with: true) }
+    mutating func beginDrain(_ reason: DrainReason = .handover) -> Bool {
+        defer { drainReasons.insert(reason) }
+        return !isDraining
+    }
+
+    /// - Returns: whether that was the last reason.
+    mutating func endDrain(_ reason: DrainReason) -> Bool {
+        guard !isOver, mismatch == nil, drainReasons.remove(reason) != nil, !isDraining else { return false }
+        undoneDrains += 1
+        return true
+    }
 
     /// Keeps the first reason, because later ones follow from it.
     mutating func note(mismatch: String) { self.mismatch = self.mismatch ?? mismatch }
@@ -66,4 +81,9 @@ struct Lifecycle {
     }
 
     mutating func removeHandler(_ number: UInt64) -> Bool { stopHandlers.removeValue(forKey: number) != nil }
+}
+
+/// Why an execution only finishes its running steps. An operator can take back a pause and a hold.
+package enum DrainReason: Sendable {
+    case pause, hold, handover
 }

@@ -91,4 +91,17 @@ import Testing
         }
         #expect(world.effects == ["expired"])
     }
+
+    @Test("a message wins against a cancellation only if it came first", arguments: [false, true])
+    func cancellation(isInTime: Bool) async throws {
+        try await play([Semantics.workflow { _ = try await $0.receive(Semantics.proceed) }]) { simulation in
+            try await simulation.control("run", .pause)
+            if isInTime { try await simulation.signal("run", Semantics.proceed, 1) }
+            try await simulation.control("run", .cancel)
+            try await simulation.signal("run", Semantics.proceed, 2)
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await simulation.status() == (isInTime ? .completed : .cancelled))
+        }
+    }
 }
