@@ -69,6 +69,9 @@ func TestAStepThatASignalBreaksJustBeforeCloseRunsAgain(t *testing.T) {
 		fmt.Errorf("%w", exec.Command("sh", "-c", "kill $$").Run()),
 		fmt.Errorf("converting: %v", exec.Command("sh", "-c", "exit 130").Run()),
 		fmt.Errorf("querying: %w", context.Canceled),
+		fmt.Errorf("quoting: %v", context.Canceled),
+		fmt.Errorf("terminated signal received"),
+		fmt.Errorf("signal: killed"),
 	} {
 		failure := failure
 		died := make(chan None, 1)

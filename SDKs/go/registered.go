@@ -203,7 +203,7 @@ func lostField(a, b reflect.Value) string {
 	return ""
 }
 
-// compare finds the field that a record changes most. Exported fields without JSON and those of the annex do not count.
+// compare finds the field that a record changes most. The fields of the annex do not count.
 func (r registeredError) compare(err error, value []byte) (worst difference) {
 	defer func() { _ = recover() }() // The user's methods may panic.
 	restored, _ := r.restore(value, nil)
@@ -212,6 +212,9 @@ func (r registeredError) compare(err error, value []byte) (worst difference) {
 	}
 	check := func(path string, a, b reflect.Value) {
 		if _, err := encode(a.Interface(), "an error"); err != nil {
+			if worst.severity == unchanged && path != "" && !a.IsZero() && b.IsZero() {
+				worst = difference{retyped, path, "it has no JSON, and comes back as zero"}
+			}
 			return
 		}
 		if d := (comparison{}).values(a, b); d.severity > worst.severity {

@@ -22,8 +22,16 @@ const abandonAfter = 2 * time.Second
 // for up to this long. Tests lower it.
 var closeWithin = 30 * time.Second
 
+// doubtfulWithin is the same for an error with doubtfulText. That more often comes from a step's own timeout or from
+// another server, whose failures must not wait as long.
+const doubtfulWithin = 5 * time.Second
+
+var doubtfulText = regexp.MustCompile(`signal: killed|context canceled`)
+
 // signalText matches an *exec.ExitError for SIGHUP, SIGINT or SIGTERM. A shell exits with 128 plus the signal.
-var signalText = regexp.MustCompile(`signal: (hangup|interrupt|terminated)|exit status (129|130|143)\b`)
+// Since Go 1.26, signal.NotifyContext cancels with the last of these texts.
+var signalText = regexp.MustCompile(
+	`signal: (hangup|interrupt|terminated)|exit status (129|130|143)\b|(hangup|interrupt|terminated) signal received`)
 
 // work is an attempt, an object's method or a service's instance. The library gets exactly one answer for it.
 type work struct {
@@ -57,7 +65,7 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 				var marked *permanentError
 				isPermanent = errors.As(err, &marked) || isRetryable != nil && !isRetryable(err)
 				// After STOP, the library records only permanent failures.
-				if e != nil && (isFromSignal(err) || e.isFromOtherContext(err)) && w.awaitStop() {
+				if e != nil && w.isFromExit(err) {
 					isPermanent = false
 				}
 			}
@@ -76,22 +84,31 @@ func isFromSignal(err error) bool {
 	return signalText.MatchString(fmt.Sprint(err))
 }
 
-// isFromOtherContext reports whether a context of the program's may have ended a step, as that of
-// signal.NotifyContext does just before Close.
-func (e *execution) isFromOtherContext(err error) bool {
+func (e *execution) isRunCancelled() bool {
 	select {
 	case <-e.runCancelled:
-		return false
+		return true
 	default:
-		return errors.Is(err, context.Canceled)
+		return false
 	}
 }
 
-// awaitStop holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
-func (w *work) awaitStop() bool {
+// isFromExit holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
+func (w *work) isFromExit(err error) bool {
+	limit := w.session.closeWithin
+	// A context of the program's may end a step, as that of signal.NotifyContext does just before Close.
+	isCancelled := w.execution.isRunCancelled()
+	if !isFromSignal(err) && (isCancelled || !errors.Is(err, context.Canceled)) {
+		if isCancelled || !doubtfulText.MatchString(fmt.Sprint(err)) {
+			return false
+		}
+		if limit > doubtfulWithin {
+			limit = doubtfulWithin
+		}
+	}
 	// This stops the attempt's timeouts, which would record a failure too.
 	w.write(wire.Frame{Kind: wire.Queued})
-	ctx, cancel := context.WithTimeout(w.ctx, w.session.closeWithin)
+	ctx, cancel := context.WithTimeout(w.ctx, limit)
 	defer cancel()
 	select {
 	case <-w.session.stopSent:
