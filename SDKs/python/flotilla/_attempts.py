@@ -44,6 +44,7 @@ class Attempt(Work):
     is_attempt = True
     #: A `def` step that a plain function has called on the event loop, and that nothing has awaited.
     skipped_step: str | None = None
+    refusal_at_exit: RuntimeError | None = None
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
@@ -80,6 +81,8 @@ class Attempt(Work):
         return True
 
     def succeed(self, result: object) -> None:
+        if self.refusal_at_exit is not None and not self.invocation.at_most_once:
+            return self.raised(self.refusal_at_exit)
         if (name := self.skipped_step) is None:
             return super().succeed(result)
         remedy = "await it, call its `.function`, or make the calling step a plain def"

@@ -100,6 +100,9 @@ class _LoopThread:
         # A child of `multiprocessing` runs only these at its exit.
         self._finalizer = util.Finalize(None, self.close, exitpriority=100)
         atexit.register(self.close)
+        # This fails if the exit has begun.
+        with contextlib.suppress(RuntimeError):
+            importlib.import_module("._exit_pools", __package__).watch()
         self._thread.start()
 
     def _end(self) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import ctypes
 import gc
 import logging
 import sys
@@ -20,8 +21,6 @@ log = logging.getLogger("flotilla")
 # A turn with more rounds of callbacks is taken for a busy loop, which would block the whole application.
 _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
-# Tasks that survived unwinding. If they were collected, their `finally` blocks could run inside another workflow.
-_immortal: list[object] = []
 
 
 class Scope:
@@ -458,7 +457,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                 break
         if self.branches:
             log.warning("a workflow's task keeps catching CancelledError, so its memory cannot be freed")
-            _immortal.append(self)
+            # If its tasks were collected, their `finally` blocks could run inside another workflow, or block the exit.
+            ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
         self._ready.clear()
 
 

@@ -21,6 +21,7 @@ from ._execution import Execution, running
 from ._fingerprints import Describer
 from ._loop import Branch
 from ._records import patched, sleep
+from ._step_hazards import Hazards
 from ._unions import mix_up
 from .errors import FlotillaError, InvalidInput, RunCancelled
 
@@ -104,6 +105,7 @@ class Step(Generic[P, R]):
         self._describer = Describer(function, cells_of(inner, Execution.run.__code__) if running() else {})
         #: The shapes of the calls that fit the function. Copies of this step share the set.
         self._shapes: set[tuple[object, ...]] = set()
+        self._hazards = Hazards()
         self._configure(None, retry, at_most_once)
 
     def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
@@ -166,6 +168,10 @@ class Step(Generic[P, R]):
     def __repr__(self) -> str:
         return f"<step {self.name}>"
 
+    def __reduce__(self) -> str | tuple[Any, ...]:
+        name: str = getattr(self, "__qualname__", "")
+        return name if getattr(sys.modules.get(self.__module__), name, None) is self else super().__reduce__()
+
     async def _call_on_thread(self, args: tuple[Any, ...], kwargs: dict[str, Any], call: NestedCall | None) -> R:
         if call is not None:
             call.attempt = None
@@ -213,7 +219,11 @@ class Step(Generic[P, R]):
             return await self._record_before_owed(execution, args, kwargs)
         codec = self._result.codec
         self._check_arguments(execution, args, kwargs)
-        call = execution.call(frames.STEP, self.name, self._options, self._describer.describe(args, kwargs))
+        description = self._describer.describe(args, kwargs)
+        call = execution.call(frames.STEP, self.name, self._options, description)
+        if is_checked := self._hazards.calls_left > 0:
+            identity = (execution.number, branch.scope.number, self.name, self._options, description)
+            self._hazards.check_object(self.name, identity, self.function)
         had_heard = branch.has_heard
         self._bind(execution, call.number, args, kwargs, codec)
         try:
@@ -223,6 +233,8 @@ class Step(Generic[P, R]):
             if not was_skipped or branch.owed or not await self._is_cleanup(branch):
                 raise
         else:
+            if is_checked:
+                self._hazards.check_arguments(self.name, description, self._describer.describe(args, kwargs))
             what = f"the result of step '{self.name}'"
             result: R = await execution.decode(codec.decode, payload, what)
             if call.flags & frames.COMPARE:
