@@ -85,22 +85,33 @@ actor Rebalancer {
         }
     }
 
-    /// Adds the learners that can vote and the draining members that still execute, by the word of their clusters' leaders.
+    /// Asks the leaders of the clusters that have learners, have draining or lost members, or lack some of the fleet's code.
     private func askClusters(_ state: ManagementState, _ observation: inout FleetObservation) async {
         let draining = Set(state.nodes.values.filter { $0.isDraining && state.healsMembership }.map(\.node))
-        let clusters = state.clusters.sorted().map(\.value)
-            .filter { !$0.learners.isEmpty || !draining.isDisjoint(with: $0.members.keys) }
+        let unusable = draining.union(state.nodes.keys.filter { observation.isLost($0, state.policy) })
+        let types = Set(state.nodes.values.flatMap(\.types))
+        let clusters = state.clusters.sorted().map(\.value).filter { cluster in
+            !cluster.learners.isEmpty || !unusable.isDisjoint(with: cluster.members.keys)
+                || types.subtracting(cluster.members.keys.flatMap { state.nodes[$0]?.types ?? [] })
+                    .contains { cluster.activeWorkflows[ByteText($0.name)] != nil }
+        }
         var known: [ClusterID: GroupInspection] = [:]
         await withTaskGroup(of: Keyed<ClusterID, GroupInspection?>.self) { [observation] group in
             for (position, cluster) in clusters.enumerated() {
                 if position >= Self.questionsMax, let answer = await group.next() { known[answer.key] = answer.value }
-                let voters = cluster.voters.filter { !observation.isLost($0, state.policy) }
+                // The group may still be led by a voter that is no longer wanted.
+                let voters = (cluster.voters + cluster.learners + state.departures(from: cluster.group).map(\.node))
+                    .filter { state.nodes[$0] != nil && !observation.isLost($0, state.policy) }
                 group.addTask { Keyed(cluster.id, await self.askLeader(of: cluster, among: voters)) }
             }
             for await answer in group { known[answer.key] = answer.value }
         }
         for cluster in clusters {
             observation.caughtUp[cluster.id] = Set(known[cluster.id]?.membership.caughtUp ?? [])
+            let isLive = { [observation] (node: NodeID) in state.nodes[node] != nil && observation.isReachable(node) }
+            if known[cluster.id]?.membership.hasQuorum(where: isLive) == true { observation.working.insert(cluster.id) }
+            let parked = known[cluster.id]?.holdings?.held?.filter { $0.parked > 0 } ?? []
+            if !parked.isEmpty { observation.parked[cluster.id] = Set(parked.map(\.type)) }
             let executors =
                 known[cluster.id]?.holdings?.executors ?? cluster.members.keys.filter(observation.isReachable)
             if !draining.isDisjoint(with: executors) { observation.finishingSteps.insert(cluster.id) }

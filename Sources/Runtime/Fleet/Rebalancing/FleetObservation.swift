@@ -1,5 +1,5 @@
 package import FlotillaRaft
-import FlotillaValues
+package import FlotillaValues
 
 /// What the management leader sees of the fleet beside the replicated state.
 package struct FleetObservation: Sendable {
@@ -11,6 +11,10 @@ package struct FleetObservation: Sendable {
     package var caughtUp: [ClusterID: Set<NodeID>] = [:]
     /// Clusters in which a draining member still executes runs.
     package var finishingSteps: Set<ClusterID> = []
+    /// Clusters whose own voters have a reachable majority. Those can differ from the wanted voters.
+    package var working: Set<ClusterID> = []
+    /// The workflow versions whose runs no member of a cluster executes.
+    package var parked: [ClusterID: Set<WorkflowType>] = [:]
     /// The share of the fleet's capacity that is in use.
     package var load = 0.0
     /// The nodes that say that they lead. Nodes below `FeatureLevel.release3` do not say.
@@ -100,6 +104,7 @@ package struct FleetLoad {
 
     /// Whether a majority of its voters is alive, so that it can change at all.
     package func hasQuorum(_ cluster: ExecutionCluster) -> Bool {
+        if observation.working.contains(cluster.id) { return true }
         guard let removed = removedMembers[cluster.group] else {
             return cluster.voters.count { !lost.contains($0) } * 2 > cluster.voters.count
         }

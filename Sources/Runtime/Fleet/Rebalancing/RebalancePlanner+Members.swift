@@ -60,7 +60,7 @@ extension RebalancePlanner {
         let choice = MemberChoice(draft, among: Set(load.usable))
         let swapping = load.disks.applies ? load.clusters.filter { $0.isActive && load.hasQuorum($0) } : clusters
         return swapEnd(swapping, load, choice) ?? secondMembership(clusters, load, choice)
-            ?? swapStart(swapping, load, choice) ?? firstMembership(clusters, load)
+            ?? swapStart(swapping, load, choice) ?? missingExecutor(clusters, load) ?? firstMembership(clusters, load)
     }
 
     /// The learners of a cluster, except one that is about to vote.
@@ -137,12 +137,24 @@ extension RebalancePlanner {
     ) -> [ManagementOperation]? {
         for cluster in clusters where !observation.finishingSteps.contains(cluster.id) {
             for node in reserve(of: cluster, load, choice) where generalClusters(on: node) > 1 {
-                let others = Set(cluster.members.keys.filter { $0 != node }.flatMap(types(on:)))
+                let others = Set(cluster.members.keys.filter { $0 != node && load.isUsable($0) }.flatMap(types(on:)))
                 let isNeeded = types(on: node).contains {
                     !others.contains($0) && cluster.activeWorkflows[ByteText($0.name)] != nil
                 }
                 if !isNeeded { return [.disassociateNode(cluster.id, node)] }
             }
+        }
+        return nil
+    }
+
+    /// Adds a node that has the code of parked runs. `secondMembership` keeps it for as long as that workflow runs here.
+    private func missingExecutor(_ clusters: [ExecutionCluster], _ load: FleetLoad) -> [ManagementOperation]? {
+        for cluster in clusters where cluster.members.count < capacity(load) {
+            guard let parked = observation.parked[cluster.id] else { continue }
+            let missing = parked.subtracting(cluster.members.keys.filter(load.isUsable).flatMap(types(on:)))
+                .filter { cluster.activeWorkflows[ByteText($0.name)] != nil }
+            let node = load.joined.first { observation.isReachable($0) && !missing.isDisjoint(with: types(on: $0)) }
+            if let node { return [.associateNode(cluster.id, node, .learner)] }
         }
         return nil
     }

@@ -73,7 +73,7 @@ extension RebalancePlanner {
         of voter: NodeID, from cluster: ExecutionCluster, _ load: FleetLoad
     ) -> [ManagementOperation]? {
         let left = cluster.voters.filter { $0 != voter }
-        let live = left.filter { !load.lost.contains($0) }
+        let live = left.filter { !load.lost.contains($0) && observation.isReachable($0) }
         guard live.count * 2 > left.count, left.count >= 3 || !load.lost.contains(voter) else { return nil }
         return load.disks.releases(voter, from: cluster) ? [.disassociateNode(cluster.id, voter)] : nil
     }

@@ -29,6 +29,8 @@ package struct RebalanceScene: Hashable {
     private let removed: [NodeID: [GroupID: UInt64]]
     private let lost: Set<NodeID>
     private let finishingSteps: Set<ClusterID>
+    private let working: Set<ClusterID>
+    private let parked: [ClusterID: Set<WorkflowType>]
     private let clusters: [ClusterID: Cluster]
     private let slotVersion: UInt64
     private let policy: ExecutionClusterPolicy
@@ -42,6 +44,7 @@ package struct RebalanceScene: Hashable {
         removed = state.departing.filter { state.nodes[$0.key] == nil }
         lost = Set(state.nodes.keys.filter { observation.isLost($0, state.policy) })
         finishingSteps = observation.finishingSteps
+        (working, parked) = (observation.working, observation.parked)
         slotVersion = state.slots.version
         var clusters: [ClusterID: Cluster] = [:]
         for (id, cluster) in state.clusters.members {
