@@ -245,7 +245,11 @@ extension WorkflowState {
         _ run: Run, _ suspect: DeathReport.Suspect, _ deaths: [RunTraps.Death], _ context: ApplyContext
     ) -> [RunTraps.Death]? {
         let recent = deaths.filter { context.time - $0.time <= RunTraps.memory }
-        guard suspect.epoch > 0 else { return recent }
+        guard suspect.epoch > 0 else {
+            // Each query that a lost worker had reports that loss.
+            let isRepeated = recent.last.map { $0.node == DeathReport.worker && context.time - $0.time < 500_000_000 }
+            return isRepeated == true && context.featureLevel >= FeatureLevel.release4 ? nil : recent
+        }
         // The same life of a process may say it twice.
         guard suspect.epoch <= run.epoch, run.status == .running || run.status == .parked,
             deaths.allSatisfy({ $0.epoch < suspect.epoch })

@@ -15,9 +15,9 @@ extension RunListener {
                 state.scheduler.isFrozen = true
                 return (state.lifecycle.beginDrain(reason), state.lifecycle.undoneDrains)
             }
-            guard isFirst else { return }
-            didBeginDrain()
-            execution.haltAfterGracePeriod(gracePeriod, ofDrain: number)
+            if isFirst { didBeginDrain() }
+            // A closing worker may have less time than a pause has left.
+            if isFirst || gracePeriod != nil { execution.haltAfterGracePeriod(gracePeriod, ofDrain: number) }
         }
     }
 

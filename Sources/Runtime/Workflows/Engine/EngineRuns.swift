@@ -195,7 +195,8 @@ extension WorkflowEngine: WorkflowObserver {
             guard execution.recorded.lease != nil else { return await execution.releaseUnstarted() }
             listener.drain()
         }
-        if execution.recorded.status == .paused || adoptsUnderHold(execution.recorded) { listener.drain() }
+        if execution.recorded.status == .paused { listener.drain(for: .pause) }
+        if adoptsUnderHold(execution.recorded) { listener.drain(for: .hold) }
         let definition = definitions[execution.recorded.type]
         guard definition != nil || remote != nil else { return await giveBack(execution) }
         if let beginsAt = definition?.beginsAt, let input = try? await execution.input(),

@@ -483,4 +483,17 @@ struct WorkerLeaseTests {
         }
         #expect(repeated.count == (isPausedAgain ? 1 : 0))
     }
+
+    @Test("a resume also saves the running step if the run's node is lost during the pause", arguments: [0, 6])
+    func resumedAfterFailover(seconds: Int) async throws {
+        try await withRun(of: 30) { simulation, owner in
+            try await simulation.control("a", .pause)
+            await simulation.advance(by: .milliseconds(200))
+            simulation.crash(owner)
+            await simulation.advance(by: .seconds(seconds))
+            try await simulation.control("a", .resume)
+            #expect(try await simulation.node(owner % 3 + 1).result(of: "a", as: Int.self, timeout: .seconds(90)) == 30)
+        }
+        #expect(repeated == [])
+    }
 }

@@ -53,6 +53,8 @@ struct BodyTerms: Codable, Sendable {
     var tokenOffset: UInt64?
     /// Nil from older nodes.
     var isReplayStrict: Bool?
+    /// False tells an adopted execution that its former owner's pause or hold is over. Nil from older nodes.
+    var isDraining: Bool?
     var wantsSpans: Bool
     /// The build that the run is pinned to.
     var build: String?
@@ -69,6 +71,8 @@ struct BodyTerms: Codable, Sendable {
         (stepsInMemory, progressInterval) = (limits.stepsInMemory, limits.progressInterval)
         (stepGracePeriod, isReplayStrict) = (limits.stepGracePeriod, limits.isReplayStrict)
         tokenOffset = environment.context.tokenOffset
+        isDraining =
+            run.status == .paused || run.hasOutdatedExecution || environment.context.isFleetHeld.withLock { $0 }
         wantsSpans = environment.context.spans != nil
     }
 

@@ -55,7 +55,8 @@ struct BorrowedBody: Sendable {
             changeCount.withLock { $0 = -1 }
             return stop(.lost)
         }
-        if run.type != execution.recorded.type || run.status == .paused { execution.drain() }
+        if run.type != execution.recorded.type { execution.drain() }
+        if run.status == .paused { execution.drain(for: .pause) }
         if run.cancellation != nil { try hear(.endRequested) }
         changeCount.withLock { count in
             // The new owner counts from here. A function that was evicted before has missed its terms.
@@ -63,6 +64,7 @@ struct BorrowedBody: Sendable {
             guard count == 0 else { return }
             execution.touch()
             execution.didReplace(run)
+            if terms.isDraining == false { execution.endDrain(for: .pause) }
             execution.setOwnerIsStopping(false)
         }
     }
