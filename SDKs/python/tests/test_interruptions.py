@@ -207,3 +207,27 @@ async def test_a_step_that_changes_its_argument_is_logged(caplog):
 
 def test_a_step_is_pickled_by_its_name_like_a_function():
     assert pickle.loads(pickle.dumps(echo)) is echo
+
+
+async def test_a_condition_that_holds_does_not_time_out_although_no_time_is_left():
+    @flotilla.workflow
+    async def checking():
+        for _ in range(100):
+            await flotilla.condition(lambda: True, timeout=0)
+        return "held"
+
+    assert await result_of(checking) == "held"
+
+
+async def test_answers_that_nothing_waits_for_do_not_fill_the_mailbox():
+    @flotilla.workflow
+    async def asking():
+        await flotilla.emit([(await flotilla.awakeable("offer")).token for _ in range(300)])
+        return await proceed.receive()
+
+    async with node_with(asking) as node:
+        run = await node.start(asking)
+        for token in (await anext(run.stream())).value:
+            await node.resolve(token, "x" * 60_000)
+        await run.signal(proceed, "done")
+        assert await run.result() == "done"

@@ -130,6 +130,9 @@ package struct RunMessages: Sendable {
     /// How many messages wait for the body, and their bytes.
     package private(set) var waitingCount = 0
     package private(set) var waitingBytes = 0
+    /// The part of those that answers awakeables. The function may never ask for a late answer.
+    private(set) var waitingAnswerCount = 0
+    private(set) var waitingAnswerBytes = 0
 
     /// How many things it holds, as far as their number grows.
     package var recordCount: Int { messages.count + asks.count + awakeables.count }
@@ -183,8 +186,15 @@ package struct RunMessages: Sendable {
     package mutating func restore(_ message: Message, for key: StepKey) {
         messages.insert(message, for: key)
         guard message.takenAt == nil else { return }
-        waitingCount += 1
-        waitingBytes += message.content.byteCount
+        addWaiting(1, bytes: message.content.byteCount, in: key.name)
+    }
+
+    private mutating func addWaiting(_ count: Int, bytes: Int, in box: ByteText) {
+        waitingCount += count
+        waitingBytes += bytes
+        guard Mailbox(box)?.kind == .awakeable else { return }
+        waitingAnswerCount += count
+        waitingAnswerBytes += bytes
     }
 
     /// Hands a message to an ask.
@@ -197,8 +207,7 @@ package struct RunMessages: Sendable {
         }
         guard let bytes else { preconditionFailure("there is no message \(key)") }
         if let bytes {
-            waitingCount -= 1
-            waitingBytes -= bytes
+            addWaiting(-1, bytes: -bytes, in: ask.name)
             boxes.update(ask.name) { $0.takenCount = number + 1 }
         }
         end(ask, with: .message(number), at: time)

@@ -53,7 +53,9 @@ extension MessageOperation.Sending: ReplicatedOperation {
 
     /// It is apart from `apply`, because a copy of the run that outlived it would make the change copy the mailbox.
     /// - Returns: the answer to a duplicate, or nil for a new message.
-    private func check(_ key: RunKey, in state: WorkflowState) throws(Refused) -> OperationResult? {
+    private func check(_ key: RunKey, in state: WorkflowState, _ context: ApplyContext) throws(Refused)
+        -> OperationResult?
+    {
         guard let run = state.runs[key], runID.map({ $0 == run.runID }) ?? true else {
             throw Refused(.noSuchRun, "there is no workflow '\(workflowID)'")
         }
@@ -67,7 +69,11 @@ extension MessageOperation.Sending: ReplicatedOperation {
         guard !run.status.isFinished else {
             throw Refused(.wrongState, "workflow '\(workflowID)' is \(run.status); it hears nothing any more")
         }
-        let (count, bytes) = (run.messages?.waitingCount ?? 0, run.messages?.waitingBytes ?? 0)
+        var (count, bytes) = (run.messages?.waitingCount ?? 0, run.messages?.waitingBytes ?? 0)
+        if context.featureLevel >= FeatureLevel.release4 {
+            count -= run.messages?.waitingAnswerCount ?? 0
+            bytes -= run.messages?.waitingAnswerBytes ?? 0
+        }
         guard count < WorkflowLimits.waitingMessagesMax,
             bytes + value.count <= WorkflowLimits.waitingMessageBytesMax
         else {
@@ -81,7 +87,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
-        if let duplicate = try check(key, in: state) { return duplicate }
+        if let duplicate = try check(key, in: state, context) { return duplicate }
         state.wake(key, at: context.time)
         let outdated = state.runs.read(key) {
             $0.status == .running && state.newerType(ofObject: $0, key) != nil ? $0.sequence : nil

@@ -58,7 +58,7 @@ extension MessageOperation.Take: ReplicatedOperation {
                 run.noteReceipt(context)
                 result.messages = MessageResult(receipt: run.messages?.receipt(of: ask))
             } else if isDue {
-                guard let deadline = run.messages?.end(of: ask), context.time >= deadline else {
+                guard let deadline = run.messages?.end(of: ask), min(context.time, time ?? .max) >= deadline else {
                     throw Refused(.notYet, "the time of \(ask) is not over in the group's time")
                 }
                 let place = try run.place(context, earlier: time)

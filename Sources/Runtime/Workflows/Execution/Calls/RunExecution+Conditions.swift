@@ -61,8 +61,8 @@ extension RunExecution {
         let key = ConditionKey(condition.name.text, condition.occurrence)
         let record = RecordKey(.step, key.step)
         let isFound = Lock(false)
-        let look: @Sendable () -> Void = { [self] in
-            guard let value = predicate(),
+        let take: @Sendable (Value?) -> Void = { [self] value in
+            guard let value,
                 isFound.withLock({ isFound in
                     defer { isFound = true }
                     return !isFound
@@ -74,9 +74,11 @@ extension RunExecution {
         defer { watchers.remove(watcher) }
         let traits = PendingCall.Traits(overdue: try overdue(condition: key), mayBeOver: { predicate() != nil })
         let reply = try await schedule(record, .wait, traits: traits) { [self] in
-            watchers.add(watcher, look)
-            wait(record, as: key.ask, within: limit) { self.submit([Value](), as: key.step) }
-            look()
+            watchers.add(watcher) { take(predicate()) }
+            // A deadline that has passed fires on the loop, and must not overtake a value that is there already.
+            let first = predicate()
+            wait(record, as: key.ask, within: limit) { if first == nil { self.submit([Value](), as: key.step) } }
+            take(first)
         }
         switch reply {
         case .outcome(.value(let bytes)):

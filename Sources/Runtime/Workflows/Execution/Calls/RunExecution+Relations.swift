@@ -124,7 +124,8 @@ extension RunExecution {
                 return fail(record, halt(.mismatch))
             }
             waitForChild(record, since: position)
-            inspect(about: child, look)
+            // An overdue timeout would fire during a worker's round trip.
+            if recorded.relations?.children[child]?.end != nil { look(recorded) } else { inspect(about: child, look) }
         }
         switch reply {
         case .outcome(.value(let end)):

@@ -39,7 +39,10 @@ extension RunExecution {
 
     func overdue(ask: StepKey) -> OverdueWait? {
         guard let known = recorded.messages?.asks[ask] else { return nil }
-        return overdue(RecordKey(.receipt, ask), from: known.recordedAt, until: known.deadline) { [address] in
+        // An awakeable takes no answer after its own deadline.
+        let isAnswered = recorded.messages?.messages[StepKey(ask.name.text, 0)] != nil
+        let deadline = isAnswered ? known.deadline : recorded.messages?.end(of: ask)
+        return overdue(RecordKey(.receipt, ask), from: known.recordedAt, until: deadline) { [address] in
             OverdueWait(deadline: $0, outcome: .receipt(.timedOut)) {
                 .message(.take(address, ask: ask, isDue: true, at: $0))
             }
