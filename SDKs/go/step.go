@@ -169,6 +169,7 @@ func (a *Attempt) Closing() <-chan struct{} {
 	if a.work == nil {
 		return nil
 	}
+	a.work.watchesClosing.Store(true)
 	return a.work.session.stopSent
 }
 

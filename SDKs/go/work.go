@@ -42,6 +42,8 @@ type work struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	isAnswered atomic.Bool
+	// watchesClosing says that the step may return any error at Close, in order to be run again.
+	watchesClosing atomic.Bool
 }
 
 // startWork runs code on a new goroutine, and answers with its result.
@@ -63,7 +65,8 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 			if result, err = code(w); err != nil {
 				err = explainNil(err)
 				var marked *permanentError
-				isPermanent = errors.As(err, &marked) || isRetryable != nil && !isRetryable(err)
+				handsOver := w.watchesClosing.Load() && s.hasSentStop()
+				isPermanent = errors.As(err, &marked) || !handsOver && isRetryable != nil && !isRetryable(err)
 				// After STOP, the library records only permanent failures.
 				if e != nil && w.isFromExit(err) {
 					isPermanent = false
@@ -114,8 +117,12 @@ func (w *work) isFromExit(err error) bool {
 	case <-w.session.stopSent:
 	case <-ctx.Done():
 	}
+	return w.session.hasSentStop()
+}
+
+func (s *session) hasSentStop() bool {
 	select {
-	case <-w.session.stopSent:
+	case <-s.stopSent:
 		return true
 	default:
 		return false

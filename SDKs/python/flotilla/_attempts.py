@@ -44,7 +44,8 @@ class Attempt(Work):
     is_attempt = True
     #: A `def` step that a plain function has called on the event loop, and that nothing has awaited.
     skipped_step: str | None = None
-    refusal_at_exit: RuntimeError | None = None
+    #: The step has learned that its host is closing, so it may raise anything to be run again.
+    saw_closing = False
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
@@ -100,6 +101,7 @@ class Attempt(Work):
             log.warning("attempt %d of step %s (%s) has failed", number, name, self.execution.info.id, exc_info=problem)
             if isinstance(call := self.execution.calls.get(self.call), Call):
                 call.traceback = _failures.trace(problem)
+            retry = None if self.saw_closing and not self.invocation.at_most_once else retry
             try:
                 is_permanent = is_permanent or not (retry is None or retry._allows(_failures.decisive(problem)))
             except Exception:
@@ -201,7 +203,8 @@ class StepContext:
     @property
     def is_closing(self) -> bool:
         """Whether the node or worker is closing. The step has the grace period left, and runs again if it raises."""
-        return self._attempt.host.is_stopping
+        self._attempt.saw_closing = self._attempt.host.is_stopping
+        return self._attempt.saw_closing
 
     def heartbeat(self, progress: object = None) -> None:
         """Reports that the step is alive, and saves its progress for the next attempt. It does not wait.

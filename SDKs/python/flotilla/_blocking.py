@@ -23,6 +23,7 @@ from ._objects import Method, Object
 from ._records import Stream
 from ._runs import Run, StreamEvent
 from ._termination import termination
+from ._threads import ABANDONED_MAX
 from ._typing import JSON, TypeForm, Value
 from ._workflows import Workflow
 from .errors import Stopped, WrongState
@@ -84,6 +85,9 @@ class _LoopThread:
 
     def _start(self) -> None:
         loop, done = asyncio.new_event_loop(), asyncio.Event()
+        # A few stuck calls of `to_thread` would fill the default pool. The import fails if the exit has begun.
+        with contextlib.suppress(RuntimeError):
+            loop.set_default_executor(concurrent.futures.ThreadPoolExecutor(ABANDONED_MAX, "flotilla-pool"))
 
         def serve() -> None:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:

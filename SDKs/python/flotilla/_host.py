@@ -24,6 +24,8 @@ from .errors import FlotillaError, Unavailable
 Definition = Workflow[Any, Any] | Object[Any] | Service
 
 _TRACEBACKS_MAX = 100
+# An async step that has timed out is abandoned if its cleanup takes longer.
+_CLEANUP_SECONDS = 5.0
 _GONE = _failures.describe(Unavailable("the run has stopped on this node"))
 
 
@@ -44,6 +46,8 @@ class Host(Connection):
         #: The test kit's hook for new executions.
         self.observe: Callable[[Execution], None] | None = None
         self._executions: dict[int, Execution] = {}
+        #: The threads to abandon when each execution ends, while the host is stopping.
+        self._aborted: dict[int, list[Work]] = {}
         self._workflows = {(each.name, each.version): each for each in definitions if isinstance(each, Workflow)}
         self._objects = {(each.name, each.version): each for each in definitions if isinstance(each, Object)}
         self._services = {(each.name, each.version): each for each in definitions if isinstance(each, Service)}
@@ -72,12 +76,14 @@ class Host(Connection):
             if target is not None:
                 self._executions.pop(execution).end()
                 self.threads.retire(execution)
+                for late in self._aborted.pop(execution, ()):
+                    late.abort(may_abandon=True)
         elif kind == frames.CANCELLING:
             if target is not None:
                 target.is_cancelled = True
         elif kind == frames.ABORT:
             if work := self.works.get(call):
-                work.abort(may_abandon=self.is_stopping or bool(flags & frames.TIMED_OUT))
+                self._abort(work, bool(flags & frames.TIMED_OUT))
         elif kind == frames.QUERY:
             if target is not None:
                 target.run(lambda: self._handle_now(call, lambda: target.queries[name.decode()](payload)))
@@ -90,6 +96,15 @@ class Host(Connection):
         elif kind == frames.INSTANCE:
             facts = parse(options)
             self._services[name.decode(), facts["version"]]._start(self, call, facts)
+
+    def _abort(self, work: Work, has_timed_out: bool) -> None:
+        # The result of a thread still counts during the grace period.
+        is_awaited = self.has_execution(work.owner)
+        work.abort(may_abandon=has_timed_out or (self.is_stopping and not is_awaited))
+        if has_timed_out and not work.is_answered:
+            self.loop.call_later(_CLEANUP_SECONDS, work.fail, asyncio.CancelledError())
+        elif self.is_stopping and is_awaited:
+            self._aborted.setdefault(work.owner, []).append(work)
 
     def _begin(self, number: int, name: str, facts: dict[str, Any], payload: bytes) -> None:
         execution = self._executions[number] = Execution(self, number)  # type: ignore[abstract]

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Self
 from urllib.parse import quote, urlencode
@@ -137,12 +137,12 @@ class Session:
     async def close(self) -> None:
         """Gives running steps their grace period, hands runs over, and closes. Cancelling this closes at once."""
         if self._host is not None:
-            await self._host.stop()
+            await _on_loop_of(self._host, self._host.stop())
 
     async def wait_closed(self) -> None:
         """Waits until it is closed. Raises the error if it has stopped by itself."""
         host = self._opened()
-        await host.closed.wait()
+        await _on_loop_of(host, host.closed.wait())
         if host.has_crashed and host.failure is not None:
             raise host.failure
 
@@ -155,7 +155,8 @@ class Session:
             await self._serve_until(signalled)
 
     async def _serve_until(self, signalled: asyncio.Event) -> None:
-        waits = [asyncio.create_task(event.wait()) for event in (signalled, self._opened().closed)]
+        host = self._opened()
+        waits = [asyncio.create_task(each) for each in (signalled.wait(), _on_loop_of(host, host.closed.wait()))]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -241,3 +242,10 @@ class Session:
                 yield item
             if not (after := page.get("next")):
                 return
+
+
+async def _on_loop_of(host: Host, coroutine: Coroutine[Any, Any, object]) -> None:
+    if asyncio.get_running_loop() is host.loop or not host.loop.is_running() or host.closed.is_set():
+        await coroutine
+    else:
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, host.loop))

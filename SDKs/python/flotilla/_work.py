@@ -62,7 +62,11 @@ def _is_from_exit(problem: BaseException) -> bool:
 class Work:
     """Runs a function on the application's loop or on a thread, and answers the library exactly once."""
 
-    owner: int
+    #: The number of its execution, if it runs on a thread.
+    owner = 0
+    #: A pool or a thread was refused to the function, because the interpreter is exiting.
+    refusal_at_exit: RuntimeError | None = None
+    _is_queued = False
     _function: Callable[[], Any]
     _context: Context
     #: Otherwise it is an instance of a service, whose failure is not final.
@@ -92,6 +96,7 @@ class Work:
 
     def set_queued(self, is_queued: bool) -> None:
         """Stops or starts the clock of the attempt's timeouts."""
+        self._is_queued = is_queued
         self.host.send(frames.pack(frames.QUEUED if is_queued else frames.STARTED, 0, self.number))
 
     def decline(self) -> bool:
@@ -148,7 +153,7 @@ class Work:
         _failures.make_printable(problem)
         if self.is_aborted:
             self.fail(problem)
-        elif _is_from_exit(problem):
+        elif self.refusal_at_exit is not None or _is_from_exit(problem):
             self._fail_unless_stopping(problem, _EXIT_SECONDS)
         elif _group_signals.may_have_caused(problem, self.signalled):
             self._fail_unless_stopping(problem, _EXIT_SECONDS if self.is_attempt else _SHUTDOWN_SECONDS)
@@ -203,7 +208,7 @@ class Work:
         if self._task is not None:
             if self._has_started and not self.host.loop.is_closed():
                 self._task.cancel()
-        elif may_abandon or self._is_interrupted:
+        elif may_abandon or self._is_interrupted or (self._is_queued and not self.may_be_duplicate):
             self.fail(asyncio.CancelledError())
             if self.host.failure is None and not self.host.is_stopping:
                 self.host.threads.abandon(self)

@@ -1,0 +1,101 @@
+"""Steps that meet a timeout or the close of their node."""
+
+import asyncio
+import threading
+
+import pytest
+
+import flotilla
+from support import eventually, node_with, until
+
+pytestmark = pytest.mark.flotilla
+
+
+async def result_after_close(workflow, data):
+    async with flotilla.Node([workflow], data=data) as node:
+        await anext((await node.start(workflow, id="run")).stream())
+    async with flotilla.Node([workflow], data=data) as node:
+        return await (await node.start(workflow, id="run")).result(timeout=20)
+
+
+async def test_a_thread_whose_timeout_expires_during_the_close_keeps_its_result(tmp_path):
+    @flotilla.step
+    def charge():
+        step = flotilla.current_step()
+        step.run(flotilla.emit("started"))
+        eventually(lambda: step.is_cancelled)
+        return "paid"
+
+    @flotilla.workflow
+    async def paying():
+        async with asyncio.timeout(1):
+            return await charge()
+
+    assert await result_after_close(paying, tmp_path) == "paid"
+
+
+async def test_a_step_that_hands_over_at_the_close_runs_again_despite_its_predicate(tmp_path):
+    async def is_closing():
+        return flotilla.current_step().is_closing
+
+    @flotilla.step(retry=flotilla.Retry(3, retry_if=lambda error: False))
+    async def export():
+        if flotilla.current_step().may_be_duplicate:
+            return "done"
+        await flotilla.emit("started")
+        await until(is_closing)
+        raise RuntimeError("closing")
+
+    @flotilla.workflow
+    async def exporting():
+        return await export()
+
+    assert await result_after_close(exporting, tmp_path) == "done"
+
+
+async def test_an_async_step_times_out_although_its_cleanup_hangs(monkeypatch):
+    monkeypatch.setattr("flotilla._host._CLEANUP_SECONDS", 0.05, raising=False)
+
+    @flotilla.step(retry=flotilla.Retry(1, attempt_timeout=0.2))
+    async def query():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def reading():
+        await query()
+
+    async with node_with(reading, step_grace_period="1s") as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (await node.start(reading)).result(timeout=10)
+
+
+async def test_a_timeout_ends_a_step_that_waits_for_a_thread():
+    is_free = threading.Event()
+
+    @flotilla.step
+    def block():
+        is_free.wait()
+
+    @flotilla.workflow
+    async def waiting():
+        first = asyncio.create_task(block())
+        await asyncio.sleep(0)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(block(), 0.1)
+        await flotilla.emit("expired")
+        await first
+
+    async with node_with(waiting, threads=1) as node:
+        try:
+            assert (await asyncio.wait_for(anext((await node.start(waiting)).stream()), 10)).value == "expired"
+        finally:
+            is_free.set()
+
+
+async def test_a_blocking_node_closes_from_another_loop():
+    with flotilla.BlockingNode([], memory=True) as node:
+        await asyncio.wait_for(asyncio.gather(node.aio.wait_closed(), node.aio.close()), 10)
+        assert not node.aio.is_node
