@@ -82,7 +82,7 @@ class Attempt(Work):
         return True
 
     def succeed(self, result: object) -> None:
-        if self.refusal_at_exit is not None and not self.invocation.at_most_once:
+        if self.refusal_at_exit is not None and not self.invocation.at_most_once and not self.is_aborted:
             return self.raised(self.refusal_at_exit)
         if (name := self.skipped_step) is None:
             return super().succeed(result)
@@ -115,6 +115,12 @@ class Attempt(Work):
             self._held_answer = self._held_answer or frame
         else:
             super().answer(frame)
+
+    def warn_if_running(self) -> None:
+        """An async step is awaited after its timeout, because a result that it still returns counts."""
+        if not self.is_answered:
+            name, run = self.invocation.name, self.execution.info.id
+            log.warning("step %s (%s) has timed out and is still running; give its cleanup a timeout", name, run)
 
     def read(self, hint: object, payload: bytes, kind: str, name: str = "") -> Any:
         """Decodes progress or a checkpoint. If the step fails with the error, the engine pauses the run."""

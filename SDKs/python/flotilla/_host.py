@@ -24,7 +24,7 @@ from .errors import FlotillaError, Unavailable
 Definition = Workflow[Any, Any] | Object[Any] | Service
 
 _TRACEBACKS_MAX = 100
-# An async step that has timed out is abandoned if its cleanup takes longer.
+# An async step that has timed out is logged if its cleanup takes longer.
 _CLEANUP_SECONDS = 5.0
 _GONE = _failures.describe(Unavailable("the run has stopped on this node"))
 
@@ -100,9 +100,11 @@ class Host(Connection):
     def _abort(self, work: Work, has_timed_out: bool) -> None:
         # The result of a thread still counts during the grace period.
         is_awaited = self.has_execution(work.owner)
-        work.abort(may_abandon=has_timed_out or (self.is_stopping and not is_awaited))
-        if has_timed_out and not work.is_answered:
-            self.loop.call_later(_CLEANUP_SECONDS, work.fail, asyncio.CancelledError())
+        # A timeout can follow a cancellation, and must not interrupt a task's cleanup.
+        if work.owner or not work.is_aborted:
+            work.abort(may_abandon=has_timed_out or (self.is_stopping and not is_awaited))
+        if has_timed_out and not work.is_answered and isinstance(work, _attempts.Attempt):
+            self.loop.call_later(_CLEANUP_SECONDS, work.warn_if_running)
         elif self.is_stopping and is_awaited:
             self._aborted.setdefault(work.owner, []).append(work)
 

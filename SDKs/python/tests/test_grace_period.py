@@ -1,12 +1,13 @@
 """Steps that meet a timeout or the close of their node."""
 
 import asyncio
+import contextlib
 import threading
 
 import pytest
 
 import flotilla
-from support import eventually, node_with, until
+from support import eventually, node_with, result_of, until
 
 pytestmark = pytest.mark.flotilla
 
@@ -53,23 +54,59 @@ async def test_a_step_that_hands_over_at_the_close_runs_again_despite_its_predic
     assert await result_after_close(exporting, tmp_path) == "done"
 
 
-async def test_an_async_step_times_out_although_its_cleanup_hangs(monkeypatch):
-    monkeypatch.setattr("flotilla._host._CLEANUP_SECONDS", 0.05, raising=False)
+async def test_an_async_step_whose_cleanup_outlasts_its_timeout_is_logged(monkeypatch, caplog):
+    monkeypatch.setattr("flotilla._host._CLEANUP_SECONDS", 0.05)
 
-    @flotilla.step(retry=flotilla.Retry(1, attempt_timeout=0.2))
+    async def is_logged():
+        return "is still running" in caplog.text
+
+    @flotilla.step(retry=flotilla.Retry(1, attempt_timeout=0.5))
     async def query():
-        try:
+        with contextlib.suppress(asyncio.CancelledError):
             await asyncio.Event().wait()
-        finally:
-            await asyncio.Event().wait()
+        return await until(is_logged)
 
     @flotilla.workflow
     async def reading():
-        await query()
+        return await query()
 
-    async with node_with(reading, step_grace_period="1s") as node:
-        with pytest.raises(flotilla.RunFailed):
-            await (await node.start(reading)).result(timeout=10)
+    assert await result_of(reading)
+
+
+async def test_a_cancelled_step_with_a_timeout_of_its_own_keeps_its_result():
+    @flotilla.step(retry=flotilla.Retry(1, attempt_timeout=60))
+    def charge():
+        return eventually(lambda: flotilla.current_step().is_cancelled)
+
+    @flotilla.workflow
+    async def paying():
+        async with asyncio.timeout(0.5):
+            return await charge()
+
+    assert await result_of(paying)
+
+
+@pytest.mark.parametrize("cancel_with_run", [False, True])
+async def test_a_stuck_step_of_a_cancelled_run_still_times_out(cancel_with_run):
+    is_free = threading.Event()
+
+    @flotilla.step(retry=flotilla.Retry(2, attempt_timeout=1, cancel_with_run=cancel_with_run))
+    def block():
+        flotilla.current_step().run(flotilla.emit("started"))
+        is_free.wait()
+
+    @flotilla.workflow
+    async def waiting():
+        await block()
+
+    async with node_with(waiting) as node:
+        await anext((run := await node.start(waiting)).stream())
+        await run.cancel()
+        try:
+            with pytest.raises(flotilla.RunCancelled):
+                await run.result(timeout=10)
+        finally:
+            is_free.set()
 
 
 async def test_a_timeout_ends_a_step_that_waits_for_a_thread():

@@ -16,6 +16,7 @@ final class HostLink: Sendable {
         let origin: Origin
         let waiter: UnsafeContinuation<Frame, any Error>
         var isAborted = false
+        var hasTimedOut = false
     }
 
     private struct State {
@@ -110,7 +111,14 @@ final class HostLink: Sendable {
     private func abort(_ number: UInt32, _ flags: Frame.Flags) {
         let abandoned = state.withLock { state -> Work? in
             guard !state.isClosed else { return state.works.removeValue(forKey: number) }
-            guard state.works[number]?.isAborted == false else { return nil }
+            let hasTimedOut = flags.contains(.timedOut)
+            guard let work = state.works[number], !work.isAborted || hasTimedOut && !work.hasTimedOut else {
+                return nil
+            }
+            if case .step(_, let step, _) = work.origin {
+                step.heart.onTimeout = { [weak self] in self?.abort(number, .timedOut) }
+            }
+            state.works[number]?.hasTimedOut = hasTimedOut
             state.works[number]?.isAborted = true
             pipe.send(Frame(kind: .abort, flags: flags, call: number))
             return nil

@@ -21,6 +21,7 @@ package final class StepHeart: Sendable {
         var recordsAgainAt: MonotonicTime
         var hasEnded = false
         var decodingProblem: String?
+        var onTimeout: (@Sendable () -> Void)?
         /// Nil while the attempt waits for a thread of its host.
         var startedAt: MonotonicTime?
         /// How often the attempt has used each name for a call inside the step.
@@ -47,6 +48,12 @@ package final class StepHeart: Sendable {
     package var decodingProblem: String? {
         get { state.withLock { $0.decodingProblem } }
         set { state.withLock { $0.decodingProblem = newValue } }
+    }
+
+    /// Called if an attempt that was cancelled reaches its timeout.
+    package var onTimeout: (@Sendable () -> Void)? {
+        get { state.withLock { $0.onTimeout } }
+        set { state.withLock { $0.onTimeout = newValue } }
     }
 
     /// Made when it is asked for: most steps have no use for it.

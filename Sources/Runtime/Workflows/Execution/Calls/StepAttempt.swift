@@ -27,7 +27,9 @@ extension RunExecution {
         until deadline: Int64?, observesCancellation: Bool
     ) async -> Result<[UInt8], any Error> {
         let left = deadline.map { Duration.nanoseconds(max(0, $0 - environment.loop.wallNow.nanoseconds)) }
-        let limits = AttemptLimits(attempt: policy?.attemptTimeout, heartbeat: policy?.heartbeatTimeout, total: left)
+        let limits = AttemptLimits(
+            attempt: policy?.attemptTimeout, heartbeat: policy?.heartbeatTimeout, total: left,
+            start: environment.loop.now)
         guard !limits.isEmpty || observesCancellation else {
             do { return .success(try await body(context)) } catch { return .failure(error) }
         }
@@ -60,7 +62,7 @@ extension RunExecution {
             }
             func watch(_ end: @escaping @Sendable () async throws -> WorkflowError) {
                 group.addTask {
-                    do { return .stopped(try await end()) } catch { return .body(.failure(error)) }
+                    do { return .stopped(try await end()) } catch { return .stopped(error) }
                 }
             }
             if !limits.isEmpty { watch { try await self.timeout(of: context, limits) } }
@@ -69,6 +71,15 @@ extension RunExecution {
             group.cancelAll()
             switch first {
             case .stopped(let error)?:
+                // A host abandons a stuck thread only at a timeout. No child task, because it must outlive a cancellation.
+                let timer =
+                    limits.isEmpty || !isForeign
+                    ? nil
+                    : Task {
+                        _ = try await self.timeout(of: context, limits)
+                        context.heart.onTimeout?()
+                    }
+                defer { timer?.cancel() }
                 for await case .body(.success(let value)) in group { return .success(value) }
                 return .failure(error)
             case .body(let outcome)?:
@@ -84,13 +95,14 @@ extension RunExecution {
         var heartbeat: Duration?
         /// What is left of the step's time for all attempts.
         var total: Duration?
+        var start: MonotonicTime
 
         var isEmpty: Bool { attempt == nil && heartbeat == nil && total == nil }
     }
 
     private enum AttemptEnd: Sendable {
         case body(Result<[UInt8], any Error>)
-        case stopped(WorkflowError)
+        case stopped(any Error)
     }
 
     /// Waits until the run is to end.
@@ -105,7 +117,7 @@ extension RunExecution {
     /// Waits until the attempt has taken too long, or has told nothing for too long.
     private func timeout(of context: StepContext, _ limits: AttemptLimits) async throws -> WorkflowError {
         let (loop, heartbeatLimit) = (environment.loop, limits.heartbeat)
-        let totalEnd = limits.total.map { loop.now.advanced(by: $0) }
+        let totalEnd = limits.total.map { limits.start.advanced(by: $0) }
         while true {
             let now = loop.now
             var (limit, end) = (limits.attempt, limits.attempt.map { context.heart.startedAt.advanced(by: $0) })
