@@ -118,7 +118,8 @@ final class Threads implements Executor {
 
     private void launch(Waiter waiter) {
         try {
-            execute(waiter.branch);
+            // A thread of the pool would pass its thread-local values on to another run.
+            (areVirtual ? VIRTUAL : pool.getThreadFactory()).newThread(waiter.branch).start();
         } catch (OutOfMemoryError e) {
             admit(() -> {
                 used--;
