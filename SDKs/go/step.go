@@ -10,8 +10,9 @@ import (
 
 // step is the code of a step or an undo step.
 type step struct {
-	code        func(context.Context) ([]byte, error)
-	isRetryable func(error) bool
+	code         func(context.Context) ([]byte, error)
+	isRetryable  func(error) bool
+	isAtMostOnce bool
 }
 
 // Step runs code and records its result or its error. A replay returns the record without running the code.
@@ -36,7 +37,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 		}
 		data, err := encodeResult(s, name, result)
 		return data, Permanent(err)
-	}, o.isRetryable})
+	}, o.isRetryable, o.members["atMostOnce"] == true})
 	if failed, ok := err.(*Error); ok && failed.Failure != nil {
 		w.execution.checkRegistered(name, failed.Failure)
 	}
@@ -117,7 +118,7 @@ func (e *execution) attempt(f wire.Frame) {
 		e.session.refuseWork(f)
 		return
 	}
-	e.session.startWork(f, e, s.isRetryable, func(w *work) ([]byte, error) {
+	e.session.startWork(f, e, s, func(w *work) ([]byte, error) {
 		return s.code(context.WithValue(w.ctx, workKey{}, w))
 	})
 }
@@ -164,7 +165,7 @@ func (a *Attempt) RunCancelled() <-chan struct{} {
 }
 
 // Closing returns a channel that is closed when the node or worker begins to close. The step then has the grace
-// period left, and runs again if it fails with an error that is not permanent.
+// period left, and runs again if it fails with an error that is not Permanent. Its retry predicate is not asked then.
 func (a *Attempt) Closing() <-chan struct{} {
 	if a.work == nil {
 		return nil

@@ -47,7 +47,7 @@ type work struct {
 }
 
 // startWork runs code on a new goroutine, and answers with its result.
-func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) bool, code func(*work) ([]byte, error)) {
+func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*work) ([]byte, error)) {
 	w := &work{session: s, frame: f, execution: e}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	s.mutex.Lock()
@@ -65,10 +65,10 @@ func (s *session) startWork(f wire.Frame, e *execution, isRetryable func(error) 
 			if result, err = code(w); err != nil {
 				err = explainNil(err)
 				var marked *permanentError
-				handsOver := w.watchesClosing.Load() && s.hasSentStop()
-				isPermanent = errors.As(err, &marked) || !handsOver && isRetryable != nil && !isRetryable(err)
+				handsOver := !policy.isAtMostOnce && w.watchesClosing.Load() && s.hasSentStop()
+				isPermanent = errors.As(err, &marked) || !handsOver && policy.isRetryable != nil && !policy.isRetryable(err)
 				// After STOP, the library records only permanent failures.
-				if e != nil && w.isFromExit(err) {
+				if e != nil && !policy.isAtMostOnce && w.isFromExit(err) {
 					isPermanent = false
 				}
 			}
@@ -220,7 +220,7 @@ func (s *session) refuseWork(f wire.Frame) {
 
 // serve runs an object's method or a service's instance.
 func (s *session) serve(f wire.Frame) {
-	s.startWork(f, nil, nil, func(w *work) ([]byte, error) {
+	s.startWork(f, nil, step{}, func(w *work) ([]byte, error) {
 		var target struct {
 			Object  string
 			Version int

@@ -42,7 +42,7 @@ public final class Compensation {
         if (!execution.scopes.containsKey(scope)) {
             throw new FlotillaException(ErrorCode.WRONG_STATE, "undo was called after its compensating part had ended");
         }
-        var step = new Step(name, Step.function(code), options.retry, TypeRef.VOID);
+        var step = new Step(name, Step.function(code), options.retry, false, TypeRef.VOID);
         Frame frame = options.undoFrame(name, caller, execution.host.values).call(execution.reserve(1)).scope(scope);
         execution.send(frame);
         execution.steps.put(frame.call, step);

@@ -3,7 +3,7 @@ package flotilla;
 import java.util.Objects;
 
 /** The code of a step or an undo step, for as long as the library may ask for an attempt. */
-record Step(String name, StepFunction<?> function, Retry retry, TypeRef<?> type) {
+record Step(String name, StepFunction<?> function, Retry retry, boolean isAtMostOnce, TypeRef<?> type) {
     static StepFunction<Void> function(StepAction action) {
         Objects.requireNonNull(action, "code");
         return step -> {
@@ -31,6 +31,7 @@ record Step(String name, StepFunction<?> function, Retry retry, TypeRef<?> type)
     }
 
     void attempt(Execution execution, Work work) {
+        work.isAtMostOnce = isAtMostOnce;
         work.start(execution.stepThreads, () -> work.run(
                 () -> {
                     Thread.currentThread().setContextClassLoader(execution.loader);

@@ -17,6 +17,8 @@ final class Work {
     volatile boolean isAborted;
     /** The step has learned that its host is closing, so it may throw anything to be run again. */
     volatile boolean sawClosing;
+    /** The verdict of its retry predicate then stands during an exit too. */
+    boolean isAtMostOnce;
     final CompletableFuture<Void> aborted = new CompletableFuture<>();
 
     private final AtomicBoolean isAnswered = new AtomicBoolean();
@@ -74,7 +76,7 @@ final class Work {
             attach(null);
             outcome = failure(Errors.unwrap(thrown), wasInterrupted, isRetryable, description);
             // A retry predicate cannot know the exceptions that an exit causes, and the library records permanent ones.
-            if (frame.kind == Wire.ATTEMPT && host.awaitStopIfExiting(this, thrown)) outcome.flags = 0;
+            if (frame.kind == Wire.ATTEMPT && !isAtMostOnce && host.awaitStopIfExiting(this, thrown)) outcome.flags = 0;
         }
         attach(null);
         answer(outcome);
@@ -85,7 +87,7 @@ final class Work {
         Log.failure(what + " failed", error);
         boolean isPermanent = true;
         try {
-            isPermanent = error instanceof Values.Unencodable || !sawClosing && !isRetryable.test(error);
+            isPermanent = error instanceof Values.Unencodable || (isAtMostOnce || !sawClosing) && !isRetryable.test(error);
         } catch (Throwable e) {
             Log.failure("the retry predicate of " + what + " failed, so the step is not retried", e);
         }

@@ -97,7 +97,7 @@ public final class WorkflowContext extends RunContext {
     public <T> T step(String name, TypeRef<T> type, StepOptions options, StepFunction<? extends T> code) {
         Objects.requireNonNull(code, "code");
         Fiber fiber = execution.fiber();
-        Step step = new Step(name, code, options.retry, type);
+        Step step = new Step(name, code, options.retry, options.isAtMostOnce, type);
         boolean hadHeard = fiber.hasHeard;
         Frame reply = step.call(fiber, options);
         if (!hadHeard && step.wasSkipped(reply) && Cleanup.isRunning() && patched(Cleanup.PATCH)) {
