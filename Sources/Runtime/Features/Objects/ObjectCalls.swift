@@ -101,6 +101,9 @@ extension WorkflowContext {
             do {
                 answer = try ObjectCall.Answer(
                     try await caller.update(shared, ObjectCall.update.name, input, updateID: id))
+            } catch let error as WorkflowError where error.isForgottenReply && execution.semantics == .v2 {
+                // The call has had its effect, so a retry must keep its ID.
+                throw WorkflowError(.outcomeUnknown, error.message).permanent
             } catch let error as WorkflowError where error.retryAfter == nil {
                 answer = ObjectCall.Answer(failure: WorkflowFailure(error))
             }

@@ -63,7 +63,8 @@ extension WorkflowEngine {
             case .removed: throw notFound(id)
             case .forgotten:
                 throw WorkflowError(
-                    .wrongState, "'\(updateID)' was sent to an earlier execution of '\(id)'; its reply is not retained")
+                    .wrongState,
+                    "'\(updateID)' was sent to an earlier execution of '\(id)'; \(WorkflowError.forgottenReply)")
             case .waits: break
             }
             let cancelTimer = deadline.map { environment.loop.promise(bell, fulfilledAt: $0, with: ()).cancel }
@@ -178,4 +179,11 @@ private enum UpdateLook: Sendable {
             self = run.status.isFinished ? .unanswered(run.status) : .waits
         }
     }
+}
+
+extension WorkflowError {
+    fileprivate static let forgottenReply = "its reply is not retained"
+
+    /// Whether an update was handled too long ago. Released nodes send no other sign of that than the text.
+    package var isForgottenReply: Bool { code == .wrongState && message.hasSuffix(Self.forgottenReply) }
 }
