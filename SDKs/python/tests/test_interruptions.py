@@ -231,3 +231,51 @@ async def test_answers_that_nothing_waits_for_do_not_fill_the_mailbox():
             await node.resolve(token, "x" * 60_000)
         await run.signal(proceed, "done")
         assert await run.result() == "done"
+
+
+async def test_a_retried_run_emits_all_its_values_and_answers_queries():
+    outcomes, state = [ConnectionError()], flotilla.Query("state")
+
+    @flotilla.step
+    async def charge():
+        if outcomes:
+            raise outcomes.pop()
+
+    @flotilla.workflow
+    async def paying():
+        state.answer(lambda: "open")
+        try:
+            await charge()
+        except flotilla.StepFailed:
+            await flotilla.emit("failed")
+            await echo("alert")
+            raise
+        await flotilla.emit("paid")
+        await proceed.receive()
+        await flotilla.emit("shipped")
+
+    async with node_with(paying) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(paying)).result()
+        await run.retry()
+        await redeploy(run)
+        assert await asyncio.wait_for(run.query(state), 10) == "open"
+        await run.signal(proceed, None)
+        assert [event.value async for event in run.stream()] == ["failed", "paid", "shipped"]
+
+
+async def test_a_fork_gets_the_answer_to_an_awakeable_whose_token_was_sent():
+    @flotilla.step
+    async def ask(token: str):
+        await node.resolve(token, "yes")
+
+    @flotilla.workflow
+    async def approving():
+        answer = await flotilla.awakeable("approval")
+        await ask(answer.token)
+        await echo(None)
+        return await answer.result() if flotilla.current_run().id != "source" else None
+
+    async with node_with(approving) as node:
+        await (run := await node.start(approving, id="source")).result()
+        assert await (await run.fork("echo")).result(timeout=10) == "yes"

@@ -96,6 +96,9 @@ extension ForkRun: ReplicatedOperation {
         if let problem = try state.admit(start, key, context) { return OperationResult(turnedDown: problem) }
         state.startCount += 1
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
+        if context.featureLevel >= FeatureLevel.release4, let messages = source.messages {
+            run.messages?.inheritAnswers(from: messages)
+        }
         if context.featureLevel >= FeatureLevel.release4 {
             run.inheritReplayState(of: source, before: moment)
             run.inheritChildren(of: source, origin.source, before: moment, context)
@@ -237,6 +240,21 @@ extension Run {
 }
 
 extension RunMessages {
+    /// Copies the answers to the fork's awakeables, whose tokens are not sent again, and the IDs of its updates.
+    fileprivate mutating func inheritAnswers(from source: RunMessages) {
+        for (key, var answer) in source.messages.sorted() where messages[key] == nil {
+            guard let box = Mailbox(key.name), let awakeable = box.awakeable, awakeables[awakeable] != nil else {
+                continue
+            }
+            answer.takenAt = nil
+            _ = add(answer, to: box)
+        }
+        for (name, sender) in source.senders.sorted() {
+            guard let key = sender.message, Mailbox(key.name)?.kind == .update, messages[key] != nil else { continue }
+            senders.insert(sender, for: name)
+        }
+    }
+
     fileprivate func forked(before moment: Int64, keepsRejections: Bool) -> RunMessages? {
         var fork = RunMessages()
         for (key, ask) in asks.sorted() where ask.recordedAt < moment {

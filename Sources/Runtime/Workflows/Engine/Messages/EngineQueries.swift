@@ -115,7 +115,9 @@ package struct QueryReplay {
         }
         try Task.checkCancellation()
         if let error = execution.unreadable { throw error }
-        guard execution.mismatch == nil, replayed.result != nil || execution.hasCaughtUp else {
+        guard execution.mismatch == nil,
+            replayed.result != nil || execution.hasCaughtUp || execution.hasPassedAllRecords
+        else {
             throw WorkflowError(
                 .unavailable,
                 "the history of '\(execution.key.workflowID)' does not match this node's code for "

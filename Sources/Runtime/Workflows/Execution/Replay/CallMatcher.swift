@@ -68,7 +68,7 @@ struct CallMatcher {
     /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
     private var hasAcceptedPassing = false
     /// The times of each retried failure and of its retry.
-    private var retries: [(failedAt: Int64, retriedAt: Int64)] = []
+    private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:
@@ -99,13 +99,13 @@ struct CallMatcher {
         run.steps.visit { key, step in
             if let marker = ReplayMarker(key) { markers[marker] = step.recordedAt }
         }
+        retries = markers.filter { $0.key.kind == .retried }.map {
+            (Int64(clamping: $0.key.call.key.occurrence), $0.value)
+        }
         hasAcceptedPassing = markers.contains { $0.key.kind == .passed && $0.value < run.replayBaseline }
         Self.visitRecords(of: run) { key, record in if record.fingerprint != 0 { names.insert(key.key.name) } }
         guard !names.isEmpty else { return }
         hasRecords = true
-        retries = markers.filter { $0.key.kind == .retried }.map {
-            (Int64(clamping: $0.key.call.key.occurrence), $0.value)
-        }
         timers = Timers(run, reservedCount: markers.keys.count { $0.kind == .reserved && $0.call.kind == .sleep })
         Self.visitRecords(of: run) { key, record in
             let name = key.key.name

@@ -13,6 +13,13 @@ extension RunExecution {
             accepting: "leaves the run blocked")
     }
 
+    /// Whether a dry run has left only records that the code no longer needs.
+    var hasPassedAllRecords: Bool {
+        followsRelease4 && laterRecord == nil
+            && !(recorded.isBaselineOfOperator
+                && state.withLock { $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) })
+    }
+
     /// Reports the open calls and the patches that a dry run has left out. No recorded outcome shows those.
     func noteUnreached() {
         if let later = laterRecord,

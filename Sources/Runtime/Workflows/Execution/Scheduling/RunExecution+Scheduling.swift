@@ -202,10 +202,13 @@ extension RunExecution {
         notes?.claim(record)
     }
 
-    /// Whether the function has claimed all outcomes of the history.
+    /// Whether the function has claimed all outcomes of the history, or is past its end.
     package var hasCaughtUp: Bool {
         let position: UInt64 = recorded.steps[StepKey.endRequest] == nil ? 0 : 1
+        let followsRelease4 = followsRelease4
         return state.withLock { state in
+            // No call claims the records of a removed step, or of the handler of a retried failure.
+            if followsRelease4, state.scheduler.position.ofWaits > recorded.lastPlace { return true }
             // Under `v2` the position of a cancellation belongs to no call.
             let isPassed = state.scheduler.cancellation.isDelivered || semantics == .v2
             return state.claims.claimedCount + (isPassed ? position : 0) >= state.claims.recordCount
