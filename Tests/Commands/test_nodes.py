@@ -90,6 +90,7 @@ class Membership(CommandTest):
             fleet.any.run("node", verb, 12)
             self.until_nodes("isDraining", {7: False, 12: is_draining, 300: False, 41: False})
         fleet[300].run("node", "remove", 12)
+        self.assertFalse([group for group in fleet[300].json("status")["groups"] if 12 in group["voters"]])
         for node_id in [7, 300, 41]:
             self.until_equal(
                 lambda node=fleet[node_id]: [sorted(group["voters"]) for group in node.json("status")["groups"]],

@@ -123,13 +123,16 @@ extension RaftGroup {
         let configuration = core.applyConfiguration(change)
         membersDidChange(from: former)
         sessions.retain(membersOf: configuration)
+        func nodes(_ replicas: [ReplicaID]) -> String {
+            replicas.compactMap(configuration.node(of:)).map { "\($0.rawValue)" }.joined(separator: ",")
+        }
         logger.info(
             "\(identity.group) has a new configuration",
             [
                 "index": entry.index.description,
-                "voters": configuration.voters.map { "\($0.rawValue)" }.joined(separator: ","),
-                "outgoing": configuration.outgoingVoters.map { "\($0.rawValue)" }.joined(separator: ","),
-                "learners": configuration.learners.map { "\($0.rawValue)" }.joined(separator: ","),
+                "voters": nodes(configuration.voters),
+                "outgoing": nodes(configuration.outgoingVoters),
+                "learners": nodes(configuration.learners),
             ])
     }
 }

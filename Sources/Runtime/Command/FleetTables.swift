@@ -69,7 +69,11 @@ enum FleetTables {
     /// The part of `flotilla status` about the fleet as a whole.
     static func summary(_ fleet: JSONValue) -> [[String]] {
         let nodes = fleet["nodes"]?.elements ?? []
-        let voters = nodes.filter { cell($0, "role") == "voter" }.compactMap(number)
+        // A chosen voter that is down gets no vote.
+        let voters = nodes.filter { node in
+            cell(node, "role") == "voter"
+                && node["waitsFor"]?.elements.contains { $0.text?.hasPrefix("is chosen") == true } != true
+        }.compactMap(number)
         let mode =
             switch cell(fleet, "mode") {
             case "single": "all runs in one cluster"

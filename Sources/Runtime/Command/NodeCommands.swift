@@ -9,12 +9,12 @@ enum NodeCommands {
     private static func command(
         _ verb: String, _ summary: String, arguments: [String] = [],
         options: [CommandDescription.Option] = [],
-        run: @escaping @Sendable (ParsedOptions, APIClient) throws -> Void
+        run: @escaping @Sendable (ParsedOptions, APIClient) async throws -> Void
     ) -> Subcommand {
         Subcommand(
             description: CommandDescription(
                 "flotilla node \(verb)", summary: summary, arguments: arguments, options: options + [APIClient.option])
-        ) { options in try run(options, APIClient(options)) }
+        ) { options in try await run(options, APIClient(options)) }
     }
 
     private static let list = command(
@@ -29,12 +29,45 @@ enum NodeCommands {
         "remove", "Removes a node from the fleet permanently. It cannot rejoin with its old data.", arguments: ["ID"]
     ) { options, client in
         let id = try id(options.arguments[0], options)
+        func liveNode() -> JSONValue? {
+            (try? client.get("/v1/nodes"))?["nodes"]?.elements.first {
+                $0["id"] == .integer(id) && $0["silentFor"] ?? .null == .null
+            }
+        }
+        let isLive = liveNode() != nil
+        let isDrained = try await wait("for the drain of node \(id)") {
+            liveNode()?["waitsFor"]?.elements.contains { $0.text?.hasPrefix("drains:") == true } != true
+        }
+        if !isDrained { Terminal.writeLine("The drain has not finished, so steps may run again.", to: .error) }
         _ = try client.send("DELETE", "/v1/nodes/\(id)")
         Terminal.writeLine("Removed node \(id).")
-        let groups = (try? client.get("/v1/status"))?["groups"]?.elements ?? []
-        if groups.contains(where: { $0["voters"]?.elements == [.integer(id)] }) {
-            Terminal.writeLine("It is still the only voter. Keep it running until 'flotilla status' shows another.")
+        guard isLive, try await !wait("until node \(id) has handed its votes over", until: { !votes(id, client) })
+        else { return }
+        Terminal.writeLine("It still votes. Keep it running while 'flotilla status' lists it under VOTERS.", to: .error)
+    }
+
+    private static func votes(_ id: Int64, _ client: APIClient) -> Bool {
+        guard let status = try? client.get("/v1/status") else {
+            Terminal.writeLine("Its votes could not be read. Check 'flotilla status' before you stop it.", to: .error)
+            return false
         }
+        return status["groups"]?.elements.contains { group in
+            // A removed node's own view of a group ends when the leader stops sending to it.
+            group["voters"]?.elements.contains(.integer(id)) == true
+                && (status["node"] != .integer(id) || group["leader"] ?? .null != .null)
+        } == true
+    }
+
+    /// - Returns: false after 30 seconds.
+    private static func wait(_ subject: String, until isDone: () -> Bool) async throws -> Bool {
+        let end = ContinuousClock.now + .seconds(30)
+        for round in 0... {
+            if isDone() { break }
+            guard ContinuousClock.now < end else { return false }
+            if round == 10, Terminal.isInteractive(.error) { Terminal.writeLine("Waiting \(subject).", to: .error) }
+            try await Task.sleep(for: .milliseconds(200))
+        }
+        return true
     }
 
     private static let drain = command(
