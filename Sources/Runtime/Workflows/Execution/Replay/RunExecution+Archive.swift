@@ -9,7 +9,36 @@ import FlotillaValues
 struct ArchivePages {
     private var pages: [ByteText: [CheckpointRecord]] = [:]
 
-    mutating func keep(_ page: [CheckpointRecord], of series: ByteText) { pages[series] = page.count > 1 ? page : nil }
+    /// Gets its record, or nil if it has to read the next page.
+    typealias Waiter = UnsafeContinuation<CheckpointRecord?, Never>
+    /// The branches that wait for a series that is being read. Each would otherwise read a page of its own.
+    private var waiters: [ByteText: OrderedMap<UInt64, [Waiter]>] = [:]
+
+    /// - Returns: false if another branch is reading the series.
+    mutating func beginRead(of series: ByteText) -> Bool {
+        guard waiters[series] == nil else { return false }
+        waiters[series] = OrderedMap()
+        return true
+    }
+
+    mutating func add(_ waiter: Waiter, for number: UInt64, of series: ByteText) {
+        guard !beginRead(of: series) else { return waiter.resume(returning: nil) }
+        let others = waiters[series]?[number] ?? []
+        waiters[series]?.insert(others + [waiter], for: number)
+    }
+
+    /// Keeps a page, which is empty after an error. Returns the waiters that it serves, and the next reader.
+    mutating func endRead(_ page: [CheckpointRecord], of series: ByteText) -> [(Waiter, CheckpointRecord?)] {
+        pages[series] = page.count > 1 ? page : nil
+        var left = waiters.removeValue(forKey: series) ?? OrderedMap()
+        var served: [(Waiter, CheckpointRecord?)] = []
+        for record in page { served += (left.remove(record.sequence) ?? []).map { ($0, record) } }
+        guard let (number, next) = left.first else { return served }
+        left.remove(number)
+        if next.count > 1 { left.insert(Array(next.dropFirst()), for: number) }
+        waiters[series] = left
+        return served + [(next[0], nil)]
+    }
 
     /// Branches may read a page in any order, so it is kept until its last record is read.
     mutating func take(_ number: UInt64, of series: ByteText) -> CheckpointRecord? {
@@ -84,8 +113,20 @@ extension RunExecution {
         // Nothing is delivered meanwhile, because this record may be the earliest.
         state.withLock { $0.scheduler.beginRead() }
         defer { state.withLock { $0.scheduler.endRead() } }
-        let page = try await page(of: series, from: number)
-        state.withLock { $0.archive.keep(page, of: series.name) }
+        if !state.withLock({ $0.archive.beginRead(of: series.name) }) {
+            let served = await withUnsafeContinuation { waiter in
+                state.withLock { $0.archive.add(waiter, for: number, of: series.name) }
+            }
+            if let served { return served }
+        }
+        var page: [CheckpointRecord] = []
+        defer {
+            for (waiter, record) in state.withLock({ $0.archive.endRead(page, of: series.name) }) {
+                waiter.resume(returning: record)
+            }
+        }
+        guard !isOver else { throw CancellationError() }
+        page = try await self.page(of: series, from: number)
         return page[0]
     }
 
