@@ -98,6 +98,13 @@ extension NodeTasks {
         return .welcome(ignored: names.subtracting(wanted.map(\.name)).sorted())
     }
 
+    fileprivate func noteClose(of key: WorkerWatches.Key) {
+        let (now, own) = (loop.now, offers(of: liveWorkers.filter { $0.id == key.worker }, on: key.queue))
+        closedOffers.withLock {
+            $0 = $0.filter { $0.time.duration(to: now) < Self.settlingTime } + own.map { (now, $0) }
+        }
+    }
+
     /// Starts the settling time again, unless workers that keep reconnecting would then hold up a rollback.
     private func noteInterruption(of queue: String) {
         let now = loop.now
@@ -164,7 +171,11 @@ extension NodeTasks {
             if let known = registration(of: wanted.name), known.queue == wanted.queue {
                 let since = keptSince.withLock { $0[wanted.queue] } ?? loop.now
                 if keepsOffers || since.duration(to: loop.now) < Self.settlingTime {
-                    wanted.offers = Set(wanted.offers + known.offers).sorted()
+                    let closed = closedOffers.withLock { $0 }.filter {
+                        $0.time >= since && $0.workflow.name == wanted.name
+                    }
+                    let awaited = Set(known.offers).subtracting(keepsOffers ? [] : closed.flatMap(\.workflow.offers))
+                    wanted.offers = awaited.union(wanted.offers).sorted()
                 }
                 if wanted.offers == known.offers { continue }
             } else if registration(of: wanted.name) != nil, conflict(with: wanted) == nil {
@@ -193,8 +204,11 @@ struct ForgetWorker: TaskRequest {
     typealias Reply = Nothing
     static let name = "forgetWorker"
     var key: WorkerWatches.Key
+    /// The worker has said so itself.
+    var hasClosed: Bool?
 
     func perform(on tasks: NodeTasks) async throws -> Nothing {
+        if hasClosed == true { tasks.noteClose(of: key) }
         tasks.kept.forget(key.worker, of: key.queue)
         tasks.missingSince.withLock { $0[key.queue] = tasks.loop.now.advanced(by: .zero - OwnerTasks.silenceMax) }
         tasks.workerChanges.ring()

@@ -27,6 +27,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     let keptSince = Lock<[String: MonotonicTime]>([:])
     /// Since when a registered offer of each queue has had no live worker.
     let missingSince = Lock<[String: MonotonicTime]>([:])
+    /// What the workers that have just closed had offered. No settling time waits for them.
+    let closedOffers = Lock<[(time: MonotonicTime, workflow: WorkflowRegistration)]>([])
     let (routeChanges, workerChanges) = (Bell(), Bell())
     /// Workers whose polls nobody reads any more.
     let abandonedPolls = AsyncStream.makeStream(of: TaskWorker.self, bufferingPolicy: .bufferingNewest(1_024))

@@ -254,4 +254,24 @@ struct RegistrationTests {
             }
         }
     }
+
+    @Test("a worker that closes right after a restart of the node takes its version with it")
+    func rollbackAfterRestart() async throws {
+        let (old, new) = (SimulatedBodyWorkers(), SimulatedBodyWorkers())
+        let code = [1, 2].map { version in Workflow<Int, Int>("order", version: version) { number, _ in number } }
+        try await withStockFleet(nodes: 1) { simulation in
+            try await old.run(["old"], [code[0]], loss: 0, in: simulation) {
+                try await new.run(["new"], [code[1]], loss: 0, in: simulation) {
+                    await simulation.advance(by: .seconds(8))
+                    simulation.crash(1)
+                    simulation.restart(1)
+                    await simulation.advance(by: .seconds(3))
+                    new.release("new")
+                    try await simulation.wait(until: "version 1 is current", within: .seconds(1)) {
+                        try await simulation.fleet(1).registrations[ByteText("order")]?.currentVersion == 1
+                    }
+                }
+            }
+        }
+    }
 }

@@ -130,7 +130,7 @@ extension NodeTasks {
             let work = try await tasks(for: worker, wait: Self.pollWait)
             return .polled(number: number, leases: work.compactMap { TaskToken($0.token)?.lease })
         case (.leave, _):
-            _ = try await ask(ForgetWorker(key: request.key), keeperOf: queue)
+            _ = try await ask(ForgetWorker(key: request.key, hasClosed: true), keeperOf: queue)
             return nil
         case (.check(let lease, let id), _):
             do {
