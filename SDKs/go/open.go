@@ -43,6 +43,10 @@ type Config struct {
 	// ReconnectWindow is how long a worker keeps its runs without a connection, from 500 ms (the default) to 10 s.
 	ReconnectWindow time.Duration
 
+	// Stopping is closed when the program begins to shut down, such as the Done channel of signal.NotifyContext. A step
+	// that fails from then on runs again if Close follows within 30 s. Set it if you drain a server before Close.
+	Stopping <-chan struct{}
+
 	// Log takes the records of the node and of Context.Log, possibly concurrently. Nil writes to package log.
 	Log func(LogRecord)
 	// LogLevel is the lowest level that is logged.

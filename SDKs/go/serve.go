@@ -11,6 +11,7 @@ import (
 // only during that wait, so a second one ends the program unless the program handles it.
 func (c *Client) Serve(ctx context.Context) error {
 	ctx, restore := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
+	c.session.isServing.Store(true)
 	select {
 	case <-ctx.Done():
 	case <-c.Done():

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"flotilla.example/flotilla/internal/link"
@@ -32,6 +33,8 @@ type session struct {
 	stop   sync.Once
 	// stopSent is closed after STOP.
 	stopSent chan struct{}
+	// isServing says that a signal leads to Close.
+	isServing atomic.Bool
 	// closeWithin is zero in a simulation, which no exit can harm.
 	closeWithin time.Duration
 	// running counts executions and work.

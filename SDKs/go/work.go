@@ -4,9 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"os/exec"
-	"regexp"
 	"runtime/pprof"
 	"sync/atomic"
 	"time"
@@ -17,21 +14,6 @@ import (
 // abandonAfter is how long code may ignore its cancelled context once nobody wants its result. Go cannot stop it, so
 // it keeps running.
 const abandonAfter = 2 * time.Second
-
-// closeWithin is how long a program may take from a signal to Close. A web server first drains its requests, usually
-// for up to this long. Tests lower it.
-var closeWithin = 30 * time.Second
-
-// doubtfulWithin is the same for an error with doubtfulText. That more often comes from a step's own timeout or from
-// another server, whose failures must not wait as long.
-const doubtfulWithin = 5 * time.Second
-
-var doubtfulText = regexp.MustCompile(`signal: killed|context canceled`)
-
-// signalText matches an *exec.ExitError for SIGHUP, SIGINT or SIGTERM. A shell exits with 128 plus the signal.
-// Since Go 1.26, signal.NotifyContext cancels with the last of these texts.
-var signalText = regexp.MustCompile(
-	`signal: (hangup|interrupt|terminated)|exit status (129|130|143)\b|(hangup|interrupt|terminated) signal received`)
 
 // work is an attempt, an object's method or a service's instance. The library gets exactly one answer for it.
 type work struct {
@@ -65,68 +47,16 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 			if result, err = code(w); err != nil {
 				err = explainNil(err)
 				var marked *permanentError
-				handsOver := !policy.isAtMostOnce && w.watchesClosing.Load() && s.hasSentStop()
+				handsOver := !policy.isAtMostOnce && w.watchesClosing.Load() && isClosed(s.stopSent)
 				isPermanent = errors.As(err, &marked) || !handsOver && policy.isRetryable != nil && !policy.isRetryable(err)
 				// After STOP, the library records only permanent failures.
-				if e != nil && !policy.isAtMostOnce && w.isFromExit(err) {
+				if e != nil && !policy.isAtMostOnce && w.holdForExit(err, isPermanent) {
 					isPermanent = false
 				}
 			}
 			return err
 		}, func(err error) { w.answer(w.session.answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
 	}()
-}
-
-// isFromSignal reports whether a subprocess has died of a signal that its whole process group may have got, as at
-// Ctrl-C. It goes by the text, which also survives formatting with %v.
-func isFromSignal(err error) bool {
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		err = exit
-	}
-	return signalText.MatchString(fmt.Sprint(err))
-}
-
-func (e *execution) isRunCancelled() bool {
-	select {
-	case <-e.runCancelled:
-		return true
-	default:
-		return false
-	}
-}
-
-// isFromExit holds back a failure that the program's exit may have caused, and reports whether STOP was sent.
-func (w *work) isFromExit(err error) bool {
-	limit := w.session.closeWithin
-	// A context of the program's may end a step, as that of signal.NotifyContext does just before Close.
-	isCancelled := w.execution.isRunCancelled()
-	if !isFromSignal(err) && (isCancelled || !errors.Is(err, context.Canceled)) {
-		if isCancelled || !doubtfulText.MatchString(fmt.Sprint(err)) {
-			return false
-		}
-		if limit > doubtfulWithin {
-			limit = doubtfulWithin
-		}
-	}
-	// This stops the attempt's timeouts, which would record a failure too.
-	w.write(wire.Frame{Kind: wire.Queued})
-	ctx, cancel := context.WithTimeout(w.ctx, limit)
-	defer cancel()
-	select {
-	case <-w.session.stopSent:
-	case <-ctx.Done():
-	}
-	return w.session.hasSentStop()
-}
-
-func (s *session) hasSentStop() bool {
-	select {
-	case <-s.stopSent:
-		return true
-	default:
-		return false
-	}
 }
 
 // dropProfilerLabels keeps a new goroutine from inheriting the labels of whichever caller has exchanged frames.
