@@ -178,7 +178,8 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
 
     /**
      * Waits for SIGTERM, SIGINT or an interrupt, restores the earlier signal handlers, and closes. The signal does not
-     * end the JVM, so the caller can then close what its steps have used. It also returns after any other close.
+     * end the JVM, so the caller can then close what its steps have used. If other threads keep the JVM alive for 5 s after
+     * a {@code main} that called this has ended, the JVM exits. It also returns after any other close.
      *
      * @throws FlotillaException if Flotilla has stopped by itself, or this JVM cannot handle signals
      */

@@ -1,5 +1,6 @@
 package flotilla;
 
+import java.net.SocketException;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.regex.Pattern;
@@ -20,7 +21,7 @@ final class ExitSymptoms {
 
     static boolean namesClosing(Throwable error) {
         return Errors.chain(error).stream().anyMatch(link -> link instanceof RejectedExecutionException
-                || link instanceof CancellationException
+                || link instanceof CancellationException || link instanceof SocketException
                 || CLOSING.matcher(link.getClass().getName() + " " + Errors.message(link)).find());
     }
 }

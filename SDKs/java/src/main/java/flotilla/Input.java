@@ -27,18 +27,20 @@ final class Input {
         return isTooLarge ? input : fiber.decode(fiber.value(reply).payload, type, "the input of", "workflow");
     }
 
-    /** The same for a message, or a result of other code. These are many, so constant defaults are not recorded. */
+    /** The same for a message, or a result of other code. */
     static <T> T decodeReceived(Fiber fiber, byte[] json, TypeRef<T> type, String kind, String name) {
+        return withFixedDefaults(fiber, json, fiber.decode(json, type, kind, name), type, kind, name);
+    }
+
+    static <T> T withFixedDefaults(Fiber fiber, byte[] json, T value, TypeRef<T> type, String kind, String name) {
         Values values = fiber.execution.host.values;
-        T value = fiber.decode(json, type, kind, name);
         if (json.length == 0 || !isContainer(Json.wrap(json))) return value;
         String label = kind + " '" + name + "'";
         int occurrence = fiber.execution.decoded.merge(label, 1, Integer::sum) - 1;
         Json given = Json.wrap(json);
         Json completed = completed(given, value, type, values);
-        if (completed == null || completed.equals(completed(given, values.result(given, type), type, values))) {
-            return value;
-        }
+        // Messages are many, and a primitive that is left out needs no record.
+        if (completed == null || addsOnlyZeros(given, completed)) return value;
         Json fixed = Json.wrap(fiber.call(
                 new Frame(Wire.FIX_INPUT, label).options("occurrence", occurrence).payload(completed.bytes())).payload);
         // After a change of the code, the record may be that of another value. So the given members come first.
@@ -83,6 +85,15 @@ final class Input {
             hasGrown |= elements.set(i, after) != after;
         }
         return hasGrown ? Json.of(elements) : given;
+    }
+
+    private static boolean addsOnlyZeros(Json given, Json completed) {
+        if (given.isNull()) return List.of("null", "0", "0.0", "false").contains(completed.toString());
+        List<Json> before = given.elements();
+        List<Json> after = completed.elements();
+        for (int i = 0; i < after.size(); i++) if (!addsOnlyZeros(before.get(i), after.get(i))) return false;
+        return completed.members().entrySet().stream()
+                .allMatch(member -> addsOnlyZeros(given.get(member.getKey()), member.getValue()));
     }
 
     private static boolean isContainer(Json json) {

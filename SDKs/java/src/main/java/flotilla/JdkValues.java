@@ -84,6 +84,10 @@ final class JdkValues {
             return new Difference(Severity.IGNORED, "",
                     "its copy does not sort later additions; declare it as a SortedMap or a SortedSet, with no comparator");
         }
+        if (keysOf(b).size() > 1 && b.getClass().getName().startsWith("java.util.ImmutableCollections$")) {
+            return new Difference(Severity.IGNORED, "",
+                    "its copy from Set.copyOf or Map.copyOf has another order in each JVM; sort it before you loop over it");
+        }
         if (a instanceof EnumSet && !(b instanceof EnumSet) || a instanceof EnumMap && !(b instanceof EnumMap)) {
             return new Difference(Severity.IGNORED, "",
                     "its copy does not sort later additions; declare it as an EnumSet or an EnumMap");

@@ -8,7 +8,7 @@ public final class StepOptions {
 
     final Retry retry;
     final boolean isAtMostOnce;
-    private final Object key;
+    final Object key;
 
     private StepOptions(Object key, Retry retry, boolean isAtMostOnce) {
         this.key = key;

@@ -19,6 +19,8 @@ final class Termination {
     private static final Set<CountDownLatch> WAITERS = new HashSet<>();
     private static final Map<Object, Object> EARLIER = new HashMap<>();
 
+    private static final long EXIT_MILLISECONDS = 5_000;
+
     private Termination() {}
 
     /** Waits for a latch that either signal also counts down. A signal or the last waiter restores the handlers. */
@@ -26,9 +28,29 @@ final class Termination {
         try {
             add(latch);
             latch.await();
+            if (wasSignalled(latch)) exitAfter(Thread.currentThread());
         } finally {
             remove(latch);
         }
+    }
+
+    private static synchronized boolean wasSignalled(CountDownLatch latch) {
+        return !WAITERS.contains(latch);
+    }
+
+    /** A server that stops in a shutdown hook would keep the JVM alive, because the signal has not started those hooks. */
+    private static void exitAfter(Thread caller) {
+        if (!caller.getName().equals("main")) return;
+        Threads.platform("flotilla-exit").newThread(() -> {
+            try {
+                caller.join();
+                // Without such a server, the JVM ends by itself, with the exit code that main has earned.
+                Thread.sleep(EXIT_MILLISECONDS);
+                System.exit(143);
+            } catch (InterruptedException e) {
+                // The program manages this thread, and so its own exit.
+            }
+        }).start();
     }
 
     private static synchronized void add(CountDownLatch latch) throws ReflectiveOperationException {

@@ -107,8 +107,11 @@ public final class WorkflowContext extends RunContext {
         }
         fiber.checkRegistered(name, reply);
         T value = fiber.decode(fiber.value(reply).payload, type, "step", name);
-        if (reply.has(Wire.FLAG_COMPARE)) fiber.compare("step", name, reply.payload, value, type);
-        return value;
+        if (!reply.has(Wire.FLAG_COMPARE)) return value;
+        fiber.compare("step", name, reply.payload, value, type);
+        // A deploy may have added a field with a generated default.
+        String label = options.key == null ? name : name + " " + values.key(options.key).toString().hashCode();
+        return Input.withFixedDefaults(fiber, reply.payload, value, type, "step", label);
     }
 
     /** Runs a step that has no result. */

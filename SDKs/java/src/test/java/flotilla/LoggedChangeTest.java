@@ -117,6 +117,17 @@ class LoggedChangeTest {
         }
     }
 
+    record Copied(java.util.Set<String> all) {
+        Copied {
+            all = java.util.Set.copyOf(all);
+        }
+    }
+
+    @Test
+    void aDefensiveCopyWhoseOrderDiffersBetweenProcessesIsLogged() {
+        assertContains("another order", logOfResult(new Copied(java.util.Set.of("a", "b")), new JacksonCodec()));
+    }
+
     record Days(java.util.Set<java.time.DayOfWeek> open) {}
 
     @Test
