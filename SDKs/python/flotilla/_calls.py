@@ -86,8 +86,12 @@ class Call(asyncio.Future[None]):
         error: BaseException = await self.execution.decode(_failures.recorded, self.payload, what, False)
         if isinstance(error, asyncio.CancelledError):
             return self.branch.take_cancellation()
+        cause = (parse(self.payload).get("failure") or {}).get("cause")
+        if _error_classes.is_ambiguous(cause):
+            remedy = "register each with its own name=, or share one session"
+            self.execution.suspect(f"{what} comes back as another class of its name; {remedy}")
         if self.traceback is None and self.number in self.execution.invocations:
-            self._check_class((parse(self.payload).get("failure") or {}).get("cause"))
+            self._check_class(cause)
         _failures.set_origin(error, self.number)
         if self.traceback:
             _failures.add_note(error, f"\nThe step's last attempt:\n{self.traceback}")
@@ -112,7 +116,7 @@ class Call(asyncio.Future[None]):
                         "when the program starts"
                     )
 
-        if restored is None or _error_classes.name_of(type(restored)) != cause["type"]:
+        if restored is None or _error_classes.name_of(type(restored)) != cause["type"] or b"$mark" in self.payload:
             self.execution.call_soon(check_again)
 
 

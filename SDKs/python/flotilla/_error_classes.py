@@ -9,6 +9,7 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
 
+from . import _namesakes
 from ._codec import Codec, has_same_json
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode, warn
@@ -23,7 +24,7 @@ _CUT_MESSAGE_MAX = 4_000
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
-_ANCESTORS = "$ancestors"
+_ANCESTORS, _MARK, _AMBIGUOUS = "$ancestors", "$mark", "$ambiguous"
 
 _by_name: dict[str, type[Exception]] = {}
 _names: dict[type[BaseException], str] = {}
@@ -85,6 +86,10 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
                 value[_ANCESTORS] = between
             if link is not problem:
                 value[_WRAPPED] = name_of(type(link))
+            if isinstance(link, Exception) and (mark := _namesakes.mark(type(link))) is not None:
+                value[_MARK] = mark
+                if _class_of(name_of(type(link)), value) is not type(link):
+                    value[_AMBIGUOUS] = True
             return value
         link = link.__cause__
     return None
@@ -273,6 +278,21 @@ def is_known(cause: dict[str, Any]) -> bool:
     return marks.get(_BASE, cause["type"]) in _by_name
 
 
+def is_ambiguous(cause: dict[str, Any] | None) -> bool:
+    """Whether the process that recorded an exception would have restored it as another class of its name."""
+    return cause is not None and isinstance(cause["value"], dict) and _AMBIGUOUS in cause["value"]
+
+
+def _class_of(name: str, marks: dict[str, Any]) -> type[Exception] | None:
+    if _BASE not in marks:
+        kind = _by_name.get(name)
+    elif (kind := _by_name.get(marks[_BASE])) is not None:
+        names = [marks.get(_WRAPPED, name), *marks.get(_ANCESTORS, [])]
+        found = [_subclass(kind, each, marks.get(_PLACE, [])) for each in names]
+        kind = next((each for each in found if each is not kind), kind)
+    return None if kind is None else _namesakes.choose(kind, marks.get(_MARK))
+
+
 def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     """Returns a recorded exception, and whether another one wrapped it.
 
@@ -282,12 +302,7 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
         return None, False
     name, value = cause["type"], cause["value"]
     marks = value if isinstance(value, dict) else {}
-    if _BASE not in marks:
-        kind = _by_name.get(name)
-    elif (kind := _by_name.get(marks[_BASE])) is not None:
-        names = [marks.get(_WRAPPED, name), *marks.get(_ANCESTORS, [])]
-        found = [_subclass(kind, each, marks.get(_PLACE, [])) for each in names]
-        kind = next((each for each in found if each is not kind), kind)
+    kind = _class_of(name, marks)
     if kind is None:
         is_task = name == "TaskFailure" and marks.keys() >= {"type", "message"}
         return (TaskFailure(marks["type"], marks["message"]) if is_task else None), True
