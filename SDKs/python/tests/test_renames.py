@@ -176,3 +176,36 @@ async def test_a_registered_error_that_cannot_be_restored_does_not_pause_a_stric
         await redeploy(run := await node.start(checking))
         await run.signal(proceed, None)
         assert await run.result(timeout=20) == "done"
+
+
+async def test_a_renamed_input_field_pauses_a_strict_run_that_was_delayed():
+    @flotilla.workflow(strict=True)
+    async def billing(order: record("Order", "total")):
+        return order.total
+
+    async with node_with(billing) as node:
+        run = await node.start("billing", {"cents": 500}, options=flotilla.StartOptions(delay=0.01))
+        assert "'cents' of the input" in await until_paused(run)
+
+
+async def test_an_added_read_of_the_attributes_pauses_a_strict_run():
+    reads = [None]
+
+    @flotilla.workflow(strict=True)
+    async def shipping():
+        for _ in reads:
+            await flotilla.attributes()
+        await proceed.receive()
+
+    async with node_with(shipping) as node:
+        await redeploy(run := await node.start(shipping), lambda: reads.append(None))
+        await run.signal(proceed, None)
+        assert "attributesRead" in await until_paused(run)
+
+
+def test_generated_errors_of_one_name_keep_their_classes_or_are_marked():
+    base = flotilla.error(type("ApiProblem", (Exception,), {}))
+    missing, broken, twin = (type("Status", (base,), {"code": code}) for code in (404, 500, 500))
+    causes = [{"type": "Status", "value": _error_classes.value_of(kind())} for kind in (missing, broken, twin)]
+    assert type(_error_classes.restore(causes[0])[0]) is missing
+    assert [_error_classes.is_ambiguous(cause) for cause in causes] == [False, True, False]

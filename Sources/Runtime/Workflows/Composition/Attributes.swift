@@ -32,7 +32,7 @@ extension RunExecution {
             inspect(about: nil) { found.fulfill($0.attributes.texts) }
             return try await found.wait()
         }
-        let step = count("$attributesRead", counter: .steps)
+        let step = attributesKey("$attributesRead")
         let record = RecordKey(.step, step)
         let reply = try await schedule(record, .record) { [self] in
             afterWrites { [self] _ in
@@ -69,14 +69,16 @@ extension RunExecution {
         throw error
     }
 
-    /// Skips the records of calls that a deploy has removed, because a later call that took one would set nothing.
+    /// Skips the records of calls that a deploy has removed, because a later call that took one would set nothing, or read old values.
     private func attributesKey(_ name: String) -> StepKey {
         while true {
             let step = count(name, counter: .steps)
-            guard let time = recorded.steps[step]?.recordedAt, followsRelease4 else { return step }
+            guard recorded.steps[step] != nil || recorded.isArchived(step), followsRelease4 else { return step }
             let marker = ReplayMarker(.dropped, RecordKey(.step, step))
             if recorded.steps[marker.key] == nil {
-                guard state.withLock({ $0.hasPassedInOrder(time) }) else { return step }
+                guard let time = recorded.steps[step]?.recordedAt, state.withLock({ $0.hasPassedInOrder(time) }) else {
+                    return step
+                }
                 record(marker)
             }
             claim(marker.call)

@@ -89,6 +89,11 @@ extension RunExecution {
         let digests = lost.paths.prefix(Self.ignoredMembersMax).map { BranchScope.digest(Array($0.utf8)) }
         let known: [String]? = try recorded.steps[.ignoredInput].map { try decode($0.value, "the ignored members") }
         if known == nil, state.withLock({ $0.claims.recordCount == 0 && !$0.claims.hadStartedCalls }) {
+            if let (from, _) = lost.renamed, !isAccepted {
+                // A run that has waited for its start may have met a deploy.
+                let hasWaited = isDryRun || recorded.relations?.parent != nil || recorded.gate != nil
+                if hasWaited { try report(from, of: "the input") } else { warn(ofLossIn: "the input") }
+            }
             if !isDryRun { submit(Array(digests), as: .ignoredInput) }
         } else if !isAccepted, let index = digests.firstIndex(where: { known?.contains($0) != true }) {
             try report(lost.paths[index], of: "the input")

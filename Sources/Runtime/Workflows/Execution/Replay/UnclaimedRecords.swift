@@ -373,5 +373,7 @@ extension StepKey {
 
     var hasKey: Bool { name.text.utf8.last == UInt8(ascii: "]") }
 
-    var isValue: Bool { ["$now", "$random", "$uuid"].contains { name.text.utf8.starts(with: $0.utf8) } }
+    var isValue: Bool {
+        ["$now", "$random", "$uuid", "$attributesRead"].contains { name.text.utf8.starts(with: $0.utf8) }
+    }
 }
