@@ -60,6 +60,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case retried
         /// A retry has forgotten the failure or the cancellation of this step.
         case redone
+        /// At a retry, this checkpoint or stream had as many values as the occurrence says. No later call takes one of them.
+        case written
         /// This step has failed in the cleanup before the run continued as new.
         case uncleaned
         /// The source of this fork has compensated for the steps from this one on.

@@ -45,6 +45,10 @@ extension Run {
         for step in isListed ? steps : [] {
             record(Array("true".utf8), as: ReplayMarker(.redone, RecordKey(.step, step)).key, context)
         }
+        for (name, latest) in checkpoints.sorted() where latest.recordedAt > time {
+            let marker = ReplayMarker(.written, RecordKey(.step, StepKey(name.text, latest.count)))
+            if self.steps[marker.key] == nil { record(Array("true".utf8), as: marker.key, context) }
+        }
         record(Array("\(min(time, checkedUntil))".utf8), as: Self.baselineKey, context)
     }
 }

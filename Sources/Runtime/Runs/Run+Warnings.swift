@@ -69,7 +69,8 @@ extension ReplayMarker {
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
-        case .retried, .redone, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited, .inexact,
+        case .retried, .redone, .written, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited,
+            .inexact,
             .stale,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected:
             nil

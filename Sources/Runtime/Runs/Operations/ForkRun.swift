@@ -97,7 +97,9 @@ extension ForkRun: ReplicatedOperation {
         state.startCount += 1
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
         if context.featureLevel >= FeatureLevel.release4, let messages = source.messages {
-            run.messages?.inheritAnswers(from: messages)
+            var lastStepAt = Int64.min
+            run.steps.visit { _, step in lastStepAt = max(lastStepAt, step.recordedAt) }
+            run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
         }
         if context.featureLevel >= FeatureLevel.release4 {
             run.inheritReplayState(of: source, before: moment)
@@ -240,10 +242,12 @@ extension Run {
 }
 
 extension RunMessages {
-    /// Copies the answers to the fork's awakeables, whose tokens are not sent again, and the IDs of its updates.
-    fileprivate mutating func inheritAnswers(from source: RunMessages) {
-        for (key, var answer) in source.messages.sorted() where messages[key] == nil {
-            guard let box = Mailbox(key.name), let awakeable = box.awakeable, awakeables[awakeable] != nil else {
+    /// Copies the IDs of the fork's updates, and the answers to awakeables whose tokens an inherited step may have sent.
+    fileprivate mutating func inheritAnswers(from source: RunMessages, before moment: Int64, lastStepAt: Int64) {
+        for (key, var answer) in source.messages.sorted() where messages[key] == nil && answer.sentAt < moment {
+            guard let box = Mailbox(key.name), let awakeable = box.awakeable,
+                awakeables[awakeable]?.createdAt ?? .max < lastStepAt
+            else {
                 continue
             }
             answer.takenAt = nil

@@ -44,7 +44,8 @@ extension WorkflowEngine {
 
     private func answer(_ run: Run, _ key: RunKey, name: String, input: [UInt8]) async throws -> [UInt8] {
         let here = state.withLock { $0.running[key]?.execution }
-        if let here, here.epoch == run.epoch, !run.status.isFinished, !here.isOver, here.hasCaughtUp,
+        if let here, here.epoch == run.epoch, !run.status.isFinished, !here.isOver,
+            here.hasCaughtUp || here.isPastHistory,
             let answer = here.query(name)
         {
             let result = await Self.ask(answer, input)
@@ -106,22 +107,24 @@ package struct QueryReplay {
 
     package func answer(_ name: String, input: [UInt8]) async throws -> [UInt8] {
         var answer: Result<[UInt8], WorkflowError>?
+        var isComplete = false
         // Before the function is unwound, since its cleanup may change what the handler reads.
         let replayed = await execution.replayFunction(
             definition, input: try await execution.input(), within: Self.timeLimit
         ) { [execution] in
+            isComplete = execution.hasCaughtUp || execution.hasPassedAllRecords
             guard !Task.isCancelled, let handler = execution.query(name) else { return }
             answer = await WorkflowEngine.ask(handler, input)
         }
         try Task.checkCancellation()
         if let error = execution.unreadable { throw error }
         guard execution.mismatch == nil,
-            replayed.result != nil || execution.hasCaughtUp || execution.hasPassedAllRecords
+            replayed.result != nil || execution.hasCaughtUp || isComplete
         else {
             throw WorkflowError(
                 .unavailable,
                 "the history of '\(execution.key.workflowID)' does not match this node's code for "
-                    + "\(definition.type)")
+                    + "\(definition.type), or its replay takes over \(Self.timeLimit)")
         }
         if let answer { return try answer.get() }
         throw WorkflowError(

@@ -22,13 +22,7 @@ extension RunExecution {
         try begin("checkpoint", name, counter: .checkpoints)
         defer { finish("checkpoint", name) }
         _ = count(name, counter: .checkpoints)
-        var next = withWriter(of: key) { $0.claimForFunction() }
-        while next.number < recorded.checkpoints[key]?.count ?? 0,
-            try await skips(StepKey(name, next.number), for: bytes)
-        {
-            next = withWriter(of: key) { $0.claimForFunction() }
-        }
-        let slot = next
+        let slot = nextSlot(of: key)
         let record = RecordKey(.checkpoint, StepKey(name, slot.number))
         if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
             withWriter(of: key, { $0.skipQueue(slot, value: bytes) })
@@ -43,19 +37,14 @@ extension RunExecution {
         state.withLock { $0.checkpoints.didWrite(latest, to: key) }
     }
 
-    /// Passes over another value that the handler of a retried failure has written.
-    private func skips(_ slot: StepKey, for bytes: [UInt8]) async throws -> Bool {
-        let (position, retries) = state.withLock { ($0.scheduler.position.ofWaits, $0.matcher.retries) }
-        guard retries.contains(where: { $0.retriedAt < position }) else { return false }
-        let record = RecordKey(.checkpoint, slot)
-        var known = recorded.outcome(of: record)
-        if known == nil { known = try await archivedOutcome(of: record) }
-        guard let known, case .value(let value) = known.outcome,
-            state.withLock({ $0.matcher.isOfFailedPath(.init(fingerprint: 0, time: known.place.time), at: position) }),
-            try readable(value) != readable(bytes)
-        else { return false }
-        claim(record)
-        return true
+    /// Passes over the values that the handler of a retried failure has written.
+    private func nextSlot(of key: ByteText) -> CheckpointWriter.Slot {
+        let earlier = state.withLock { $0.matcher.writesBeforeRetries(of: key, at: $0.scheduler.position.ofWaits) }
+        while true {
+            let slot = withWriter(of: key) { $0.claimForFunction() }
+            guard slot.number < earlier, slot.number < recorded.checkpoints[key]?.count ?? 0 else { return slot }
+            claim(RecordKey(.checkpoint, StepKey(key.text, slot.number)))
+        }
     }
 
     private func appendInsideStep(_ bytes: [UInt8], to key: ByteText) async throws {

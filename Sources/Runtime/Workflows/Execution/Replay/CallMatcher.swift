@@ -68,7 +68,7 @@ struct CallMatcher {
     /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
     private var hasAcceptedPassing = false
     /// The times of each retried failure and of its retry.
-    private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
+    private var retries: [(failedAt: Int64, retriedAt: Int64)] = []
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:
@@ -244,6 +244,13 @@ struct CallMatcher {
     /// Whether a record followed a failure, and the call at `position` follows its retry.
     func isOfFailedPath(_ record: Record, at position: Int64) -> Bool {
         retries.contains { $0.failedAt < record.time && record.time < $0.retriedAt && $0.retriedAt < position }
+    }
+
+    /// The number of a checkpoint's values from before the retries that precede `position`.
+    func writesBeforeRetries(of name: ByteText, at position: Int64) -> UInt64 {
+        guard !retries.isEmpty else { return 0 }
+        return markers.lazy.filter { $0.key.kind == .written && $0.key.call.key.name == name && $0.value < position }
+            .map(\.key.call.key.occurrence).max() ?? 0
     }
 
     /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.

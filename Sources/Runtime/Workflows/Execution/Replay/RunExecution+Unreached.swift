@@ -13,11 +13,19 @@ extension RunExecution {
             accepting: "leaves the run blocked")
     }
 
-    /// Whether a dry run has left only records that the code no longer needs.
+    /// Whether the function has got a new outcome. No call claims the records of a removed step or of a retried handler.
+    var isPastHistory: Bool { followsRelease4 && state.withLock { $0.scheduler.position.ofWaits } > recorded.lastPlace }
+
+    /// Whether a dry run has left only such records.
     var hasPassedAllRecords: Bool {
-        followsRelease4 && laterRecord == nil
-            && !(recorded.isBaselineOfOperator
-                && state.withLock { $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) })
+        guard followsRelease4, laterRecord == nil else { return false }
+        let isRetried = recorded.checkedUntil > .min
+        return state.withLock { state in
+            let newCalls = state.scheduler.unresolved.compactMap { state.scheduler.calls[$0]?.traits.madeAt }
+            let position = newCalls.min() ?? state.scheduler.position.ofWaits
+            return state.unclaimed.firstPassed(after: position) == nil
+                && (isRetried || !state.unclaimed.hasExempt(after: position))
+        }
     }
 
     /// Reports the open calls and the patches that a dry run has left out. No recorded outcome shows those.

@@ -202,13 +202,10 @@ extension RunExecution {
         notes?.claim(record)
     }
 
-    /// Whether the function has claimed all outcomes of the history, or is past its end.
+    /// Whether the function has claimed all outcomes of the history.
     package var hasCaughtUp: Bool {
         let position: UInt64 = recorded.steps[StepKey.endRequest] == nil ? 0 : 1
-        let followsRelease4 = followsRelease4
         return state.withLock { state in
-            // No call claims the records of a removed step, or of the handler of a retried failure.
-            if followsRelease4, state.scheduler.position.ofWaits > recorded.lastPlace { return true }
             // Under `v2` the position of a cancellation belongs to no call.
             let isPassed = state.scheduler.cancellation.isDelivered || semantics == .v2
             return state.claims.claimedCount + (isPassed ? position : 0) >= state.claims.recordCount
