@@ -1,6 +1,7 @@
 """The attempts of steps, and what a running step can ask of them."""
 
 import asyncio
+import contextlib
 import decimal
 import functools
 from collections.abc import Callable, Coroutine
@@ -17,7 +18,7 @@ from ._execution import Execution, running
 from ._loop import log
 from ._saved_values import UNDECLARED, doubt_about
 from ._work import Work
-from .errors import ContextEnded, WrongState
+from .errors import ContextEnded, FlotillaError, WrongState
 
 if TYPE_CHECKING:
     from ._steps import Retry
@@ -142,6 +143,9 @@ class Attempt(Work):
     def heartbeat(self, progress: bytes) -> None:
         """Sends a heartbeat, from any thread."""
         if self.is_aborted:
+            # A step that finishes its work anyway is still alive.
+            with contextlib.suppress(FlotillaError, RuntimeError):
+                self.on_loop(functools.partial(self._beat, b""))
             raise asyncio.CancelledError
         if self.is_answered:
             raise ContextEnded("the attempt has already ended")

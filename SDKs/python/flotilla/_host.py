@@ -101,7 +101,7 @@ class Host(Connection):
         # The result of a thread still counts during the grace period.
         is_awaited = self.has_execution(work.owner)
         # A timeout can follow a cancellation, and must not interrupt a task's cleanup.
-        if work.owner or not work.is_aborted:
+        if work._task is None or not work.is_aborted:
             work.abort(may_abandon=has_timed_out or (self.is_stopping and not is_awaited))
         if has_timed_out and not work.is_answered and isinstance(work, _attempts.Attempt):
             self.loop.call_later(_CLEANUP_SECONDS, work.warn_if_running)

@@ -80,17 +80,21 @@ class Compensation:
                 execution.invocations.pop(number, None)
 
     def undo(self, step: Step[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Registers a step that runs if the block raises. Without a retry policy, it is retried until it succeeds."""
+        """Registers a step that runs if the block raises.
+
+        Without a retry policy or `at_most_once`, it is retried until it succeeds.
+        """
         if not isinstance(step, Step):
             raise TypeError(f"undo takes a step and its arguments, as in undo(refund, order), not {step!r}")
         if self._scope is None or not self._scope.is_open or running() is not self._execution:
             raise WrongState("undo works only in workflow code inside its compensating block")
         execution = self._execution
         number = execution.last_number = execution.last_number + 1
-        settings = options(key=step._key, retry=step._retry._json() if step._retry else None)
         step._check_arguments(execution, args, kwargs)
         description = step._describer.describe(args, kwargs)
-        execution.post(frames.UNDO, number, self._scope.number, name=step.name, options=settings, payload=description)
+        execution.post(
+            frames.UNDO, number, self._scope.number, name=step.name, options=step._options, payload=description
+        )
         step._bind(execution, number, args, kwargs)
         self._undos.append(number)
 

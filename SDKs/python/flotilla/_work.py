@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import _failures, _group_signals
 from . import _frames as frames
-from ._encoding import encode
+from ._encoding import encode, warn
 from .errors import ContextEnded
 
 if TYPE_CHECKING:
@@ -154,6 +154,10 @@ class Work:
         if self.is_aborted:
             self.fail(problem)
         elif self.refusal_at_exit is not None or _is_from_exit(problem):
+            if not threading.main_thread().is_alive():
+                warn(
+                    "a step has failed after the main thread returned; keep that thread alive until the node is closed"
+                )
             self._fail_unless_stopping(problem, _EXIT_SECONDS)
         elif _group_signals.may_have_caused(problem, self.signalled):
             self._fail_unless_stopping(problem, _EXIT_SECONDS if self.is_attempt else _SHUTDOWN_SECONDS)

@@ -136,3 +136,22 @@ async def test_a_blocking_node_closes_from_another_loop():
     with flotilla.BlockingNode([], memory=True) as node:
         await asyncio.wait_for(asyncio.gather(node.aio.wait_closed(), node.aio.close()), 10)
         assert not node.aio.is_node
+
+
+async def test_an_undo_step_that_is_at_most_once_is_not_repeated_after_a_timeout():
+    attempts = []
+
+    @flotilla.step(at_most_once=True, retry=flotilla.Retry(3, attempt_timeout=0.5))
+    async def refund():
+        attempts.append(None)
+        await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def ordering():
+        async with flotilla.compensating() as saga:
+            saga.undo(refund)
+            raise ValueError
+
+    with pytest.raises(flotilla.RunFailed):
+        await result_of(ordering)
+    assert len(attempts) == 1

@@ -9,6 +9,7 @@ public final class CompensationScope: Sendable {
         var name: String
         var key: Result<String, any Error>?
         var policy: RetryPolicy
+        var runs = StepRuns.atLeastOnce
         var arguments: [UInt8]?
         /// The keyed step right before its registration.
         var follows: ByteText?
@@ -73,12 +74,12 @@ public final class CompensationScope: Sendable {
     /// Registers an undo step of a function in another language.
     /// - Parameter key: as `BranchScope.text(ofKey:)` returns it.
     package func undo(
-        hosted name: String, key: Result<String, any Error>?, retry: RetryPolicy, arguments: [UInt8]?,
+        hosted name: String, key: Result<String, any Error>?, retry: RetryPolicy, runs: StepRuns, arguments: [UInt8]?,
         in branch: BranchScope?,
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
         let arguments = arguments ?? branch.flatMap(self.arguments(ofUndoIn:))
-        add(Undo(name: name, key: key, policy: retry, arguments: arguments, body: body))
+        add(Undo(name: name, key: key, policy: retry, runs: runs, arguments: arguments, body: body))
     }
 
     /// Drops the undo steps of this scope and of those around it, because their work has succeeded.
@@ -180,7 +181,8 @@ extension WorkflowContext {
     private func run(_ undo: CompensationScope.Undo, after cause: any Error) async throws {
         // Branches that are cancelled together undo at the same time, often with one name.
         let call = StepCall(
-            name: undo.name, key: try undo.key?.get(), policy: undo.policy, mayOverlap: execution.semantics == .v2,
+            name: undo.name, key: try undo.key?.get(), policy: undo.policy, runs: undo.runs,
+            mayOverlap: execution.semantics == .v2,
             arguments: undo.arguments, undoCause: cause)
         do {
             try await step(call, discarding: undo.body)

@@ -20,6 +20,7 @@ package final class StepHeart: Sendable {
         /// Nothing is recorded before.
         var recordsAgainAt: MonotonicTime
         var hasEnded = false
+        var hasTimer = false
         var decodingProblem: String?
         var onTimeout: (@Sendable () -> Void)?
         /// Nil while the attempt waits for a thread of its host.
@@ -84,7 +85,7 @@ package final class StepHeart: Sendable {
             state.callCount += 1
             return (told, state.toldCount)
         }
-        guard let due else { return }
+        guard let due else { return recordLater() }
         defer {
             state.withLock { state in
                 state.isRecording = false
@@ -94,6 +95,33 @@ package final class StepHeart: Sendable {
         }
         _ = try await execution.propose(operation(recording: due.value))
         state.withLock { $0.recordedCount = max($0.recordedCount, due.count) }
+    }
+
+    /// Records throttled progress after the interval, because no further heartbeat may come.
+    private func recordLater() {
+        guard state.withLock({ $0.recordedCount < $0.toldCount && !exchange(&$0.hasTimer, with: true) }) else { return }
+        let (loop, interval) = (execution.environment.loop, execution.environment.limits.progressInterval)
+        loop.execute { [weak self] in
+            _ = loop.schedule(at: loop.now.advanced(by: interval)) { [weak self] in self?.recordThrottled() }
+        }
+    }
+
+    private func recordThrottled() {
+        let now = execution.environment.loop.now
+        let (isOver, due) = state.withLock { state -> (Bool, (value: [UInt8], count: Int)?) in
+            state.hasTimer = false
+            guard !state.hasEnded, !state.needsFailure, let told = state.told, state.recordedCount < state.toldCount
+            else { return (true, nil) }
+            guard !state.isRecording, now >= state.recordsAgainAt else { return (false, nil) }
+            state.recordsAgainAt = now.advanced(by: execution.environment.limits.progressInterval)
+            return (false, (told, state.toldCount))
+        }
+        guard !isOver, !execution.isOver else { return }
+        guard let due else { return recordLater() }
+        guard let operation = try? operation(recording: due.value) else { return }
+        execution.submit(
+            operation, refused: { _ in },
+            done: { [self] _ in state.withLock { $0.recordedCount = max($0.recordedCount, due.count) } })
     }
 
     /// Keeps how far the body is for the next attempt, on record with the failure of this one and not before.

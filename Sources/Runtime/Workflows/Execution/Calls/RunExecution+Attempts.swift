@@ -12,6 +12,20 @@ extension RunExecution {
     func attempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
+        guard scope.compensation != nil, !scope.isShielded, keepsRetrying(step) else {
+            return try await repeatAttempts(at: step, call, scope, body)
+        }
+        // The grace period of a step in doubt also covers its retries.
+        return try await sparing(step) {
+            do { return .success(try await repeatAttempts(at: step, call, scope, body)) } catch {
+                return .failure(error)
+            }
+        }.get()
+    }
+
+    private func repeatAttempts(
+        at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
+    ) async throws -> (PendingCall.Reply, (any Error)?) {
         try await untilWritten()
         let tried = recorded.attempts[step]
         let first = Int(tried?.effort.attempt ?? 0) + 1
@@ -29,6 +43,13 @@ extension RunExecution {
             // No effects of a run that is being stopped.
             guard !isOver else { throw CancellationError() }
             var stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
+            if stop == nil, call.runs == .atMostOnce,
+                call.policy?.deadline(from: begunAt) ?? .max <= environment.loop.wallNow.nanoseconds
+            {
+                // An attempt that times out would have an unknown outcome.
+                let late = WorkflowError(.stepTimedOut, "attempt \(attempt) came too late to begin")
+                stop = failure(late, StepEffort(attempt: UInt32(clamping: attempt)), nil)
+            }
             // A time limit counts from the first attempt of the first owner, so that beginning is recorded too.
             // In strict mode, that record keeps changed code from passing over a step in doubt, or taking its key.
             // Of an undo step, it keeps code without the error from going on.
@@ -94,7 +115,7 @@ extension RunExecution {
                 : await self.outcome(
                     of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
         }
-        let mayNeedUndo = scope.compensation != nil && !scope.isShielded && semantics == .v2
+        let mayNeedUndo = scope.compensation != nil && !scope.isShielded && semantics == .v2 && !keepsRetrying(step)
         mark?.enter()
         let outcome = await TrapMark.$part.withValue(step.name.text) {
             await BranchScope.$current.withValue(inner) { mayNeedUndo ? await sparing(step, run) : await run() }
@@ -112,9 +133,9 @@ extension RunExecution {
 
     /// Runs an attempt of a saga's step. In a cancelled run, the first branch that ends cancels the others. Their running
     /// steps get the grace period first, because an interrupted step registers no undo.
-    private func sparing(
-        _ step: StepKey, _ attempt: () async -> Result<[UInt8], any Error>
-    ) async -> Result<[UInt8], any Error> {
+    private func sparing<Value>(
+        _ step: StepKey, _ attempt: () async -> Result<Value, any Error>
+    ) async -> Result<Value, any Error> {
         do {
             return try await inTask(on: executor, attempt) { [self] task in
                 guard state.withLock({ $0.scheduler.cancellation.runningSteps?.contains(step) == true }) else {

@@ -80,9 +80,11 @@ import Testing
         #expect(world.effects == (isCancelled ? ["flush"] : ["flush", "got 7", "flush"]))
     }
 
-    @Test("a step in doubt keeps its retry policy despite a cancellation, so that its effect is undone")
-    func inDoubt() async throws {
-        let code = Semantics.workflow { context in
+    @Test(
+        "a step in doubt keeps its retry policy despite a cancellation, so that its effect is undone",
+        arguments: [false, true])
+    func inDoubt(hasSibling: Bool) async throws {
+        @Sendable func order(_ context: WorkflowContext) async throws {
             try await context.compensating { scope in
                 try await context.step("charge", retry: RetryPolicy(attempts: 5)) { step in
                     world.add("try")
@@ -93,10 +95,19 @@ import Testing
                 _ = try await context.receive(Semantics.proceed)
             }
         }
+        let code = Semantics.workflow { context in
+            guard hasSibling else { return try await order(context) }
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask { try await order(context) }
+                group.addTask { try await context.sleep(for: .seconds(600)) }
+                for try await _ in group {}
+            }
+        }
         try await Semantics.play(code) { simulation in
+            if hasSibling { try await simulation.control("run", .pause) }
             try await simulation.control("run", .cancel)
             try await simulation.redeploy()
-            try await simulation.redeploy()
+            if hasSibling { try await simulation.control("run", .resume) } else { try await simulation.redeploy() }
             #expect(try await simulation.status(after: 60) == .cancelled)
         }
         #expect(world.effects == ["try", "try", "try", "try", "refund"])
