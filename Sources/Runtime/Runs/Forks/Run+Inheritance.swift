@@ -19,6 +19,27 @@ extension Run {
         }
     }
 
+    /// The time of the latest step or child of the user's.
+    var lastEffectAt: Int64 {
+        var latest = Int64.min
+        steps.visit { if !$0.name.text.hasPrefix("$") || ChildKey.isStart($0) { latest = max(latest, $1.recordedAt) } }
+        return latest
+    }
+
+    /// Limits the markers of a retry to the values that the fork has inherited, so that a replay skips none of its own.
+    mutating func fitRetriedWrites() {
+        for (key, step) in steps.members.filter({ ReplayMarker($0.key)?.kind == .written }).sorted(by: {
+            $0.key < $1.key
+        }) {
+            let count = ReplayMarker(key).flatMap { checkpoints[$0.call.key.name]?.count } ?? 0
+            guard count < key.occurrence else { continue }
+            steps.remove(key)
+            if case let fitted = StepKey(key.name.text, count), count > 0, steps[fitted] == nil {
+                steps.insert(step, for: fitted)
+            }
+        }
+    }
+
     /// Keeps the children that were started before the moment, so that they do not run again. A child that did not
     /// complete is started again if the fork may wait for it, unless the function had seen its end.
     mutating func inheritChildren(of source: Run, _ address: RunAddress, before moment: Int64, _ context: ApplyContext)

@@ -96,14 +96,12 @@ extension ForkRun: ReplicatedOperation {
         if let problem = try state.admit(start, key, context) { return OperationResult(turnedDown: problem) }
         state.startCount += 1
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
-        if context.featureLevel >= FeatureLevel.release4, let messages = source.messages {
-            var lastStepAt = Int64.min
-            run.steps.visit { _, step in lastStepAt = max(lastStepAt, step.recordedAt) }
-            run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
-        }
         if context.featureLevel >= FeatureLevel.release4 {
             run.inheritReplayState(of: source, before: moment)
             run.inheritChildren(of: source, origin.source, before: moment, context)
+            if let messages = source.messages, case let lastStepAt = run.lastEffectAt {
+                run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
+            }
             if let undone = source.retryPlan?.forkStep, run.steps[undone] != nil {
                 run.record(Array("true".utf8), as: ReplayMarker(.undone, RecordKey(.step, undone)).key, context)
             }
@@ -114,6 +112,7 @@ extension ForkRun: ReplicatedOperation {
         run.note(.fork, context)
         state.addArchive(archive, before: moment, to: &run, key, context)
         if let archive { state.inheritValues(archive, of: source, before: moment, in: &run, key, context) }
+        run.fitRetriedWrites()
         if case .reserved = start.placement { run.isListed = true }
         state.restore(run, for: key)
         state.assign(run.sequence)
