@@ -70,7 +70,9 @@ extension RunExecution {
     /// A loop of checks never lets the function reach the position of a cancellation, so the check that ends the loop
     /// is recorded. No other check may see the request early: an earlier execution may have passed it and started a step.
     private func isCheckingInLoop() -> Bool {
-        guard !isDryRun, state.withLock({ $0.scheduler.cancellation.isPending }), hasCaughtUp else { return false }
+        guard !isDryRun, state.withLock({ $0.scheduler.cancellation.isPending }), hasCaughtUp || isPastHistory else {
+            return false
+        }
         let now = environment.loop.now
         return state.withLock { $0.scheduler.cancellation.isCheckedInLoop(at: now) }
     }

@@ -213,7 +213,9 @@ extension RunExecution {
     }
 
     /// Whether an earlier execution got further than this point.
-    package var isReplaying: Bool { isDryRun || !hasCaughtUp || !state.withLock { $0.claims.startedCalls.isEmpty } }
+    package var isReplaying: Bool {
+        isDryRun || !(hasCaughtUp && state.withLock { $0.claims.startedCalls.isEmpty } || isPastHistory)
+    }
 }
 
 extension RunExecution: RunExecutorHost {
