@@ -1,12 +1,12 @@
 """The ways in which scenarios are run. All scenarios of a mode share one node, and run concurrently."""
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 
 from . import history
 from .api import Failure, contains, wait_for
-from .moves import Post, Run, Until
+from .moves import Post, Run, Step, Until
 from .programs import Program
 from .scenarios import Scenario
 from .stage import Stage
@@ -77,9 +77,16 @@ def _to_end(play: Play) -> None:
 
 def _evict_by_pause(play: Play) -> None:
     """Swift has no `replayAlways`, but a pause also ends the execution."""
-    for count in range(1, len(play.scenario.moves) + 1):
+    moves = play.scenario.moves
+    for count in range(1, len(moves) + 1):
         play.advance(count)
-        if not play.problem and play.run.stage.request("POST", play.run.path("/pause"), {})[0] == 200:
+        if play.problem or play.run.stage.request("POST", play.run.path("/pause"), {})[0] != 200:
+            continue
+        with ThreadPoolExecutor(1) as pool:
+            if count + 1 < len(moves) and isinstance(moves[count], Step):
+                # A resume would keep an execution whose step is running, so that step finishes first.
+                # If it has not begun, the execution has ended already, and the move needs the resume.
+                wait([pool.submit(play.advance, count + 1)], timeout=0.5)
             Post("/resume").play(play.run)
 
 
