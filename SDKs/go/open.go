@@ -44,7 +44,8 @@ type Config struct {
 	ReconnectWindow time.Duration
 
 	// Stopping is closed when the program begins to shut down, such as the Done channel of signal.NotifyContext. A step
-	// that fails from then on runs again if Close follows within 30 s. Set it if you drain a server before Close.
+	// that fails from then on runs again if Close follows within 30 s, unless its error is permanent or it is at most
+	// once. Set it if you drain a server before Close.
 	Stopping <-chan struct{}
 
 	// Log takes the records of the node and of Context.Log, possibly concurrently. Nil writes to package log.

@@ -29,14 +29,14 @@ enum NodeCommands {
         "remove", "Removes a node from the fleet permanently. It cannot rejoin with its old data.", arguments: ["ID"]
     ) { options, client in
         let id = try id(options.arguments[0], options)
-        func liveNode() -> JSONValue? {
-            (try? client.get("/v1/nodes"))?["nodes"]?.elements.first {
+        func liveNode() throws -> JSONValue? {
+            try client.get("/v1/nodes")["nodes"]?.elements.first {
                 $0["id"] == .integer(id) && $0["silentFor"] ?? .null == .null
             }
         }
-        let isLive = liveNode() != nil
+        let isLive = try liveNode() != nil
         let isDrained = try await wait("for the drain of node \(id)") {
-            liveNode()?["waitsFor"]?.elements.contains { $0.text?.hasPrefix("drains:") == true } != true
+            try liveNode()?["waitsFor"]?.elements.contains { $0.text?.hasPrefix("drains:") == true } != true
         }
         if !isDrained { Terminal.writeLine("The drain has not finished, so steps may run again.", to: .error) }
         _ = try client.send("DELETE", "/v1/nodes/\(id)")
@@ -59,10 +59,10 @@ enum NodeCommands {
     }
 
     /// - Returns: false after 30 seconds.
-    private static func wait(_ subject: String, until isDone: () -> Bool) async throws -> Bool {
+    private static func wait(_ subject: String, until isDone: () throws -> Bool) async throws -> Bool {
         let end = ContinuousClock.now + .seconds(30)
         for round in 0... {
-            if isDone() { break }
+            if try isDone() { break }
             guard ContinuousClock.now < end else { return false }
             if round == 10, Terminal.isInteractive(.error) { Terminal.writeLine("Waiting \(subject).", to: .error) }
             try await Task.sleep(for: .milliseconds(200))
