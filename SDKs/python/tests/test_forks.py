@@ -1,0 +1,173 @@
+"""What a fork or a retried run keeps of its history."""
+
+import asyncio
+
+import pytest
+
+import flotilla
+from support import echo, node_with, redeploy
+
+pytestmark = pytest.mark.flotilla
+
+proceed = flotilla.Signal("proceed")
+
+
+def failing_once():
+    outcomes = [ConnectionError()]
+
+    @flotilla.step
+    async def charge():
+        if outcomes:
+            raise outcomes.pop()
+
+    return charge
+
+
+async def retried(node, workflow):
+    with pytest.raises(flotilla.RunFailed):
+        await (run := await node.start(workflow)).result()
+    await run.retry()
+    return run
+
+
+async def values_after_replay(run):
+    await redeploy(run)
+    await run.signal(proceed, None)
+    return [event.value async for event in run.stream()]
+
+
+async def test_a_retried_run_emits_a_value_that_the_handler_of_its_failure_has_emitted_too():
+    charge = failing_once()
+
+    @flotilla.workflow
+    async def paying():
+        try:
+            await charge()
+        finally:
+            await flotilla.emit("tried")
+        await proceed.receive()
+
+    async with node_with(paying) as node:
+        assert await values_after_replay(await retried(node, paying)) == ["tried", "tried"]
+
+
+async def test_a_fork_of_a_retried_run_emits_each_value_once():
+    charge = failing_once()
+
+    @flotilla.workflow
+    async def paying():
+        try:
+            await charge()
+        except flotilla.StepFailed:
+            await flotilla.emit("failed")
+            raise
+        await echo(None)
+        await flotilla.emit("paid")
+        await proceed.receive()
+        await flotilla.emit("shipped")
+
+    async with node_with(paying) as node:
+        await values_after_replay(run := await retried(node, paying))
+        assert await values_after_replay(await run.fork("echo")) == ["paid", "shipped"]
+
+
+async def test_the_replay_of_a_retried_run_ends_although_no_call_takes_the_records_of_its_handler():
+    charge = failing_once()
+
+    @flotilla.workflow
+    async def paying():
+        try:
+            await charge()
+        except flotilla.StepFailed:
+            await echo("alert")
+            raise
+        return flotilla.is_replaying()
+
+    async with node_with(paying) as node:
+        assert await (await retried(node, paying)).result() is False
+
+
+async def test_a_fork_that_sends_its_token_again_waits_for_a_new_answer():
+    @flotilla.workflow
+    async def approving():
+        answer = await flotilla.awakeable("approval")
+        await flotilla.now()
+        await flotilla.emit(await echo(answer.token))
+        return await answer.result()
+
+    async def result_after(answer, run):
+        await node.resolve((await anext(run.stream())).value, answer)
+        return await run.result()
+
+    async with node_with(approving) as node:
+        assert await result_after("no", run := await node.start(approving)) == "no"
+        assert await result_after("yes", await run.fork("echo")) == "yes"
+
+
+inherits_receipt = pytest.mark.xfail(
+    reason="a receipt has the time of its message, so the fork inherits it", raises=flotilla.RunFailed, strict=True
+)
+
+
+@pytest.mark.parametrize("is_received", [False, pytest.param(True, marks=inherits_receipt)])
+async def test_a_fork_does_not_inherit_an_answer_that_came_during_the_step_that_it_repeats(is_received):
+    @flotilla.step
+    async def ask(token: str):
+        await node.resolve(token, flotilla.current_run().id)
+
+    @flotilla.workflow
+    async def approving():
+        answer = await flotilla.awakeable("approval")
+        await flotilla.now()
+        await ask(answer.token)
+        return await answer.result() if is_received or flotilla.current_run().id == "fork" else None
+
+    async with node_with(approving) as node:
+        await (run := await node.start(approving, id="source")).result()
+        assert await (await run.fork("ask", id="fork")).result(timeout=10) == "fork"
+
+
+async def test_a_fork_does_not_apply_an_inherited_update_again():
+    deposit = flotilla.Update("deposit", int, int)
+
+    @flotilla.workflow
+    async def saving():
+        total = 0
+        async for request in deposit:
+            total += request.input
+            await request.reply(total)
+            await flotilla.emit(await echo(total))
+
+    async with node_with(saving) as node:
+        await (run := await node.start(saving)).update(deposit, 5, id="first")
+        await anext(run.stream())
+        fork = await run.fork("echo")
+        assert await fork.update(deposit, 5, id="first") == 5
+        assert await fork.update(deposit, 1, id="second") == 6
+
+
+async def test_a_retry_does_not_repeat_an_object_call_whose_reply_is_forgotten():
+    counter = flotilla.Object("counter", initial=0)
+
+    @counter.method
+    def add(count: flotilla.State[int], amount: int) -> None:
+        count.value += amount
+
+    @flotilla.step
+    async def prepare():
+        # This stands for an attempt whose node was lost before it had recorded the reply.
+        await node.call(add, "page", 1, id=flotilla.current_step().idempotency_key.replace("prepare", "counter.add"))
+        # An object drops all but 1,000 replies after every 500 calls.
+        for _ in range(16):
+            await asyncio.gather(*(node.call(add, "page", 0) for _ in range(100)))
+
+    @flotilla.workflow
+    async def counting():
+        await prepare()
+        await flotilla.call(add, "page", 1)
+
+    async with node_with(counting, counter) as node:
+        run = await retried(node, counting)
+        with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+            await run.result()
+        assert await node.state(counter, "page") == 1
