@@ -179,18 +179,20 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
     /**
      * Waits for SIGTERM, SIGINT or an interrupt, restores the earlier signal handlers, and closes. The signal does not
      * end the JVM, so the caller can then close what its steps have used. If other threads keep the JVM alive for 5 s after
-     * a {@code main} that called this has ended, the JVM exits. It also returns after any other close.
+     * a {@code main} that called this has ended, the JVM exits. On another thread, those 5 s begin when this returns.
+     * It also returns after any other close.
      *
      * @throws FlotillaException if Flotilla has stopped by itself, or this JVM cannot handle signals
      */
     public void serve() {
         var stop = new CountDownLatch(1);
+        var closed = new CountDownLatch(1);
         var failure = whenClosed().handle((none, error) -> {
             stop.countDown();
             return error;
         });
         try {
-            Termination.await(stop);
+            Termination.await(stop, closed);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
         } catch (ReflectiveOperationException e) {
@@ -198,6 +200,7 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
                     "serve() needs the module jdk.unsupported and a JVM without -Xrs; use whenClosed() instead", e);
         } finally {
             close();
+            closed.countDown();
         }
         if (failure.join() instanceof FlotillaException error) throw error;
     }

@@ -15,35 +15,43 @@ import java.util.concurrent.CountDownLatch;
  * reflection, because javac's warning about {@code sun.misc.Signal} cannot be suppressed.
  */
 final class Termination {
+    /** {@code main} is the caller's thread if it runs the program's main method, and otherwise null. */
+    private record Waiter(CountDownLatch stop, CountDownLatch closed, Thread main) {}
+
     // A process has one handler for each signal, so all waiters share it. The class guards both fields.
-    private static final Set<CountDownLatch> WAITERS = new HashSet<>();
+    private static final Set<Waiter> WAITERS = new HashSet<>();
     private static final Map<Object, Object> EARLIER = new HashMap<>();
 
     private static final long EXIT_MILLISECONDS = 5_000;
 
     private Termination() {}
 
-    /** Waits for a latch that either signal also counts down. A signal or the last waiter restores the handlers. */
-    static void await(CountDownLatch latch) throws InterruptedException, ReflectiveOperationException {
+    /**
+     * Waits for {@code stop}, which either signal also counts down. A signal or the last waiter restores the handlers.
+     * The caller counts {@code closed} down once it has closed.
+     */
+    static void await(CountDownLatch stop, CountDownLatch closed) throws InterruptedException, ReflectiveOperationException {
+        // A launcher such as Maven runs main on a thread with another name.
+        boolean isMain = Thread.currentThread().getName().equals("main")
+                || StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getMethodName().equals("main")));
+        var waiter = new Waiter(stop, closed, isMain ? Thread.currentThread() : null);
         try {
-            add(latch);
-            latch.await();
-            if (wasSignalled(latch)) exitAfter(Thread.currentThread());
+            add(waiter);
+            stop.await();
         } finally {
-            remove(latch);
+            remove(waiter);
         }
     }
 
-    private static synchronized boolean wasSignalled(CountDownLatch latch) {
-        return !WAITERS.contains(latch);
-    }
-
     /** A server that stops in a shutdown hook would keep the JVM alive, because the signal has not started those hooks. */
-    private static void exitAfter(Thread caller) {
-        if (!caller.getName().equals("main")) return;
+    private static void exitAfter(List<Waiter> waiters) {
         Threads.platform("flotilla-exit").newThread(() -> {
             try {
-                caller.join();
+                for (Waiter waiter : waiters) {
+                    waiter.closed.await();
+                    // Any other thread may belong to a pool, and never end.
+                    if (waiter.main != null) waiter.main.join();
+                }
                 // Without such a server, the JVM ends by itself, with the exit code that main has earned.
                 Thread.sleep(EXIT_MILLISECONDS);
                 System.exit(143);
@@ -53,8 +61,8 @@ final class Termination {
         }).start();
     }
 
-    private static synchronized void add(CountDownLatch latch) throws ReflectiveOperationException {
-        WAITERS.add(latch);
+    private static synchronized void add(Waiter waiter) throws ReflectiveOperationException {
+        WAITERS.add(waiter);
         if (!EARLIER.isEmpty()) return;
         Class<?> signalType = Class.forName("sun.misc.Signal");
         var wake = MethodHandles.lookup().findStatic(Termination.class, "wakeAll", MethodType.methodType(void.class));
@@ -66,15 +74,17 @@ final class Termination {
         }
     }
 
-    private static synchronized void remove(CountDownLatch latch) throws ReflectiveOperationException {
-        WAITERS.remove(latch);
+    private static synchronized void remove(Waiter waiter) throws ReflectiveOperationException {
+        WAITERS.remove(waiter);
         if (WAITERS.isEmpty()) restore();
     }
 
     private static synchronized void wakeAll() throws ReflectiveOperationException {
-        WAITERS.forEach(CountDownLatch::countDown);
+        List<Waiter> woken = List.copyOf(WAITERS);
+        woken.forEach(waiter -> waiter.stop.countDown());
         WAITERS.clear();
         restore();
+        exitAfter(woken);
     }
 
     private static void restore() throws ReflectiveOperationException {

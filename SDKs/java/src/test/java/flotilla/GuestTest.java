@@ -232,4 +232,26 @@ class GuestTest {
         assertNotSame(JacksonCodec.defaultMapper().constructType(GuestTest.class),
                 TypeFactory.defaultInstance().constructType(GuestTest.class));
     }
+
+    /** Serves on a thread that never ends, while main waits for a shutdown hook, as with a web server. */
+    static final class ServingInAPool {
+        private ServingInAPool() {}
+
+        public static void main(String[] arguments) throws Exception {
+            Node node = node().closeOnExit(false).open();
+            var closed = node.whenClosed();
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> Runtime.getRuntime().halt(closed.isDone() ? 0 : 1)));
+            var pool = java.util.concurrent.Executors.newSingleThreadExecutor();
+            Thread thread = pool.submit(Thread::currentThread).get();
+            pool.execute(node::serve);
+            Fixtures.eventually(() -> java.util.Arrays.toString(thread.getStackTrace()).contains("CountDownLatch.await"));
+            new ProcessBuilder("sh", "-c", "kill " + ProcessHandle.current().pid()).start();
+            Thread.currentThread().join();
+        }
+    }
+
+    @Test
+    void aSignalEndsAJvmThatServesOnAnotherThreadThanMain(@TempDir Path folder) throws Exception {
+        runToItsEnd(ServingInAPool.class, folder);
+    }
 }
