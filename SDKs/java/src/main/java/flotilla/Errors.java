@@ -29,6 +29,8 @@ final class Errors {
     }
 
     static final Json BRANCH_CANCELLED = Json.object("code", "branchCancelled", "message", "the branch was cancelled");
+    /** What a client call gets for the failure of what it has called. */
+    private static final List<ErrorCode> CALLEE_CODES = List.of(ErrorCode.FAILED, ErrorCode.REJECTED, ErrorCode.TERMINATED);
     private static final int TEXT_MAX = 16_000;
     /** The engine drops a value of more than 64 KiB, and with it the class. */
     private static final int VALUE_MAX = 60_000;
@@ -56,6 +58,28 @@ final class Errors {
         String name = registered != null ? registered.name() : simple.isEmpty() ? error.getClass().getName() : simple;
         Json description = Json.object("type", name, "message", message(error));
         if (error instanceof FlotillaException own) return description.with("code", own.code().wireName());
+        return withValue(description, name, error);
+    }
+
+    /**
+     * Describes a callee's failure as the work's own, because the library keeps only the message of an error with a code,
+     * and another run's cancellation would pass for that of this run.
+     */
+    Json ofWork(Throwable error, boolean mayBeCancelled) {
+        if (error instanceof FlotillaException own
+                && (CALLEE_CODES.contains(own.code()) || own.code() == ErrorCode.CANCELLED && !mayBeCancelled)) {
+            String name = recordedName(own.code());
+            return withValue(Json.object("type", name, "message", message(error)), name, error);
+        }
+        return describe(error);
+    }
+
+    private static String recordedName(ErrorCode code) {
+        return "WorkflowError." + code.wireName();
+    }
+
+    /** Adds the outermost registered exception of the chain. */
+    private Json withValue(Json description, String name, Throwable error) {
         for (Throwable link : chain(error)) {
             ExceptionType<?> type = typeOf(link);
             if (type == null) continue;
@@ -280,7 +304,7 @@ final class Errors {
         }
         if (!ErrorCode.STEP_FAILED.wireName().equals(error.get("code").asText())) return null;
         return Stream.of(ErrorCode.STEP_TIMED_OUT, ErrorCode.UNENCODABLE, ErrorCode.RESULT_TOO_LARGE)
-                .filter(code -> ("WorkflowError." + code.wireName()).equals(failure.get("type").asText())).findAny()
+                .filter(code -> recordedName(code).equals(failure.get("type").asText())).findAny()
                 .map(code -> new FlotillaException(code, failure.get("message").asText())).orElse(null);
     }
 
@@ -307,8 +331,13 @@ final class Errors {
         String message = error.get("message").asText();
         Json json = error.get("failure");
         Failure failure = json.isNull() ? null : new Failure(json.get("type").asText(), json.get("message").asText());
+        for (ErrorCode callee : CALLEE_CODES) {
+            if (error.get("isOwn").isTrue() && recordedName(callee).equals(json.get("type").asText())) {
+                return new StepFailedException(callee, failure.message(), failure, cause);
+            }
+        }
         return switch (code) {
-            case STEP_FAILED -> new StepFailedException(message, failure, cause);
+            case STEP_FAILED -> new StepFailedException(code, message, failure, cause);
             case CANCELLED -> new RunCancelledException(message);
             default -> new FlotillaException(code, message, failure, cause, error.get("hasAlreadyRun").isTrue());
         };

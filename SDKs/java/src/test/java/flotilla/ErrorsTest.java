@@ -135,4 +135,37 @@ class ErrorsTest {
             assertEquals(1, lines.all.stream().filter(line -> line.contains("nobody has joined")).count());
         }
     }
+
+    @Test
+    void aStepThatThrowsTheFailureOfItsCalleeKeepsTheRegisteredExceptionAndTheCode() {
+        Workflow<Void, String> bank = workflow("bank", w -> {
+            throw new Expired(2020);
+        });
+        try (Node other = node(bank, REFUSED).open()) {
+            StepAction call = step -> start(other, bank).result().join();
+            Workflow<Void, String> shop = workflow("shop", w -> {
+                var last = assertThrows(StepFailedException.class, () -> w.step("retried", Retry.attempts(1), call));
+                assertInstanceOf(Expired.class, last.getCause());
+                var error = assertThrows(StepFailedException.class, () -> w.step("once", call));
+                assertEquals(ErrorCode.FAILED, error.code());
+                assertInstanceOf(Expired.class, error.getCause());
+                throw error;
+            });
+            try (Node node = node(shop, REFUSED).replayAlways(true).open()) {
+                var error = failure(ErrorCode.FAILED, start(node, shop).result());
+                assertEquals(2020, assertInstanceOf(Expired.class, error.getCause(), error.getMessage()).year);
+            }
+        }
+    }
+
+    @Test
+    void theCancellationOfAnotherRunIsAnOrdinaryFailureOfAStep() {
+        Workflow<Void, String> listen = workflow("listen", w -> w.receive(Fixtures.WORD));
+        try (Node other = node(listen).open()) {
+            Run<String> run = start(other, listen);
+            Fixtures.get(run.cancel("unwanted"));
+            assertEquals("STEP_FAILED",
+                    outputOf(w -> Fixtures.caught(() -> w.step("wait", String.class, step -> run.result().join()))));
+        }
+    }
 }
