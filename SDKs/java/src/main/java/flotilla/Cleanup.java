@@ -1,8 +1,6 @@
 package flotilla;
 
-import java.io.DataInputStream;
 import java.io.IOException;
-import java.io.InputStream;
 import java.lang.StackWalker.Option;
 import java.lang.StackWalker.StackFrame;
 import java.util.ArrayList;
@@ -41,9 +39,10 @@ final class Cleanup {
     private static final ClassValue<Map<String, List<Block>>> BLOCKS = new ClassValue<>() {
         @Override
         protected Map<String, List<Block>> computeValue(Class<?> type) {
-            try (InputStream file = type.getResourceAsStream("/" + type.getName().replace('.', '/') + ".class")) {
-                // Generated classes, such as those of lambdas, have no file and no such blocks.
-                return file == null ? Map.of() : readClass(new DataInputStream(file));
+            try {
+                Map<String, List<Block>> blocks = new HashMap<>();
+                new ClassFile(type).methods.forEach((method, code) -> blocks.put(method, blocks(code)));
+                return blocks;
             } catch (IOException | RuntimeException e) {
                 Log.failure("the finally blocks of " + type.getName() + " are unknown, so shield their steps", e);
                 return Map.of();
@@ -71,72 +70,11 @@ final class Cleanup {
                 block -> block.contains(frame.getByteCodeIndex(), frame.getLineNumber()));
     }
 
-    // The format is in chapter 4 of the JVM specification.
-
-    private static Map<String, List<Block>> readClass(DataInputStream in) throws IOException {
-        in.skipNBytes(8);
-        String[] texts = new String[in.readUnsignedShort()];
-        for (int index = 1; index < texts.length; index++) {
-            switch (in.readUnsignedByte()) {
-                case 1 -> texts[index] = in.readUTF();
-                case 7, 8, 16, 19, 20 -> in.skipNBytes(2);
-                case 15 -> in.skipNBytes(3);
-                case 3, 4, 9, 10, 11, 12, 17, 18 -> in.skipNBytes(4);
-                case 5, 6 -> {
-                    in.skipNBytes(8);
-                    index++;
-                }
-                default -> throw new IOException("the class file has an unknown kind of constant");
-            }
-        }
-        in.skipNBytes(6);
-        in.skipNBytes(2L * in.readUnsignedShort());
-        // Fields have the layout of methods.
-        readMembers(in, texts);
-        return readMembers(in, texts);
-    }
-
-    private static Map<String, List<Block>> readMembers(DataInputStream in, String[] texts) throws IOException {
-        Map<String, List<Block>> blocks = new HashMap<>();
-        for (int members = in.readUnsignedShort(); members > 0; members--) {
-            in.skipNBytes(2);
-            String member = texts[in.readUnsignedShort()] + texts[in.readUnsignedShort()];
-            for (int attributes = in.readUnsignedShort(); attributes > 0; attributes--) {
-                if (enters("Code", in, texts)) blocks.put(member, readCode(in, texts));
-            }
-        }
-        return blocks;
-    }
-
-    /** Reads the header of an attribute, and skips the attribute unless it has this name. */
-    private static boolean enters(String name, DataInputStream in, String[] texts) throws IOException {
-        boolean isWanted = name.equals(texts[in.readUnsignedShort()]);
-        int length = in.readInt();
-        if (!isWanted) in.skipNBytes(length);
-        return isWanted;
-    }
-
-    private static List<Block> readCode(DataInputStream in, String[] texts) throws IOException {
-        in.skipNBytes(4);
-        byte[] code = in.readNBytes(in.readInt());
-        Map<Integer, BitSet> guarded = new HashMap<>();
-        for (int handlers = in.readUnsignedShort(); handlers > 0; handlers--) {
-            int start = in.readUnsignedShort();
-            int end = in.readUnsignedShort();
-            int handler = in.readUnsignedShort();
-            if (in.readUnsignedShort() == 0) guarded.computeIfAbsent(handler, key -> new BitSet()).set(start, end);
-        }
-        int[] lines = new int[code.length];
-        for (int attributes = in.readUnsignedShort(); attributes > 0; attributes--) {
-            if (!enters("LineNumberTable", in, texts)) continue;
-            for (int count = in.readUnsignedShort(); count > 0; count--) {
-                lines[in.readUnsignedShort()] = in.readUnsignedShort();
-            }
-        }
+    private static List<Block> blocks(ClassFile.Code code) {
         List<Block> blocks = new ArrayList<>();
-        guarded.forEach((handler, offsets) -> {
-            var block = new Block(new BitSet(), offsets, rethrow(code, handler));
-            for (int offset = handler; offset < block.end; offset++) block.lines.set(lines[offset]);
+        code.guarded().forEach((handler, offsets) -> {
+            var block = new Block(new BitSet(), offsets, rethrow(code.bytes(), handler));
+            for (int offset = handler; offset < block.end; offset++) block.lines.set(code.lines()[offset]);
             blocks.add(block);
         });
         return blocks;

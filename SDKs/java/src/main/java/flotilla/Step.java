@@ -5,7 +5,7 @@ import java.util.Objects;
 /** The code of a step or an undo step, for as long as the library may ask for an attempt. */
 record Step(String name, StepFunction<?> function, Retry retry, boolean isAtMostOnce, TypeRef<?> type) {
     static StepFunction<Void> function(StepAction action) {
-        Objects.requireNonNull(action, "code");
+        DroppedFutures.warnOf(Objects.requireNonNull(action, "code"));
         return step -> {
             action.run(step);
             return null;
