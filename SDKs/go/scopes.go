@@ -137,7 +137,8 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	e.lastCall++
 	f.Call = e.lastCall
 	s.undos = append(s.undos, f.Call)
-	e.addStep(f.Call, step{func(ctx context.Context) ([]byte, error) { return []byte("null"), code(ctx) }, o.isRetryable, false})
+	undo := func(ctx context.Context) ([]byte, error) { return []byte("null"), code(ctx) }
+	e.addStep(f.Call, step{undo, o.isRetryable, false, o.attemptTimeout})
 	e.write(f)
 	return nil
 }
