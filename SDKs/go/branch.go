@@ -264,6 +264,12 @@ func (e *execution) exit(s *scope, output []byte, err error) {
 		if s.number == 0 && e.endsAsCancelled(err) {
 			r = errorReport{Code: ErrCancelled, Message: r.Message}
 		}
+		// Version 0.2.0 had another name for a pointer to a registered type. Its history must still replay.
+		if s.number == 0 && annexOf(r.Value).IsPointer {
+			if name, ok := e.session.failedRuns.Load(e.identity().RunID); ok {
+				r.Type = name.(string)
+			}
+		}
 		if r.IsBug = isBug(err); r.IsBug || e.isReplaying.Load() {
 			r.Stack = stackOf(err)
 		}

@@ -33,7 +33,7 @@ func (e *Error) Error() string { return e.Message }
 func (e *Error) Is(target error) bool {
 	code, _ := target.(Code)
 	if code == ErrStepTimedOut || code == ErrUnencodable || code == ErrResultTooLarge {
-		if e.Code == ErrStepFailed && e.Failure != nil && e.Failure.Type == "WorkflowError."+string(code) {
+		if e.Code == ErrStepFailed && e.Failure != nil && e.Failure.Type == codePrefix+string(code) {
 			return true
 		}
 	}
@@ -172,10 +172,11 @@ func parseRecordedError(payload []byte) (err, problem error) {
 	if parsed.Code == branchCancelled {
 		return context.Canceled, nil
 	}
+	problem = parsed.restore()
 	if parsed.IsOwn && parsed.Failure != nil {
 		parsed.Message = parsed.Failure.Message
+		parsed.restoreCalleeCode()
 	}
-	problem = parsed.restore()
 	return &parsed.Error, problem
 }
 

@@ -192,7 +192,9 @@ func (e *execution) answerQuery() {
 	var answer []byte
 	protectThen(e.log,
 		func() (err error) { answer, err = e.handlers[f.Name](f.Payload); return err },
-		func(err error) { e.session.conn.Send(e.session.answerFrame(f.Call, answer, err, false, false)) })
+		func(err error) {
+			e.session.conn.Send((&work{session: e.session, frame: f}).answerFrame(answer, err, false, false))
+		})
 }
 
 // Ask runs the query, and returns its answer.

@@ -182,7 +182,9 @@ func init() {
 		return open(ctx, config.(Config), hello, definitions.([]Definition))
 	}
 	hook.DescribeError = func(err error) []byte { return report(err, false).bytes() }
-	hook.NoteFailedRun = func(replayer any, runID string) { replayer.(*Client).session.failedRuns.Store(runID, nil) }
+	hook.NoteFailedRun = func(replayer any, runID, failureType string) {
+		replayer.(*Client).session.failedRuns.Store(runID, failureType)
+	}
 }
 
 // Close stops gracefully: running steps get their grace period, and runs are handed over. It may be called again.

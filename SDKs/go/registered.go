@@ -26,6 +26,8 @@ type registeredError struct {
 	compareFields func(e *execution, step string, value []byte)
 	// sentinel is nil for a type.
 	sentinel error
+	// declared is nil for a sentinel.
+	declared reflect.Type
 }
 
 // annex holds the members that the SDK adds to the JSON of an error. Other decoders ignore them.
@@ -38,9 +40,11 @@ type annex struct {
 	Timeouts map[string]bool `json:"$timeouts,omitempty"`
 	// Lists are the elements of its fields that are slices or maps of errors.
 	Lists map[string][]listedError `json:"$lists,omitempty"`
+	// IsPointer says that the error was a pointer to the registered type.
+	IsPointer bool `json:"$pointer,omitempty"`
 }
 
-func (a annex) isEmpty() bool { return len(a.Causes)+len(a.Messages)+len(a.Lists) == 0 }
+func (a annex) isEmpty() bool { return len(a.Causes)+len(a.Messages)+len(a.Lists) == 0 && !a.IsPointer }
 
 type recordedError struct {
 	Type  string          `json:"type"`
@@ -54,14 +58,21 @@ var registry struct {
 
 // RegisterError lets errors of type E survive recording, so that errors.As finds them in the error of a step or a run.
 // They pass through JSON, in the first execution too. A field of type error keeps its message, and a field
-// that cannot be encoded comes back as zero.
+// that cannot be encoded comes back as zero. Registering a struct type also covers pointers to it.
 //
 // The name identifies the type in histories and in other languages. If a recorded error no longer decodes as E, its
 // run is paused. Call it during initialization.
 func RegisterError[E error](name string) {
 	register(registeredError{
-		name:    name,
-		matches: func(err error) bool { _, ok := err.(E); return ok },
+		name:     name,
+		declared: typeOf[E](),
+		matches: func(err error) bool {
+			if pointer, ok := any(err).(*E); ok {
+				return pointer != nil && typeOf[E]().Kind() == reflect.Struct && !isDeclared(typeOf[*E]())
+			}
+			_, ok := err.(E)
+			return ok
+		},
 		compareFields: func(e *execution, step string, value []byte) {
 			if restored, err := decodeRecord[E](value); err == nil {
 				compare(e, "error", step, withoutPromoted(value, restored), restored)
@@ -77,6 +88,9 @@ func RegisterError[E error](name string) {
 				fillErrorFields(target, extra, inner)
 				if err := fillErrorLists(target, extra.Lists); err != nil {
 					return nil, err
+				}
+				if pointer, ok := any(&restored).(error); ok && extra.IsPointer {
+					return pointer, nil
 				}
 				return restored, nil
 			}
@@ -114,6 +128,15 @@ func registered() []registeredError {
 	return registry.errors
 }
 
+func isDeclared(t reflect.Type) bool {
+	for _, entry := range registered() {
+		if entry.declared == t {
+			return true
+		}
+	}
+	return false
+}
+
 func isRegistered(err error) bool {
 	for _, entry := range registered() {
 		if entry.matches(err) {
@@ -124,8 +147,8 @@ func isRegistered(err error) bool {
 }
 
 // recordChain describes the outermost registered error in err's chain, and puts the others into its annex. It also
-// returns a warning for each that would come back changed.
-func recordChain(err error) (outer recordedError, warnings []string) {
+// returns a warning for each that would come back changed. The annex ends with more.
+func recordChain(err error, more ...recordedError) (outer recordedError, warnings []string) {
 	var links []error
 	var entries []registeredError
 	var dropped string
@@ -157,9 +180,13 @@ func recordChain(err error) (outer recordedError, warnings []string) {
 		value := entries[i].record(links[i], nil, wrappedSizeMax/(len(links)-1))
 		inner = append(inner, recordedError{entries[i].name, value})
 	}
-	outer = recordedError{entries[0].name, entries[0].record(links[0], inner, causeSizeMax)}
+	outer = recordedError{entries[0].name, entries[0].record(links[0], append(inner, more...), causeSizeMax)}
 	for i, recorded := range append([]recordedError{outer}, inner...) {
-		if d := entries[i].compare(links[i], recorded.Value); d.severity != unchanged {
+		sizeMax := causeSizeMax
+		if i > 0 {
+			sizeMax = wrappedSizeMax / len(inner)
+		}
+		if d := entries[i].compare(links[i], recorded.Value, sizeMax); d.severity != unchanged {
 			warnings = append(warnings, d.describe("the error '"+recorded.Type+"'"))
 		}
 	}
@@ -204,20 +231,24 @@ func lostField(a, b reflect.Value) string {
 }
 
 // compare finds the field that a record changes most. The fields of the annex do not count.
-func (r registeredError) compare(err error, value []byte) (worst difference) {
+func (r registeredError) compare(err error, value []byte, sizeMax int) (worst difference) {
 	defer func() { _ = recover() }() // The user's methods may panic.
 	restored, _ := r.restore(value, nil)
 	if r.sentinel != nil || restored == nil {
 		return worst
 	}
 	check := func(path string, a, b reflect.Value) {
-		if _, err := encode(a.Interface(), "an error"); err != nil {
+		data, err := encode(a.Interface(), "an error")
+		if err != nil {
 			if worst.severity == unchanged && path != "" && !a.IsZero() && b.IsZero() {
 				worst = difference{retyped, path, "it has no JSON, and comes back as zero"}
 			}
 			return
 		}
 		if d := (comparison{}).values(a, b); d.severity > worst.severity {
+			if b.IsZero() && len(value)+len(path)+len(data) > sizeMax {
+				d.text = fmt.Sprintf("the error does not fit into %d bytes, so this comes back as zero; shorten it", sizeMax)
+			}
 			worst = difference{d.severity, path, d.text}
 		}
 	}
@@ -267,6 +298,7 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		fields := exportedFields(reflect.ValueOf(err))
 		wrapped := errorFields(addressable(reflect.ValueOf(err)))
 		extra.Messages = messagesOf(wrapped, sizeMax/8)
+		extra.IsPointer = reflect.TypeOf(err) == reflect.PointerTo(r.declared)
 		extra.Timeouts = timeoutsOf(wrapped)
 		extra.Lists = listsOf(fields, sizeMax/4)
 		if whole, _ := encode(faithful(reflect.ValueOf(err)), "an error"); !fits(whole) && fits([]byte("[]")) {
@@ -386,6 +418,7 @@ func withoutAnnex(value []byte) []byte {
 	delete(members, "$messages")
 	delete(members, "$timeouts")
 	delete(members, "$lists")
+	delete(members, "$pointer")
 	value, _ = encode(members, "an error") // Its members are valid JSON.
 	return value
 }

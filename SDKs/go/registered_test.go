@@ -166,3 +166,22 @@ func TestARegisteredNetworkErrorStillReportsItsTimeout(t *testing.T) {
 		return errors.As(err, &failed) && failed.Timeout(), nil
 	}))
 }
+
+func TestAPointerToARegisteredTypeComesBackAsAPointer(t *testing.T) {
+	refusal := &Declined{[]string{"expired"}}
+	returns(t, refusal)(runOnce(t, Config{ReplayAlways: true}, func(w *Context) (found *Declined, _ error) {
+		errors.As(Do(w, "charge", func(context.Context) error { return refusal }), &found)
+		return found, nil
+	}))
+}
+
+func TestTheWarningForALargeFieldOfAnErrorNamesItsSize(t *testing.T) {
+	log := new(journal)
+	_, _ = runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) {
+		return none, &gatewayError{Body: strings.Repeat("x", 70_000), Err: errSoldOut}
+	})
+	eventually(t, "the field is reported", func() bool { return strings.Contains(log.String(), ".Body") })
+	if !strings.Contains(log.String(), "does not fit into 60000 bytes") {
+		t.Error(log)
+	}
+}

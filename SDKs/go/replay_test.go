@@ -152,6 +152,17 @@ func TestAHistoryThatFailedWithAWrappedCancellationStillReplays(t *testing.T) {
 	must(t, flotillatest.Replay(history, simple(sleepThen(func(_ *Context, err error) error { return Wrapper{err} }))))
 }
 
+type unlisted struct{ Declined }
+
+func TestAHistoryThatFailedWithAPointerToARegisteredTypeStillReplays(t *testing.T) {
+	// Version 0.2.0 recorded the pointer as an unregistered error.
+	node, _ := start(t, Config{}, func(*Context) (None, error) { return none, unlisted{} })
+	equal(t, settled(t, node).Status, "failed")
+	history, err := node.ExportHistory(limited(t), "run")
+	must(t, err)
+	must(t, flotillatest.Replay(history, simple(func(*Context) (None, error) { return none, &Declined{} })))
+}
+
 // completeTask acts as a worker for one task named "count".
 func completeTask(t *testing.T, node *Node, queue string, output any) {
 	t.Helper()

@@ -39,7 +39,7 @@ type session struct {
 	closeWithin time.Duration
 	// running counts executions and work.
 	running sync.WaitGroup
-	// failedRuns holds the run IDs of the failed histories that a replayer was given.
+	// failedRuns holds the failure types of the failed histories that a replayer was given, by run ID.
 	failedRuns sync.Map
 	// warnings holds the keys of warnOnce.
 	warnings sync.Map

@@ -55,22 +55,22 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 				}
 			}
 			return err
-		}, func(err error) { w.answer(w.session.answerFrame(f.Call, result, err, isPermanent, w.ctx.Err() != nil)) })
+		}, func(err error) { w.answer(w.answerFrame(result, err, isPermanent, w.ctx.Err() != nil)) })
 	}()
 }
 
 // dropProfilerLabels keeps a new goroutine from inheriting the labels of whichever caller has exchanged frames.
 func dropProfilerLabels() { pprof.SetGoroutineLabels(context.Background()) }
 
-func (s *session) answerFrame(call uint32, result []byte, err error, isPermanent, isAborted bool) wire.Frame {
-	f := wire.Frame{Kind: wire.Done, Call: call, Payload: result}
+func (w *work) answerFrame(result []byte, err error, isPermanent, isAborted bool) wire.Frame {
+	f := wire.Frame{Kind: wire.Done, Call: w.frame.Call, Payload: result}
 	if err == nil {
 		if err = checkFrame(&f, ErrResultTooLarge); err == nil {
 			return f
 		}
 		isPermanent = true
 	}
-	f.Kind, f.Payload = wire.Failed, s.report(err, isAborted).bytes()
+	f.Kind, f.Payload = wire.Failed, w.report(err, isAborted).bytes()
 	if isPermanent {
 		f.Flags = wire.Permanent
 	}
@@ -136,7 +136,7 @@ func (s *session) abortWork(f wire.Frame) {
 			time.AfterFunc(abandonAfter, check)
 		default:
 			w.log(LevelWarning, "a step ignores its cancelled context, and is left running")
-			w.answer(w.session.answerFrame(f.Call, nil, context.Canceled, false, true))
+			w.answer(w.answerFrame(nil, context.Canceled, false, true))
 		}
 	}
 	time.AfterFunc(abandonAfter, check)

@@ -32,10 +32,13 @@ func openReplayer(workflows []flotilla.Definition) (*flotilla.Client, error) {
 
 func replay(replayer *flotilla.Client, history []byte) error {
 	var recorded struct {
-		Workflow struct{ Run, Status string }
+		Workflow struct {
+			Run, Status string
+			Failure     struct{ Type string }
+		}
 	}
 	if json.Unmarshal(history, &recorded) == nil && recorded.Workflow.Status == "failed" {
-		hook.NoteFailedRun(replayer, recorded.Workflow.Run)
+		hook.NoteFailedRun(replayer, recorded.Workflow.Run, recorded.Workflow.Failure.Type)
 	}
 	var verdict struct{ Mismatch *string }
 	if err := replayer.Request(context.Background(), "POST", "/host/replay", json.RawMessage(history), &verdict); err != nil {
