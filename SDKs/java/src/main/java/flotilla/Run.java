@@ -51,7 +51,10 @@ public final class Run<O> {
         });
     }
 
-    /** Sends a signal. The future completes when the signal is durable. */
+    /**
+     * Sends a signal. The future completes when the signal is durable. Signals in flight may overtake each other, so wait
+     * for it before you send one that must arrive later.
+     */
     public <T> CompletableFuture<Void> signal(Signal<T> signal, T value) {
         return signal(signal, value, Json.EMPTY);
     }
