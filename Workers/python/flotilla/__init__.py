@@ -31,7 +31,7 @@ import time
 import types
 import urllib.parse
 from queue import SimpleQueue
-from typing import Any, Callable, Mapping, Sequence, TypeVar
+from typing import Any, Callable, Iterator, Mapping, Sequence, TypeVar
 
 from . import _calling, _forks, _outcomes, _watch
 
@@ -164,6 +164,9 @@ class Worker:
 
     #: How many seconds a worker that ends tries to tell of it.
     _FAREWELL = 5
+    #: For how many seconds a call is retried in a way that the timeout of another one aborts. Without a limit,
+    #: a large result that delays the heartbeats on a slow link would never arrive.
+    _IMPATIENCE = 35
 
     def __init__(
         self,
@@ -206,6 +209,7 @@ class Worker:
         self._concurrency = 0
         self._poll: _Connection | None = None
         self._idle: dict[str, list[_Connection]] = {}
+        self._abortable: dict[_Connection, str] = {}
         self._given: SimpleQueue[Task | None] = SimpleQueue()
         self._thread_count = 0
 
@@ -251,7 +255,7 @@ class Worker:
             return
         beat = threading.Thread(target=self._beat, args=(registration["heartbeatSeconds"],), daemon=True)
         beat.start()
-        watch = _watch.Watch(self.addresses, self._connect, self.id, self.queue)
+        watch = _watch.Watch(self.addresses, self._connect, self._leave, self.id, self.queue)
         if self._is_watched:
             watch.start(self._current)
         _log.info("%s does %s of queue %s", self.name, ", ".join(sorted(self._handlers)), self.queue)
@@ -407,11 +411,13 @@ class Worker:
         is_poll: bool = False,
     ) -> Any:
         """Asks until a node answers, or there is no more time for it: all calls may arrive twice."""
-        pause = 0.1
+        pause, began_at = 0.1, time.monotonic()
         while True:
             current, sent_at = self._current, time.monotonic()
+            address = self.addresses[current % len(self.addresses)]
+            may_abort = is_poll or sent_at - began_at < self._IMPATIENCE
             try:
-                status, answer = self._send(self.addresses[current % len(self.addresses)], path, body, timeout, is_poll)
+                status, answer = self._send(address, path, body, timeout, is_poll, may_abort)
                 if status < 300:
                     return json.loads(answer) if answer else None
                 # A node of an earlier version knows nothing of workers.
@@ -421,7 +427,9 @@ class Worker:
                     refusal.status = status
                     raise refusal
             except (OSError, http.client.HTTPException) as error:
-                _log.debug("%s: %s", self.addresses[current % len(self.addresses)], error)
+                _log.debug("%s: %s", address, error)
+                if isinstance(error, socket.timeout):
+                    self._leave(address)
             if until():
                 return None
             if self._current == current:
@@ -432,11 +440,39 @@ class Worker:
             time.sleep(pause * _random.uniform(0.5, 1))
             pause = min(2, pause * 2)
 
+    def _is_current(self, address: str) -> bool:
+        return address == self.addresses[self._current % len(self.addresses)]
+
+    def _leave(self, address: str) -> None:
+        """Aborts the requests to an address that has timed out, so that they go to the next one, if there is one."""
+        if set(self.addresses) == {address}:
+            return
+        with self._changed:
+            while self._is_current(address):
+                self._current += 1
+            for connection, target in self._abortable.items():
+                if target == address:
+                    with contextlib.suppress(OSError):
+                        # `SSLSocket.shutdown` would drop the TLS state that another thread is using.
+                        socket.socket.shutdown(connection.sock, socket.SHUT_RDWR)
+
+    @contextlib.contextmanager
+    def _aborting_on_leave(self, connection: _Connection, address: str) -> Iterator[None]:
+        with self._changed:
+            if not self._is_current(address):
+                raise ConnectionAbortedError("the worker has left this node")
+            self._abortable[connection] = address
+        try:
+            yield
+        finally:
+            with self._changed:
+                del self._abortable[connection]
+
     def _connect(self, address: str) -> _Connection:
         return _Connection(address, self._tls, self._token)
 
     def _send(
-        self, address: str, path: str, body: Mapping[str, Any] | bytes, timeout: float, is_poll: bool
+        self, address: str, path: str, body: Mapping[str, Any] | bytes, timeout: float, is_poll: bool, may_abort: bool
     ) -> tuple[int, bytes]:
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         while True:
@@ -449,14 +485,15 @@ class Worker:
                     self._poll = connection
                     if self._stopping.is_set():
                         raise ConnectionAbortedError("the worker ends")
-                status, answer, stays_open = connection.post(path, content, timeout)
+                with self._aborting_on_leave(connection, address) if may_abort else contextlib.nullcontext():
+                    status, answer, stays_open = connection.post(path, content, timeout)
             except socket.timeout:
                 connection.close()
                 raise
             except (OSError, http.client.HTTPException):
                 connection.close()
                 # The node may have closed it while nothing was sent.
-                if used and not self._stopping.is_set():
+                if used and self._is_current(address) and not self._stopping.is_set():
                     continue
                 raise
             finally:

@@ -30,11 +30,19 @@ class Connection(Protocol):
 
 
 class Watch:
-    """Keeps a watch open from `start()` to `stop()`."""
+    """Keeps a watch open from `start()` to `stop()`, and calls `on_timeout` with an address that is silent."""
 
-    def __init__(self, addresses: Sequence[str], connect: Callable[[str], Connection], worker: str, queue: str) -> None:
+    def __init__(
+        self,
+        addresses: Sequence[str],
+        connect: Callable[[str], Connection],
+        on_timeout: Callable[[str], None],
+        worker: str,
+        queue: str,
+    ) -> None:
         self._addresses = addresses
         self._connect = connect
+        self._on_timeout = on_timeout
         self._path = f"/v1/workers/{worker}/watch"
         self._body = json.dumps({"queue": queue}).encode()
         self._connection: Connection | None = None
@@ -67,7 +75,9 @@ class Watch:
         try:
             connection = self._connection = self._connection or self._connect(address)
             status, _, stays_open = connection.post(self._path, self._body, _TIMEOUT)
-        except (OSError, http.client.HTTPException):
+        except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, socket.timeout):
+                self._on_timeout(address)
             status, stays_open = 0, False
         if status != 204 or not stays_open:
             self._disconnect()
