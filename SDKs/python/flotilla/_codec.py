@@ -168,10 +168,10 @@ class Codec:
                     )
 
     def _changes_of_entries(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
+        if _has_repeated_key(value):
+            yield _Change(path, "a key has several values; pass a dict of lists")
         if len(value) != len(back):
             yield _Change(path, "two of its keys become equal")
-        if hasattr(type(value), "getlist") and any(len(value.getlist(key)) > 1 for key in value):
-            yield _Change(path, "a key has several values; pass a dict of lists")
         for (key, item), (new_key, new) in zip(value.items(), back.items(), strict=False):
             if key is None and new_key is not None and self._has_null_keys:
                 yield _Change(f"{path}.<key>", "NoneType becomes str; use a string for that key")
@@ -219,6 +219,15 @@ def _judged(changes: Iterable[_Change], owner: Any, name: str = "") -> Iterator[
         elif issubclass(kind, other) and (field := getattr(owner, "__dataclass_fields__", {}).get(name)):
             is_declared = is_declared or not field.compare
         yield _Change(change.path, change.text, is_declared)
+
+
+def _has_repeated_key(mapping: Any) -> bool:
+    for name in "getlist", "get_list", "getall":
+        # A method of that name may have another purpose.
+        with contextlib.suppress(Exception):
+            if hasattr(type(mapping), name):
+                return any(len(getattr(mapping, name)(key)) > 1 for key in mapping)
+    return False
 
 
 def _is_untyped(hint: object) -> bool:

@@ -6,6 +6,7 @@ import dataclasses
 import enum
 import os
 import random
+from collections import UserDict
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
@@ -615,6 +616,7 @@ def test_a_converter_may_drop_a_cache_but_not_retype_a_nested_slot():
     ("hint", "value"),
     [
         (float, 2**60 + 1),
+        (dict[str, int], {1: 5}),
         (dict[str, Any], {"a": b"hi"}),
         (dict[str, list], {"a": [b"hi"]}),
         (tuple[str, Page], ("", Page([b"hi"]))),
@@ -669,3 +671,14 @@ def test_a_mapping_that_ignores_case_is_logged(caplog):
     assert not caplog.text
     Codec(list[Mapping[str, str]]).encode([CaseInsensitiveMapping({"ETag": "1"})])
     assert "CaseInsensitiveMapping comes back as a dict" in caplog.text
+
+
+@pytest.mark.parametrize("method", ["getlist", "get_list", "getall"])
+def test_a_mapping_with_several_values_for_a_key_is_refused(method):
+    def query(*values):
+        members = {method: lambda *_: values, "__eq__": lambda *_: False}
+        return type("Query", (UserDict,), members)(a=values[0])
+
+    assert Codec(dict[str, str]).encode(query("1")) == b'{"a":"1"}'
+    with pytest.raises(flotilla.Unencodable, match="several values"):
+        Codec(dict[str, str]).encode(query("1", "2"))
