@@ -21,10 +21,13 @@ E = TypeVar("E", bound=type[Exception])
 _VALUE_BYTES_MAX = 60_000
 # In characters. Two copies fit into a value, however JSON escapes them.
 _CUT_MESSAGE_MAX = 4_000
+# This fits beside the largest value.
+_SHORT_MESSAGE_MAX = 500
 _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
-_ANCESTORS, _MARK, _AMBIGUOUS = "$ancestors", "$mark", "$ambiguous"
+_ANCESTORS, _MARK, _AMBIGUOUS, _TEXT, _BYTES = "$ancestors", "$mark", "$ambiguous", "$text", "$bytes"
+_KEPT_TEXT = "_flotilla_text"
 
 _by_name: dict[str, type[Exception]] = {}
 _names: dict[type[BaseException], str] = {}
@@ -71,12 +74,18 @@ def is_registered(problem: BaseException) -> bool:
     return _base(problem) is not None
 
 
-def value_of(problem: BaseException) -> dict[str, object] | None:
-    """Returns what restores a registered exception, or the registered one that it was raised from."""
-    link: BaseException | None = problem
+def causes(link: BaseException | None) -> Iterator[BaseException]:
+    """Yields an exception and those that it was raised from."""
     for _ in range(_CAUSES_MAX):
         if link is None:
             break
+        yield link
+        link = link.__cause__
+
+
+def value_of(problem: BaseException, *other_causes: BaseException) -> dict[str, object] | None:
+    """Returns what restores a registered exception, or the registered one that it was raised from."""
+    for link in *causes(problem), *other_causes:
         if (base := _base(link)) is not None:
             value = _members(link)
             if base is not type(link) or link is not problem:
@@ -90,9 +99,34 @@ def value_of(problem: BaseException) -> dict[str, object] | None:
                 value[_MARK] = mark
                 if _class_of(name_of(type(link)), value) is not type(link):
                     value[_AMBIGUOUS] = True
-            return value
-        link = link.__cause__
+            return value | _lost_text(link, value)
     return None
+
+
+def _lost_text(problem: BaseException, value: dict[str, object]) -> dict[str, object]:
+    """Returns the message, if `__str__` needs an attribute that does not come back."""
+    kind = type(problem)
+    try:
+        if inspect.isfunction(kind.__str__):
+            str(_fill(kind.__new__(kind), parse(encode(value))))
+    except Exception:
+        with contextlib.suppress(Exception):
+            text = str(_cut(_escaped(str(problem))))
+            return {_TEXT: text if _size([value, text]) <= _VALUE_BYTES_MAX else text[:_SHORT_MESSAGE_MAX]}
+    return {}
+
+
+def _keep_text(problem: BaseException, text: str) -> None:
+    """Python looks `__str__` up in the class, and a subclass would not be the type that the step has raised."""
+    vars(problem)[_KEPT_TEXT] = text
+    kind: Any = type(problem)
+    if not hasattr(original := kind.__str__, _KEPT_TEXT):
+
+        def show(self: BaseException) -> Any:
+            return vars(self)[_KEPT_TEXT] if _KEPT_TEXT in vars(self) else original(self)
+
+        vars(show)[_KEPT_TEXT] = True
+        kind.__str__ = show
 
 
 def _members(problem: BaseException) -> dict[str, object]:
@@ -139,8 +173,10 @@ def _added(problem: BaseException, built: dict[str, object], fields: dict[str, o
 
 
 def _with_types(kind: type, attributes: dict[str, object]) -> dict[str, object]:
-    typed = list(_typed(kind, attributes))
-    return attributes | {_TYPED: typed} if typed else attributes
+    args = attributes.get("args")
+    places = [*attributes.items(), *enumerate(args if isinstance(args, list) else [])]
+    marks = {_TYPED: list(_typed(kind, attributes)), _BYTES: [place for place, item in places if type(item) is bytes]}
+    return attributes | {name: marked for name, marked in marks.items() if marked}
 
 
 def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
@@ -156,7 +192,8 @@ def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
             if codec.encode(item) == payload and type(codec.decode(parse(payload))) is type(item):
                 yield name
                 continue
-        warn(f"{kind.__qualname__}.{name} comes back as plain JSON; annotate it with a type that restores it")
+        if type(item) is not bytes:
+            warn(f"{kind.__qualname__}.{name} comes back as plain JSON; annotate it with a type that restores it")
 
 
 def _is_public(kind: type, name: str) -> bool:
@@ -324,10 +361,15 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
         blank = decoder(type(blank))({name: item for name, item in members.items() if name[0] != "$"})
         _set_attributes(blank, members.get(_ADDED, {}))
     else:
-        blank.args = tuple(members.pop("args", ()))
+        blank.args = tuple(
+            decoder(bytes)(item) if index in members.get(_BYTES, []) else item
+            for index, item in enumerate(members.pop("args", ()))
+        )
         _set_attributes(blank, members)
     if dataclasses.is_dataclass(blank) and not blank.args:
         object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))
+    if _TEXT in members:
+        _keep_text(blank, members[_TEXT])
     return blank
 
 
@@ -335,7 +377,8 @@ def _set_attributes(problem: BaseException, members: dict[str, Any]) -> None:
     hints, slots, typed = _hints(type(problem)), set(_slots(type(problem))), members.get(_TYPED, [])
     for name, item in (members | dict.fromkeys(members.get(_DROPPED, []))).items():
         if name[0] != "$":
-            item = convert(decoder(hints.get(name, Any) if name in typed else Any), item)
+            plain = bytes if name in members.get(_BYTES, []) else Any
+            item = convert(decoder(hints.get(name, plain) if name in typed else plain), item)
             with contextlib.suppress(AttributeError, TypeError):
                 object.__setattr__(problem, name, item) if name in slots else vars(problem).update({name: item})
 
