@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _django, _failures, _renames
+from . import _django, _failures, _renames, _subtasks
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
@@ -79,7 +79,7 @@ class Attempt(Work):
         # The library drops a failure during a shutdown, unless the step is at most once or was cancelled.
         if not self.host.is_stopping or self.invocation.at_most_once or self.is_aborted:
             return False
-        super().fail(RuntimeError("the process closed before the step got a thread"))
+        super().fail(RuntimeError("the process closed before the step could finish"))
         return True
 
     def succeed(self, result: object) -> None:
@@ -249,7 +249,12 @@ class StepContext:
         except Exception:
             coroutine.close()
             raise
-        return asyncio.run_coroutine_threadsafe(coroutine, self._attempt.host.loop).result()
+
+        async def contained() -> T:
+            _subtasks.contain(self._attempt.host)
+            return await asyncio.create_task(coroutine)
+
+        return asyncio.run_coroutine_threadsafe(contained(), self._attempt.host.loop).result()
 
 
 def current_step() -> StepContext:

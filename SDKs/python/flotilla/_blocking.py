@@ -22,6 +22,7 @@ from ._node import Node
 from ._objects import Method, Object
 from ._records import Stream
 from ._runs import Run, StreamEvent
+from ._subtasks import own_loops
 from ._termination import termination
 from ._threads import ABANDONED_MAX
 from ._typing import JSON, TypeForm, Value
@@ -85,6 +86,7 @@ class _LoopThread:
 
     def _start(self) -> None:
         loop, done = asyncio.new_event_loop(), asyncio.Event()
+        own_loops.add(loop)
         # A few stuck calls of `to_thread` would fill the default pool. The import fails if the exit has begun.
         with contextlib.suppress(RuntimeError):
             loop.set_default_executor(concurrent.futures.ThreadPoolExecutor(ABANDONED_MAX, "flotilla-pool"))

@@ -2,10 +2,12 @@
 
 import asyncio
 import dataclasses
+import inspect
 import os
 import signal
 import traceback
-from collections.abc import Iterator
+import types
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from . import _error_classes as _classes
@@ -19,6 +21,7 @@ _STACK_MAX = 2_000
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
 _REPORTED = "_flotilla_reported"
+_CODE = "$code"
 _BUGS = (NameError, AttributeError, ImportError, TypeError, WorkflowCodeError)
 #: The start of the paths of the SDK's own files.
 SDK_FOLDER = os.path.dirname(__file__) + os.sep
@@ -56,6 +59,18 @@ def describe(problem: BaseException, stack: str | None = None, is_bug: bool = Fa
     return encode(members)
 
 
+def describe_work(problem: BaseException) -> bytes:
+    """Like `describe`, but keeps the `cause` of a client's call that has failed in a step."""
+    call = next((link for link in _classes.causes(problem) if isinstance(link, FlotillaError)), None)
+    if call is None or call.cause is None or (value := _classes.value_of(problem, call.cause)) is None:
+        return describe(problem)
+    name = _classes.name_of(type(problem))
+    if call is problem and not _classes.is_registered(problem):
+        # The engine would drop a value beside a code.
+        name, value[_CODE] = f"WorkflowError.{call.code}", call.code
+    return encode({"type": name, "message": _text(problem), "value": value})
+
+
 def exception(members: dict[str, Any]) -> BaseException:
     """Returns the exception for an error of the library, without its `cause` if that does not decode."""
     try:
@@ -72,7 +87,11 @@ def recorded(members: dict[str, Any]) -> BaseException:
     cause, is_wrapped = _classes.restore(failure.get("cause") if failure else None)
     if cause is not None and members.get("isOwn") and not is_wrapped:
         return cause
-    result = _by_code.get(code, FlotillaError)(members["message"])
+    message = members["message"]
+    match failure:
+        case {"message": text, "cause": {"value": dict(value)}} if _CODE in value and members.get("isOwn"):
+            code, message = value[_CODE], text
+    result = _by_code.get(code, FlotillaError)(message)
     result.code, result.cause, result.has_already_run = code, cause, members.get("hasAlreadyRun", False)
     if failure:
         result.failure = Failure(failure["type"], failure["message"])
@@ -162,16 +181,31 @@ def is_interrupt(problem: BaseException) -> bool:
     """Whether an exception is meant for the process, and only happened to hit the code that was running."""
     if not isinstance(problem, SystemExit):
         return isinstance(problem, KeyboardInterrupt)
-    return is_from_signal_handler(problem)
+    # A handler may have uninstalled itself.
+    frames = (frame for frame, _ in traceback.walk_tb(problem.__traceback__) if frame.f_back is not None)
+    return is_from_signal_handler(problem) or any(map(is_signal_handler, frames))
+
+
+def is_signal_handler(frame: types.FrameType) -> bool:
+    """A handler runs between any two instructions, and gets the frame that it has interrupted."""
+    code = frame.f_code
+    count = code.co_argcount + code.co_kwonlyargcount + bool(code.co_flags & inspect.CO_VARARGS)
+    arguments = [frame.f_locals.get(name) for name in code.co_varnames[:count]]
+    return any(each is frame.f_back for item in arguments for each in (item if type(item) is tuple else [item]))
 
 
 def is_from_signal_handler(problem: BaseException) -> bool:
     """Whether a signal handler has raised an exception."""
     if _ORIGIN in vars(problem) or isinstance(problem, asyncio.CancelledError):
         return False
+    return has_signal_handler(frame.f_code for frame, _ in traceback.walk_tb(problem.__traceback__))
+
+
+def has_signal_handler(stack: Iterable[types.CodeType]) -> bool:
+    """Whether one of these functions is installed as a signal handler."""
     handlers = [signal.getsignal(number) for number in signal.Signals]
     codes = {getattr(getattr(each, "func", each), "__code__", None) for each in handlers}
-    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(problem.__traceback__))
+    return not codes.isdisjoint(stack)
 
 
 def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:

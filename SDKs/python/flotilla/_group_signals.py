@@ -9,36 +9,40 @@ import signal
 import subprocess
 import traceback
 from asyncio.subprocess import Process
-from collections.abc import Iterator, Set
+from collections.abc import Iterable, Iterator, Set
 from multiprocessing.process import BaseProcess
+from typing import Any
 
 from ._failures import chain
 
 # A shell exits with 128 plus the number.
-_CODES = (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM)
+CODES = (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM)
 _CHILDREN = (subprocess.Popen, subprocess.CompletedProcess, Process, BaseProcess)
 
 
-def may_have_caused(problem: BaseException, own_targets: Set[object]) -> bool:
-    """`own_targets` are the IDs of the processes that the step itself has signalled."""
+def exit_codes(problem: BaseException, started: Iterable[object], own_targets: Set[object]) -> list[object]:
+    """Returns the codes of the children that may have caused a failure, with None for an unknown one.
+
+    `own_targets` are the IDs of the processes that the step itself has signalled.
+    """
     links = list(chain(problem))
-    if any(isinstance(link, subprocess.CalledProcessError) and link.returncode in _CODES for link in links):
-        return True
-    # A pool does not say how its process has died.
-    if any(isinstance(link, concurrent.futures.BrokenExecutor) for link in links):
-        return True
+    for link in links:
+        if isinstance(link, subprocess.CalledProcessError) and link.returncode in CODES:
+            return [link.returncode]
+        # A pool does not say how its process has died.
+        if isinstance(link, concurrent.futures.BrokenExecutor):
+            return [-signal.SIGTERM]
     # The step has stopped a slow child. uvloop does that without an audit event, so `own_targets` may lack it.
     if any(isinstance(link, TimeoutError | subprocess.TimeoutExpired) for link in links):
-        return False
-    return any(code in _CODES and pid not in own_targets for link in links for pid, code in _children(link))
+        return []
+    # uvloop and the start method `spawn` reveal their processes nowhere else. `isinstance` would evaluate a lazy proxy.
+    frames = [frame for link in links for frame, _ in traceback.walk_tb(link.__traceback__)]
+    held = [item for frame in frames for item in list(frame.f_locals.values()) if issubclass(type(item), _CHILDREN)]
+    return [code for pid, code in _ends([*started, *held]) if code != 0 and pid not in own_targets]
 
 
-def _children(problem: BaseException) -> Iterator[tuple[object, object]]:
-    """Yields the ID and the exit code of each process in a local variable of the traceback."""
-    for frame, _ in traceback.walk_tb(problem.__traceback__):
-        for item in list(frame.f_locals.values()):
-            # `isinstance` would evaluate a lazy proxy.
-            if issubclass(type(item), _CHILDREN):
-                # It may be closed, or half built.
-                with contextlib.suppress(Exception):
-                    yield getattr(item, "pid", None), item.returncode if hasattr(item, "returncode") else item.exitcode
+def _ends(children: list[Any]) -> Iterator[tuple[object, object]]:
+    for child in children:
+        # It may be closed, or half built.
+        with contextlib.suppress(Exception):
+            yield getattr(child, "pid", None), getattr(child, "returncode", getattr(child, "exitcode", None))

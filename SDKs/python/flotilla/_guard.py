@@ -1,17 +1,16 @@
-"""Detects blocking I/O in workflow code, and the signals that steps send, with an audit hook."""
+"""Detects blocking I/O in workflow code, and the processes that steps start or signal, with an audit hook."""
 
 import atexit
 import contextlib
 import ctypes
 import functools
-import inspect
 import os
 import sys
 import types
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from . import _attempts, _library
+from . import _attempts, _failures, _library
 from ._execution import running
 from ._loop import WorkflowLoop
 
@@ -28,6 +27,9 @@ _EVENTS = {
     "time.sleep": "call time.sleep",
 }
 _KILLS = ("os.kill", "os.killpg")
+_SPAWNS = ("subprocess.Popen", "os.system", "os.posix_spawn")
+# Each may keep its pipes open.
+_CHILDREN_MAX = 8
 # The I/O of these packages does not affect what a workflow does.
 _HARMLESS = frozenset(
     ["importlib", "_frozen_importlib", "_frozen_importlib_external", "zipimport", "zoneinfo", "sysconfig", "gettext"]
@@ -69,12 +71,12 @@ def _reads_time_zone(path: object, mode: object = None, *_: object) -> bool:
     return any(os.path.normpath(path).startswith(os.path.normpath(folder) + os.sep) for folder in folders)
 
 
-def _is_signal_handler(frame: types.FrameType) -> bool:
-    """A handler runs between any two instructions, and gets the frame that it has interrupted."""
-    code = frame.f_code
-    count = code.co_argcount + code.co_kwonlyargcount + bool(code.co_flags & inspect.CO_VARARGS)
-    arguments = [frame.f_locals.get(name) for name in code.co_varnames[:count]]
-    return any(each is frame.f_back for item in arguments for each in (item if type(item) is tuple else [item]))
+def _note_child(starter: types.FrameType | None) -> None:
+    if (attempt := _attempts.current.get()) and not attempt.is_answered:
+        owner = starter.f_locals.get("self") if starter else None
+        # `subprocess`, `multiprocessing` and gevent each have such a class.
+        child = owner if any(kind.__name__ == "Popen" for kind in type(owner).__mro__) else None
+        attempt.children = (*attempt.children, child)[-_CHILDREN_MAX:]
 
 
 def _audit(event: str, arguments: tuple[object, ...]) -> None:
@@ -82,6 +84,8 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
         if attempt := _attempts.current.get():
             attempt.signalled |= {arguments[0]}
         return
+    if event in _SPAWNS:
+        _note_child(sys._getframe().f_back)
     if (execution := running()) is None or _is_allowed.get():
         return
     if event == "open" and _reads_time_zone(*arguments):
@@ -95,7 +99,7 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
             return
         if package in _LAZY_PACKAGES or (package, frame.f_code.co_name) in _LAZY_FUNCTIONS:
             return
-        if _is_signal_handler(frame):
+        if _failures.is_signal_handler(frame):
             return
         frame = frame.f_back
     raise execution.refusal(
@@ -128,5 +132,7 @@ def install() -> None:
     # The hook outlives this module, and so must its data.
     api.Py_IncRef(ctypes.py_object(data))
     api.PySys_AddAuditHook(_library.load().flotilla_filter_audit_event, ctypes.byref(data))
+    # uvloop forks without an audit event.
+    os.register_at_fork(before=lambda: _note_child(sys._getframe().f_back))
     # Late in the exit, the globals that `_audit` needs are gone.
     atexit.register(events.__setitem__, 0, None)

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from . import _attempts, _failures, _greenlets, _guard
+from . import _attempts, _failures, _greenlets, _guard, _subtasks
 from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
@@ -151,6 +151,7 @@ class Host(Connection):
         for work in list(self.works.values()):
             work.abort(may_abandon=True)
         self.threads.close()
+        _subtasks.release(self)
         if asyncio._get_running_loop() is self.loop and asyncio.current_task() is not None:
             # From Python 3.14 on, a task cannot run inside another one.
             self.loop.call_soon(self._end_executions)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _failures, _group_signals
+from . import _failures, _group_signals, _subtasks
 from . import _frames as frames
 from ._encoding import encode, warn
 from .errors import ContextEnded
@@ -73,6 +73,8 @@ class Work:
     is_attempt = False
     #: The IDs of the processes and groups that the function has sent a signal to.
     signalled: frozenset[object] = frozenset()
+    #: The latest processes that the function has started. None stands for one without a `Popen`.
+    children: tuple[object, ...] = ()
 
     def __init__(self, host: "Host", number: int) -> None:
         self.host = host
@@ -114,6 +116,7 @@ class Work:
                 if not self.may_be_duplicate:
                     raise asyncio.CancelledError
                 self._task.cancel()
+            _subtasks.contain(self.host)
             result = await function()
         except asyncio.CancelledError as problem:
             if self.is_aborted:
@@ -159,8 +162,10 @@ class Work:
                     "a step has failed after the main thread returned; keep that thread alive until the node is closed"
                 )
             self._fail_unless_stopping(problem, _EXIT_SECONDS)
-        elif _group_signals.may_have_caused(problem, self.signalled):
-            self._fail_unless_stopping(problem, _EXIT_SECONDS if self.is_attempt else _SHUTDOWN_SECONDS)
+        elif codes := _group_signals.exit_codes(problem, self.children, self.signalled):
+            # Any code may hide a signal, but most are ordinary failures, which must not wait long.
+            is_likely = self.is_attempt and any(code in _group_signals.CODES for code in codes)
+            self._fail_unless_stopping(problem, _EXIT_SECONDS if is_likely else _SHUTDOWN_SECONDS)
         else:
             self.fail(problem)
 
@@ -176,6 +181,9 @@ class Work:
                 self._fail_unless_stopping(problem, _EXIT_SECONDS)
             elif not self.host.is_stopping:
                 self.fail(problem)
+            else:
+                # Closing need not wait for the grace period.
+                self.decline()
 
         self.host.loop.call_later(seconds, decide)
 
@@ -234,13 +242,13 @@ class Work:
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         """Answers with an error."""
         flags = frames.PERMANENT if is_permanent else 0
-        payload = _failures.describe(_failures.decisive(problem))
+        payload = _failures.describe_work(_failures.decisive(problem))
         self.answer(frames.pack(frames.FAILED, self.number, flags=flags, payload=payload))
 
     def answer(self, frame: bytes) -> None:
         """Sends the answer, unless there has been one."""
         if not self.is_answered:
-            self.is_answered = True
+            self.is_answered, self.children = True, ()
             self.host.works.pop(self.number, None)
             self.host.send(frame)
 

@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 import pytest
+import uvloop
 
 import flotilla
 from support import node_with, result_of
@@ -43,9 +44,39 @@ def pooled():
     raise concurrent.futures.process.BrokenProcessPool
 
 
-@pytest.mark.parametrize("function", [checked, unchecked, awaited, spawned, pooled])
+def called():
+    raise RuntimeError(subprocess.call(KILLED))
+
+
+async def awaited_in_passing():
+    raise RuntimeError(await (await asyncio.create_subprocess_exec(*KILLED)).wait())
+
+
+@pytest.mark.parametrize("function", [checked, unchecked, awaited, spawned, pooled, called, awaited_in_passing])
 async def test_a_step_whose_child_a_signal_kills_runs_again_after_a_slow_shutdown(function, tmp_path, monkeypatch):
     monkeypatch.setattr(flotilla._work, "_SHUTDOWN_SECONDS", 0)
+    await check_that_it_runs_again(function, tmp_path, monkeypatch)
+
+
+def system():
+    raise RuntimeError(os.system("kill -TERM $$"))
+
+
+def trapped():
+    subprocess.run(["sh", "-c", "trap 'exit 255' TERM; kill -TERM $$"], check=True)
+
+
+def under_uvloop():
+    uvloop.run(awaited_in_passing())
+
+
+@pytest.mark.parametrize("function", [system, trapped, under_uvloop])
+async def test_a_step_whose_child_hides_the_signal_runs_again_after_a_prompt_shutdown(function, tmp_path, monkeypatch):
+    monkeypatch.setattr(flotilla._work, "_SHUTDOWN_SECONDS", 3600)
+    await check_that_it_runs_again(function, tmp_path, monkeypatch)
+
+
+async def check_that_it_runs_again(function, tmp_path, monkeypatch):
     raised, original = asyncio.Event(), flotilla._work.Work.raised
     monkeypatch.setattr(flotilla._work.Work, "raised", lambda *arguments: (original(*arguments), raised.set()))
 
@@ -81,6 +112,10 @@ def failed():
     subprocess.run(["false"], check=True)
 
 
+def succeeded():
+    raise ValueError(subprocess.call(["true"]))
+
+
 def stopped():
     with subprocess.Popen(["sleep", "600"]) as helper:
         helper.terminate()
@@ -99,9 +134,10 @@ async def timed_out():
     raise TimeoutError
 
 
-@pytest.mark.parametrize("function", [failed, stopped, stopped_with_its_group, timed_out])
-async def test_a_failure_is_not_held_back_if_the_child_fails_or_the_step_stops_it(function, monkeypatch):
+@pytest.mark.parametrize("function", [failed, succeeded, stopped, stopped_with_its_group, timed_out])
+async def test_a_failure_waits_for_no_slow_shutdown_if_the_child_exits_or_the_step_stops_it(function, monkeypatch):
     monkeypatch.setattr(flotilla._work, "_EXIT_SECONDS", 3600)
+    monkeypatch.setattr(flotilla._work, "_SHUTDOWN_SECONDS", 0 if function is failed else 3600)
 
     @flotilla.workflow
     async def render() -> None:
@@ -110,3 +146,26 @@ async def test_a_failure_is_not_held_back_if_the_child_fails_or_the_step_stops_i
     async with node_with(render) as node:
         with pytest.raises(flotilla.RunFailed):
             await (await node.start(render)).result()
+
+
+async def test_a_held_failure_does_not_use_up_the_grace_period(tmp_path, monkeypatch):
+    monkeypatch.setattr(flotilla._work, "_SHUTDOWN_SECONDS", 0)
+    began = asyncio.Event()
+
+    @flotilla.step
+    async def convert() -> None:
+        if not began.is_set():
+            began.set()
+            while not flotilla.current_step().is_closing:
+                await asyncio.sleep(0.01)
+            system()
+
+    @flotilla.workflow
+    async def render() -> None:
+        await convert()
+
+    async with asyncio.timeout(20), flotilla.Node([render], data=tmp_path, step_grace_period="60s") as node:
+        await node.start(render, id="one")
+        await began.wait()
+    async with flotilla.Node([render], data=tmp_path) as node:
+        await node.get_run("one", render).result(timeout=20)

@@ -4,12 +4,14 @@ import asyncio
 import copy
 import enum
 import pickle
+import subprocess
 import threading
 from dataclasses import dataclass, field
 from datetime import timedelta
 from decimal import Decimal
 
 import pytest
+from django.core.exceptions import ValidationError
 
 import flotilla
 from support import node_with, result_of
@@ -382,3 +384,69 @@ async def test_the_attribute_behind_a_property_that_converts_it_is_kept():
             return Status(self._status)
 
     assert [{each.status, each.named} for each in await caught(Converted)] == [{Status.REFUSED}] * 2
+
+
+@flotilla.error
+class InvalidForm(ValidationError):
+    pass
+
+
+@flotilla.error
+class Reticent(Exception):
+    def __init__(self, reason):
+        self._reason = reason
+
+    def __str__(self):
+        return str(self._reason)
+
+
+@pytest.mark.parametrize("kind", [InvalidForm, Reticent])
+async def test_an_error_keeps_a_message_that_it_makes_from_a_lost_attribute(kind):
+    errors = await caught(lambda: kind({"a": ["bad"]}))
+    for error in errors + await caught(lambda: errors[0]):
+        assert (type(error), str(error)) == (kind, "{'a': ['bad']}")
+    assert str(kind({"b": ["worse"]})) == "{'b': ['worse']}"
+
+
+@pytest.mark.parametrize("output", [b"\xffno", "ZXJy"])
+async def test_the_bytes_of_an_error_need_no_annotation(output, caplog):
+    @flotilla.error
+    class ToolFailed(subprocess.CalledProcessError):
+        pass
+
+    for error in await caught(lambda: ToolFailed(2, ["tool"], output, output)):
+        assert (error.stdout, error.stderr, error.args) == (output, output, (2, ["tool"], output, output))
+    assert "plain JSON" not in caplog.text
+
+
+@pytest.mark.parametrize("how", ["unchanged", "retried", "wrapped"])
+async def test_a_step_passes_on_the_cause_of_a_run_that_it_has_waited_for(how):
+    errors, expected = [], flotilla.RunFailed if how == "unchanged" else flotilla.StepFailed
+
+    @flotilla.workflow
+    async def bill() -> None:
+        raise CardExpired(Decimal(3))
+
+    @flotilla.step(retry=flotilla.Retry(attempts=1) if how == "retried" else None)
+    async def wait() -> None:
+        try:
+            await (await node.start(bill)).result()
+        except flotilla.RunFailed as error:
+            if how == "wrapped":
+                raise ValueError from error
+            raise
+
+    @flotilla.workflow
+    async def order() -> None:
+        try:
+            await wait()
+        except expected as error:
+            errors.append(error)
+            raise
+
+    async with node_with(bill, order) as node:
+        run = await node.start(order)
+        with pytest.raises(flotilla.RunFailed) as failed:
+            await run.result()
+        await flotilla.testing.replay([order], await run.history())
+    assert [(type(each.cause), each.cause.amount) for each in (*errors, failed.value)] == [(CardExpired, 3)] * 3

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 import flotilla
-from support import eventually, python, started
+from support import eventually, python, result_of, started
 
 
 def test_steps_get_no_context_variable_of_the_caller_that_has_opened_the_node():
@@ -493,3 +493,77 @@ def test_a_call_fails_if_the_loop_of_its_node_is_not_running(monkeypatch):
         with pytest.raises(flotilla.Stopped, match="is not running"):
             asyncio.run(asyncio.wait_for(node.count_runs(), 20))
         runner.run(node.close())
+
+
+SUBTASKS = """
+    import asyncio, signal, sys, anyio, uvloop, flotilla
+
+    async def leave():
+        sys.exit(7)
+
+    async def grouped():
+        async with anyio.create_task_group() as group:
+            group.start_soon(leave)
+
+    async def signalled(handler):
+        signal.signal(signal.SIGTERM, handler)
+        signal.raise_signal(signal.SIGTERM)
+        await asyncio.Event().wait()
+
+    @flotilla.step
+    async def convert(code: str) -> None:
+        await eval(code)
+
+    @flotilla.workflow
+    async def report(code: str) -> str:
+        try:
+            await convert(code)
+        except flotilla.StepFailed as error:
+            return error.failure.type
+
+    async def main():
+        async with flotilla.Node([report], memory=True, step_grace_period="10ms") as node:
+            for code in sys.argv[2:]:
+                print(await (await node.start(report, code)).result(timeout=20))
+            await asyncio.create_task(leave())
+
+    sys.modules[sys.argv[1]].run(main())
+"""
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_an_exit_in_a_task_ends_an_async_program_unless_a_step_has_started_the_task(loop, tmp_path):
+    calls = ["asyncio.gather(leave(), leave())", "asyncio.wait_for(leave(), 60)", "asyncio.gather(grouped())"]
+    calls += ["asyncio.to_thread(flotilla.current_step().run, leave())"]
+    finished = python(SUBTASKS, tmp_path, loop, *calls)
+    assert (finished.stdout, finished.returncode) == ("SystemExit\n" * 4, 7), finished.stderr
+
+
+@pytest.mark.parametrize(
+    "action", ["sys.exit(7)", "(signal.signal(15, signal.SIG_DFL), sys.exit(7))", "asyncio.create_task(leave())"]
+)
+def test_a_signal_handler_that_interrupts_a_task_of_a_step_can_end_the_program(action, tmp_path):
+    finished = python(SUBTASKS, tmp_path, "asyncio", f"asyncio.gather(signalled(lambda *_: {action}))")
+    assert (finished.stdout, finished.returncode) == ("", 7), finished.stderr
+
+
+@pytest.mark.flotilla
+async def test_the_task_factory_of_the_program_makes_the_tasks_of_steps_and_is_put_back():
+    class Traced(asyncio.Task):
+        pass
+
+    def factory(loop, coroutine, **options):
+        return Traced(coroutine, loop=loop, **options)
+
+    @flotilla.step
+    async def spawn() -> bool:
+        await (task := asyncio.create_task(asyncio.sleep(0)))
+        return type(task) is Traced and "sleep()" in repr(task)
+
+    @flotilla.workflow
+    async def job() -> bool:
+        return await spawn()
+
+    asyncio.get_running_loop().set_task_factory(factory)
+    assert await result_of(job)
+    assert asyncio.get_running_loop().get_task_factory() is factory
