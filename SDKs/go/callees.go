@@ -12,12 +12,11 @@ const codePrefix = "WorkflowError."
 func (c Code) isOfCallee() bool { return c == ErrFailed || c == ErrRejected || c == ErrTerminated }
 
 // report describes the error of the work. A callee's failure is sent as the work's own, because the library keeps only
-// the message of an error with a code, and another run's cancellation would pass for that of this run.
+// the message of an error with a code.
 func (w *work) report(err error, isAborted bool) (r errorReport) {
 	defer func() { _ = recover() }() // The error's methods may panic.
 	r = w.session.report(err, isAborted)
-	isOtherRuns := r.Code == ErrCancelled && w.execution != nil && !isClosed(w.execution.runCancelled)
-	if (r.Code.isOfCallee() || isOtherRuns) && errors.As(err, new(*Error)) {
+	if r.Code.isOfCallee() && errors.As(err, new(*Error)) {
 		r.Code, r.Type = "", codePrefix+string(r.Code)
 		if recorded, _ := recordChain(err, recordedError{Type: r.Type}); recorded.Type != "" {
 			r.Type, r.Value = recorded.Type, recorded.Value

@@ -36,12 +36,12 @@ func TestAStepThatReturnsTheFailureOfItsCalleeKeepsTheRegisteredErrorAndTheCode(
 	}
 }
 
-func TestTheCancellationOfAnotherRunIsAnOrdinaryFailureOfAStep(t *testing.T) {
+func TestTheCancellationOfAnotherRunKeepsItsCodeWhenAStepReturnsIt(t *testing.T) {
 	other, run := start(t, Config{}, sleeper("nap"))
 	must(t, other.Request(limited(t), "POST", "/v1/workflows/run/cancel", struct{}{}, nil))
-	returns(t, false)(runOnce(t, Config{ReplayAlways: true}, func(w *Context) (bool, error) {
+	returns(t, true)(runOnce(t, Config{ReplayAlways: true}, func(w *Context) (bool, error) {
 		_, err := Step(w, "wait", run.Result)
-		fails(t, err, ErrStepFailed, "was cancelled")
+		fails(t, err, ErrCancelled, "was cancelled")
 		return errors.Is(err, ErrCancelled), nil
 	}))
 }

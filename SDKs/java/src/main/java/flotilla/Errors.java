@@ -61,13 +61,9 @@ final class Errors {
         return withValue(description, name, error);
     }
 
-    /**
-     * Describes a callee's failure as the work's own, because the library keeps only the message of an error with a code,
-     * and another run's cancellation would pass for that of this run.
-     */
-    Json ofWork(Throwable error, boolean mayBeCancelled) {
-        if (error instanceof FlotillaException own
-                && (CALLEE_CODES.contains(own.code()) || own.code() == ErrorCode.CANCELLED && !mayBeCancelled)) {
+    /** Describes a callee's failure as the work's own, because the library keeps only the message beside a code. */
+    Json ofWork(Throwable error) {
+        if (error instanceof FlotillaException own && CALLEE_CODES.contains(own.code())) {
             String name = recordedName(own.code());
             return withValue(Json.object("type", name, "message", message(error)), name, error);
         }

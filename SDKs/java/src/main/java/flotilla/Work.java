@@ -91,9 +91,7 @@ final class Work {
         } catch (Throwable e) {
             Log.failure("the retry predicate of " + what + " failed, so the step is not retried", e);
         }
-        Execution execution = host.executions.get(frame.execution);
-        boolean mayBeCancelled = execution == null || execution.isRunCancelled || frame.has(Wire.FLAG_RUN_CANCELLED);
-        return failure(host.errors.ofWork(error, mayBeCancelled)).flags(isPermanent ? Wire.FLAG_PERMANENT : 0);
+        return failure(host.errors.ofWork(error)).flags(isPermanent ? Wire.FLAG_PERMANENT : 0);
     }
 
     private static Frame failure(Json error) {

@@ -159,12 +159,12 @@ class ErrorsTest {
     }
 
     @Test
-    void theCancellationOfAnotherRunIsAnOrdinaryFailureOfAStep() {
+    void theCancellationOfAnotherRunKeepsItsCodeWhenAStepThrowsIt() {
         Workflow<Void, String> listen = workflow("listen", w -> w.receive(Fixtures.WORD));
         try (Node other = node(listen).open()) {
             Run<String> run = start(other, listen);
             Fixtures.get(run.cancel("unwanted"));
-            assertEquals("STEP_FAILED",
+            assertEquals("CANCELLED",
                     outputOf(w -> Fixtures.caught(() -> w.step("wait", String.class, step -> run.result().join()))));
         }
     }
