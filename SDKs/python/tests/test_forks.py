@@ -104,12 +104,7 @@ async def test_a_fork_that_sends_its_token_again_waits_for_a_new_answer():
         assert await result_after("yes", await run.fork("echo")) == "yes"
 
 
-inherits_receipt = pytest.mark.xfail(
-    reason="a receipt has the time of its message, so the fork inherits it", raises=flotilla.RunFailed, strict=True
-)
-
-
-@pytest.mark.parametrize("is_received", [False, pytest.param(True, marks=inherits_receipt)])
+@pytest.mark.parametrize("is_received", [False, True])
 async def test_a_fork_does_not_inherit_an_answer_that_came_during_the_step_that_it_repeats(is_received):
     @flotilla.step
     async def ask(token: str):
@@ -171,3 +166,40 @@ async def test_a_retry_does_not_repeat_an_object_call_whose_reply_is_forgotten()
         with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
             await run.result()
         assert await node.state(counter, "page") == 1
+
+
+async def test_a_fork_starts_the_timeout_around_its_step_over():
+    @flotilla.workflow
+    async def shipping() -> str:
+        async with asyncio.timeout(60):
+            await echo(1)
+            await flotilla.sleep(1)
+        return "shipped"
+
+    async with flotilla.testing.Simulation([shipping]) as sim:
+        await (run := await sim.start(shipping)).result()
+        await sim.advance(120)
+        assert await (await run.fork("echo")).result() == "shipped"
+
+
+async def test_a_fork_warns_that_it_keeps_the_cleanup_of_a_retried_failure():
+    outages = [OSError("down")]
+
+    @flotilla.step
+    async def charge() -> None:
+        if outages:
+            raise outages.pop()
+
+    @flotilla.workflow
+    async def charging() -> None:
+        try:
+            await charge()
+        finally:
+            await echo("unlock")
+
+    async with node_with(charging) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(charging)).result()
+        await run.retry()
+        await run.result()
+        assert "echo#0 out of order" in str((await (await run.fork("charge")).describe()).get("warnings"))

@@ -111,3 +111,8 @@ extension Run {
         return latest
     }
 }
+
+extension RecordKey {
+    /// Whether it is a step or a child of the user's.
+    package var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
+}

@@ -64,8 +64,12 @@ package struct ReplayMarker: Hashable, Sendable {
         case written
         /// This step has failed in the cleanup before the run continued as new.
         case uncleaned
+        /// Cleanup could not wait for a message, because the run was continuing as new.
+        case unawaited
         /// The source of this fork has compensated for the steps from this one on.
         case undone
+        /// The source of this fork has recorded this step out of the order of its calls.
+        case misplaced
     }
 
     package var kind: Kind

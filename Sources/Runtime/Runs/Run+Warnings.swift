@@ -68,6 +68,12 @@ extension ReplayMarker {
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
+        case .misplaced:
+            "a deploy or a retry has recorded step \(call.key) out of order, and a fork keeps records by their time; check "
+                + "which steps this one has repeated or skipped"
+        case .unawaited:
+            "cleanup could not wait for '\(call.key.name)', because the next execution receives the messages; wait before "
+                + "you continue as new"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .written, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited,
             .inexact,

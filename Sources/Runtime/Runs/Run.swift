@@ -303,3 +303,10 @@ package struct Run: Sendable {
         self.lastPlace = lastPlace
     }
 }
+
+extension Run.Timer {
+    /// A timeout's fingerprint is odd. A timer without one is known only by the default name of timeouts.
+    package static func isTimeout(_ fingerprint: UInt64, name: ByteText) -> Bool {
+        fingerprint == 0 ? name.text.hasSuffix("timeout") : fingerprint & 1 == 1
+    }
+}

@@ -22,8 +22,38 @@ extension Run {
     /// The time of the latest step or child of the user's.
     var lastEffectAt: Int64 {
         var latest = Int64.min
-        steps.visit { if !$0.name.text.hasPrefix("$") || ChildKey.isStart($0) { latest = max(latest, $1.recordedAt) } }
+        steps.visit { if RecordKey(.step, $0).isEffect { latest = max(latest, $1.recordedAt) } }
         return latest
+    }
+
+    /// Gives the open timeouts their whole time again, as a retry does. Otherwise they would expire at once.
+    mutating func restartTimeouts(_ context: ApplyContext) {
+        for (key, timer) in timers.sorted()
+        where timer.firedAt == nil && Timer.isTimeout(timer.fingerprint, name: key.name) {
+            timers.update(key) {
+                $0.deadline = max($0.deadline, context.time(after: max(0, $0.deadline &- $0.startedAt)))
+            }
+        }
+    }
+
+    /// Returns a step whose record may be on another side of a moment than its call. A deploy's added step is recorded
+    /// late, and the cleanup of a retried failure early.
+    func stepOutOfOrder(around moment: Int64) -> StepKey? {
+        var (found, failures) = ([StepKey](), [Range<Int64>]())
+        steps.visit { key, step in
+            guard let marker = ReplayMarker(key) else { return }
+            if marker.kind == .added, marker.call.isEffect, steps[marker.call.key]?.recordedAt ?? .min >= moment {
+                found.append(marker.call.key)
+            } else if marker.kind == .retried, step.recordedAt < moment {
+                failures.append(min(Int64(clamping: key.occurrence), step.recordedAt)..<step.recordedAt)
+            }
+        }
+        steps.visit { key, step in
+            if failures.contains(where: { $0.contains(step.recordedAt) }), RecordKey(.step, key).isEffect {
+                found.append(key)
+            }
+        }
+        return found.min()
     }
 
     /// Limits the markers of a retry to the values that the fork has inherited, so that a replay skips none of its own.

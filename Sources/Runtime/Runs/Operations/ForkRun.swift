@@ -100,7 +100,15 @@ extension ForkRun: ReplicatedOperation {
             run.inheritReplayState(of: source, before: moment)
             run.inheritChildren(of: source, origin.source, before: moment, context)
             if let messages = source.messages, case let lastStepAt = run.lastEffectAt {
+                let startedAt =
+                    source.attempts[origin.step]?.startedAt ?? moment
+                    &- (source.steps[origin.step]?.effort.duration ?? 0)
+                run.messages?.dropAnswers(after: startedAt, toAwakeablesAfter: lastStepAt)
                 run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
+            }
+            run.restartTimeouts(context)
+            if let step = source.stepOutOfOrder(around: moment) {
+                run.record(Array("true".utf8), as: ReplayMarker(.misplaced, RecordKey(.step, step)).key, context)
             }
             if let undone = source.retryPlan?.forkStep, run.steps[undone] != nil {
                 run.record(Array("true".utf8), as: ReplayMarker(.undone, RecordKey(.step, undone)).key, context)
@@ -241,6 +249,17 @@ extension Run {
 }
 
 extension RunMessages {
+    /// Removes the answers that came during the repeated step, if no inherited step can have sent their tokens.
+    fileprivate mutating func dropAnswers(after start: Int64, toAwakeablesAfter lastStepAt: Int64) {
+        let late = asks.members.filter { key, ask in
+            ask.recordedAt > start
+                && Mailbox(key.name)?.awakeable.flatMap { awakeables[$0] }?.createdAt ?? .min > lastStepAt
+        }
+        guard !late.isEmpty else { return }
+        for (key, _) in late { asks.remove(key) }
+        self = forked(before: .max, keepsRejections: true) ?? RunMessages()
+    }
+
     /// Copies the IDs of the fork's updates, and the answers to awakeables whose tokens an inherited step may have sent.
     fileprivate mutating func inheritAnswers(from source: RunMessages, before moment: Int64, lastStepAt: Int64) {
         for (key, var answer) in source.messages.sorted() where messages[key] == nil && answer.sentAt < moment {
