@@ -1,8 +1,12 @@
 """The end of an execution that continues as new."""
 
 from collections.abc import Iterable
+from contextvars import ContextVar
 
 from ._loop import Branch
+
+#: Whether the current task runs inside a `shield`, so that the end of the execution waits for it.
+is_shielded = ContextVar("is_shielded", default=False)
 
 
 class Continuation:

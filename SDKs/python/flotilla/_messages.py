@@ -8,6 +8,7 @@ from typing import Any, Generic, Self, overload
 from . import _frames as frames
 from ._calls import Call
 from ._codec import ANY, Codec
+from ._continuation import is_shielded
 from ._decoding import convert, name_of, parse, unchanged
 from ._encoding import Duration, duration, options
 from ._execution import Execution, required
@@ -39,9 +40,10 @@ class _Message:
         try:
             payload = await call.reply()
         except WrongState:
-            if (continuation := call.execution.continuation) and not continuation.is_unwinding(call.branch):
+            continuation = call.execution.continuation
+            if continuation and not continuation.is_unwinding(call.branch) and not is_shielded.get():
                 # This task is about to be cancelled. Its failure would make a task group interrupt the cleanup.
-                await call.execution.create_future()
+                raise call.branch.take_cancellation() from None
             raise
         if not payload:
             raise TimedOut(f"{what} '{self.name}' did not arrive in time")

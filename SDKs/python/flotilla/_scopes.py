@@ -10,6 +10,7 @@ from typing import Any, Generic, Literal, ParamSpec, Self, TypeVar
 from . import _cleanup, _failures
 from . import _frames as frames
 from ._calls import Call
+from ._continuation import is_shielded
 from ._decoding import parse
 from ._encoding import encode, options
 from ._execution import Execution, outcome_of, required, running
@@ -145,6 +146,7 @@ async def shield(cleanup: Awaitable[R]) -> R:
     if execution is None:
         return await cleanup
     caller, context = execution.branch(), contextvars.copy_context()
+    context.run(is_shielded.set, True)
     started: list[Branch] = []
     owed, caller.owed = caller.owed, 0
     call = execution.call(frames.SHIELD)

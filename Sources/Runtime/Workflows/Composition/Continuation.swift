@@ -75,6 +75,10 @@ extension RunExecution {
             state.lifecycle.continuation = state.lifecycle.continuation ?? continuation
             state.scheduler.isContinuing = true
         }
+        // No cancellation will end these, and no message either.
+        for wait in state.withLock({ $0.scheduler.shieldedReceives }) {
+            fail(wait, refuseWhileContinuing(wait, isCleanup: true))
+        }
     }
 
     package var isContinuing: Bool { state.withLock { $0.lifecycle.continuation != nil } }
@@ -88,6 +92,27 @@ extension RunExecution {
         // The function's own task is cancelled by now.
         try await Task { try await self.receiptsAreRecorded() }.value
         try await propose(continuation)
+    }
+
+    /// Fails a condition of the cleanup that only a message could fulfill, and reports other cleanup that is blocked.
+    func unblockContinuation() {
+        let waits = state.withLock { $0.scheduler.waitsThatBlockContinuation }
+        guard let wait = waits.last(where: { $0.traits.giveUp != nil }) ?? waits.first,
+            !waits.contains(where: { $0.traits.mayBeOver?() == true })
+        else { return }
+        let error = refuseWhileContinuing(wait.key, isCleanup: true)
+        wait.traits.giveUp?(error)
+    }
+
+    func refuseWhileContinuing(_ wait: RecordKey, isCleanup: Bool) -> WorkflowError {
+        if isCleanup { warn(ReplayMarker(.unawaited, RecordKey(.step, StepKey(wait.key.name.text, 0)))) }
+        return WorkflowError(.wrongState, "the run is continuing as new, so its next execution receives the messages")
+    }
+
+    /// Whether a refused wait with a time limit times out. Only the first in a shield does, so that a loop of reminders ends.
+    func timesOutWhileContinuing(_ box: Mailbox) -> Bool {
+        BranchScope.current.isShielded && isContinuing
+            && state.withLock { $0.lifecycle.closedMailboxes.insert(box.text).inserted }
     }
 
     private func holdMessages(_ isHolding: Bool) {

@@ -72,7 +72,14 @@ extension RunExecution {
         }
         let watcher = Promise<Void>()
         defer { watchers.remove(watcher) }
-        let traits = PendingCall.Traits(overdue: try overdue(condition: key), mayBeOver: { predicate() != nil })
+        var traits = PendingCall.Traits(
+            overdue: try overdue(condition: key), mayBeOver: { isFound.withLock { $0 } || predicate() != nil })
+        if limit == nil {
+            traits.giveUp = { [self] error in
+                guard !isFound.withLock({ exchange(&$0, with: true) }) else { return }
+                submitFailure(failure(error, StepEffort(), nil), of: key.step)
+            }
+        }
         let reply = try await schedule(record, .wait, traits: traits) { [self] in
             watchers.add(watcher) { take(predicate()) }
             // A deadline that has passed fires on the loop, and must not overtake a value that is there already.
@@ -85,6 +92,7 @@ extension RunExecution {
             let values: [Value] = try recordedValue(bytes, of: record, "condition \(condition)")
             try check(.condition, named: condition.name.text, recorded: try readable(bytes), as: values)
             return values
+        case .outcome(.failure(let failed)): throw error(of: failed, at: key.step)
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }

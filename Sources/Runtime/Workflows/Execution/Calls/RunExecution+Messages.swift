@@ -31,10 +31,16 @@ extension RunExecution {
         let position = positionBeforeTimeouts
         let madeAt = recorded.messages?.asks[ask] == nil ? positionIfNew(record) : nil
         let traits = PendingCall.Traits(overdue: overdue(ask: ask))
-        let reply = try await self.schedule(record, .wait, traits: traits) { [self] in
-            let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
-            if hasEnd { return waitForEnd(of: ask, within: left) }
-            wait(record, as: ask, within: left) { self.endWait(ask) }
+        let reply: PendingCall.Reply
+        do {
+            reply = try await self.schedule(record, .wait, traits: traits) { [self] in
+                let left = limit?.left(at: environment.loop.wallNow.nanoseconds)
+                if hasEnd { return waitForEnd(of: ask, within: left) }
+                wait(record, as: ask, within: left) { self.endWait(ask) }
+            }
+        } catch let error as WorkflowError where error.code == .wrongState && limit != nil {
+            guard timesOutWhileContinuing(box) else { throw error }
+            return .timedOut
         }
         switch reply {
         case .outcome(.receipt(let receipt)):

@@ -86,7 +86,7 @@ extension CallMatcher {
             // Code without an open call has slept ahead of it. After a rollback, those sleeps start over behind that call.
             sleepsAgain =
                 isStale && has(.added, key) && (sleepsAgain || record.fingerprint == fingerprint)
-                && !Fingerprint.isTimeout(record.fingerprint, name: key.key.name)
+                && !Run.Timer.isTimeout(record.fingerprint, name: key.key.name)
             guard
                 sleepsAgain || has(.dropped, key) || isAccepted && (record.time < position || isRolledBack)
                     || isStale && hasLater
@@ -163,7 +163,7 @@ extension CallMatcher {
         let shifted = shifted(fingerprint, at: position)
         guard let record = unclaimed[key] else { return shifted?.start }
         // A timeout cannot wait for that proof, because the wrong deadline would undo work. It rarely has jitter.
-        if let shifted, Fingerprint.isTimeout(fingerprint, name: key.key.name),
+        if let shifted, Run.Timer.isTimeout(fingerprint, name: key.key.name),
             record.fingerprint != fingerprint || record.time > shifted.record.firedAt
         {
             return shifted.start

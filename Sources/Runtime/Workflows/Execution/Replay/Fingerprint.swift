@@ -40,11 +40,6 @@ enum Fingerprint {
     }
 
     static func isUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 1 == 1 }
-
-    /// A timer without a fingerprint is known only by the default name of timeouts.
-    static func isTimeout(_ fingerprint: UInt64, name: ByteText) -> Bool {
-        fingerprint == 0 ? name.text.hasSuffix("timeout") : fingerprint & 1 == 1
-    }
 }
 
 /// Replaces the tokens of a run's awakeables in the arguments of its calls. A token names the run's group, which changes

@@ -21,6 +21,8 @@ struct HistoryPosition {
     private(set) var ofFirstSteps = Int64.min
     /// The wait for a message that has ended last.
     private(set) var lastWait: StepKey?
+    /// The outcome of a step or a wait that was delivered last.
+    private(set) var latest: EventPosition?
     private(set) var added: Set<RecordKey> = []
     private var ignored: Set<RecordKey> = []
     private var beforeReceipt: (place: EventPosition, ofWaits: Int64, ofRecords: Int64)?
@@ -34,6 +36,7 @@ struct HistoryPosition {
     }
 
     mutating func advance(to place: EventPosition, _ kind: PendingCall.Kind) {
+        if kind != .record { latest = place }
         if kind == .step, place.key.occurrence == 0 { ofFirstSteps = max(ofFirstSteps, place.time) }
         if place.kind == .receipt { (lastWait, beforeReceipt) = (place.key, (place, ofWaits, ofRecords)) }
         guard !isAdded(RecordKey(place.kind, place.key)) else {

@@ -61,7 +61,8 @@ package struct HistoryReplay {
                     Run.Step(value: [], epoch: 1, recordedAt: run.lastPlace, owner: NodeID(0)), for: marker.key)
                 continue
             }
-            var difference = compare(notes, end, run)
+            let obsolete = execution.state.withLock { $0.unclaimed.obsolete(isRetried: run.checkedUntil > .min) }
+            var difference = compare(notes.used + obsolete, end, run)
             guard !history.info.status.isFinished, execution.mismatch ?? notes.newCall ?? notes.loss != nil else {
                 return difference
             }
@@ -135,8 +136,8 @@ package struct HistoryReplay {
 
     // MARK: The comparison
 
-    private func compare(_ notes: ReplayNotes, _ replayed: ReplayedFunction, _ run: Run) -> Difference? {
-        var used = Set(notes.used)
+    private func compare(_ claimed: [RecordKey], _ replayed: ReplayedFunction, _ run: Run) -> Difference? {
+        var used = Set(claimed)
         // No call asks for these: the position of a cancellation, and what steps wrote.
         if run.semantics == .v2 { used.insert(RecordKey(.step, .endRequest)) }
         run.steps.visit { key, _ in if InnerKey.isInner(key) { used.insert(RecordKey(.step, key)) } }

@@ -38,7 +38,7 @@ extension RunExecution {
         guard let passed else { return }
         var wasCancelled = isCancelled
         recorded.timers.visit { key, timer in
-            if timer.firedAt ?? .min > start, Fingerprint.isTimeout(timer.fingerprint, name: key.name) {
+            if timer.firedAt ?? .min > start, Run.Timer.isTimeout(timer.fingerprint, name: key.name) {
                 wasCancelled = true
             }
         }

@@ -39,7 +39,7 @@ extension RunExecution {
             guard state.withLock({ $0.patches[key.name] == nil }) else { continue }
             let patch = key.name.text.dropFirst(StepKey.patchPrefix.count)
             // The SDKs ask for their own patches only when they need them.
-            guard !patch.hasPrefix("flotilla.") else { continue }
+            guard !patch.hasPrefix(StepKey.sdkPatchPrefix) else { continue }
             notes?.note(
                 loss:
                     "the run has the old side of the patch '\(patch)', and this code does not ask for it; that is safe "

@@ -29,12 +29,16 @@ struct UnclaimedRecords {
     private var values: [RecordKey: Int64] = [:]
     /// The records before the baseline, while it is not known which of them the code has dropped.
     private var exempt: [RecordKey: Int64] = [:]
+    /// The records that were exempt, and that the code of that time dropped or differed from.
+    private var excused: [RecordKey: Int64] = [:]
     /// The exempt records that calls have claimed despite a difference.
     private var accepted: Set<RecordKey> = []
     /// The timeouts that expired before the baseline. The position stays before a dropped one while its wait is open.
     private var exemptTimeouts: Set<RecordKey> = []
     private var hasListedExempt = false
     private(set) var isUnderBaseline = false
+    /// False for a run whose differences are not checked.
+    private(set) var hasHistory = false
 
     /// The position of an added call that was cancelled. The code has then skipped the steps after it, and not dropped them.
     private var interruptedAt: Int64?
@@ -66,13 +70,16 @@ struct UnclaimedRecords {
     ///   - isTaken: whether the value of a patch marker says that the run took the patch.
     init(_ run: Run, dropped: Set<String>?, isTaken: ([UInt8]) -> Bool) {
         let baseline = dropped == nil ? run.replayBaseline : .min
-        isUnderBaseline = baseline > .min
+        (hasHistory, isUnderBaseline) = (true, baseline > .min)
         let checkedUntil = run.checkedUntil
         /// - Returns: whether the record counts.
         @discardableResult
         func add(_ kind: EventPosition.Kind, _ key: StepKey, _ time: Int64, _ fingerprint: UInt64 = 0) -> Bool {
             let record = RecordKey(kind, key)
-            guard dropped?.contains(Self.text(record)) != true else { return false }
+            guard dropped?.contains(Self.text(record)) != true else {
+                excused[record] = time
+                return false
+            }
             // A receipt has the time of its message, so it may follow the failure all the same.
             guard time > baseline || time < checkedUntil && kind != .receipt else {
                 exempt[record] = time
@@ -100,7 +107,7 @@ struct UnclaimedRecords {
         run.attempts.visit { add(.step, $0, $1.failedAt, $1.fingerprint) }
         run.timers.visit { key, timer in
             let counts = add(.sleep, key, timer.startedAt) || isUnderBaseline
-            guard counts, let firedAt = timer.firedAt, Fingerprint.isTimeout(timer.fingerprint, name: key.name) else {
+            guard counts, let firedAt = timer.firedAt, Run.Timer.isTimeout(timer.fingerprint, name: key.name) else {
                 return
             }
             if firedAt > baseline {
@@ -159,6 +166,7 @@ struct UnclaimedRecords {
     mutating func claim(_ record: RecordKey) {
         if !addedEffects.isEmpty { addedEffects[record] = nil }
         if !open.isEmpty { open[record] = nil }
+        if !excused.isEmpty { excused[record] = nil }
         guard !isEmpty || !passed.isEmpty else { return }
         if latestBranchError != nil, has(record) { latestBranchError = nil }
         (times[record], patches[record], passed[record]) = (nil, nil, nil)
@@ -198,6 +206,20 @@ struct UnclaimedRecords {
         }
     }
 
+    /// Whether any record is left after a position, also one that counts as no difference.
+    func hasAnyRecord(after position: Int64) -> Bool {
+        [times, passed, addedEffects, exempt, excused].contains { $0.values.contains { $0 > position } }
+    }
+
+    /// Whether a record is left that reordered code may still claim.
+    var hasUnexplainedRecord: Bool {
+        [times, passed].contains { $0.keys.contains { !$0.key.isPatchMarker } }
+            || exempt.keys.contains { $0.kind == .receipt }
+    }
+
+    /// The records that an operator's acceptance or retry has left behind.
+    func obsolete(isRetried: Bool) -> [RecordKey] { Array(excused.keys) + (isRetried ? Array(exempt.keys) : []) }
+
     func hasExempt(after position: Int64) -> Bool { exempt.contains { $0.value > position } }
 
     func firstExemptEffect(after position: Int64) -> RecordKey? {
@@ -213,6 +235,7 @@ struct UnclaimedRecords {
 
     mutating func takeExempt() -> [RecordKey] {
         isUnderBaseline = false
+        excused.merge(exempt) { time, _ in time }
         return Array(accepted.union(exchange(&exempt, with: [:]).keys))
     }
 
@@ -362,12 +385,14 @@ struct UnclaimedRecords {
 }
 
 extension RecordKey {
-    /// Whether it is a step or a child of the user's.
-    var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
+    /// Whether it waits for a message that the next execution would get. An awakeable ends with its execution.
+    var isCarriedOver: Bool { kind == .receipt && Mailbox(key.name)?.kind != .awakeable }
 }
 
 extension StepKey {
     package static let patchPrefix = "$patched/"
+    /// The start of the names of the patches that guard the SDKs' own changes.
+    static let sdkPatchPrefix = "flotilla."
 
     var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
 

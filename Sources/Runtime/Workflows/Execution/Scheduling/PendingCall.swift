@@ -58,6 +58,8 @@ struct PendingCall {
         var overdue: OverdueWait?
         /// Tells whether the wait may end as soon as it starts.
         var mayBeOver: (@Sendable () -> Bool)?
+        /// Records the failure of a condition without a time limit.
+        var giveUp: (@Sendable (WorkflowError) -> Void)?
     }
 
     /// Counts the calls in the order of their making.

@@ -407,7 +407,7 @@ extension ReplayScheduler {
         guard !isFrozen else { return nextWhileFrozen(deliversTimers: deliversTimers) }
         guard openReads == 0, !isBackdating || !cancellation.isBeingRecorded else { return .none }
         defer { cancellation.version1.lastIdleCall = lastNumber }
-        let first = isHoldingMessages ? ready.elements.first { $0.value.kind != .receipt } : ready.first
+        let first = isHoldingMessages ? ready.elements.first { !isHeld($0.value) } : ready.first
         if let position = cancellation.position, first.map({ position < $0.key }) ?? true,
             let action = deliverCancellation(at: position)
         {
@@ -463,6 +463,25 @@ extension ReplayScheduler {
             isBusy = isBusy || key.key != .continuation
         }
         return isBusy ? nil : new.first
+    }
+
+    private func isHeld(_ call: RecordKey) -> Bool { isContinuing ? call.isCarriedOver : call.kind == .receipt }
+
+    /// In call order.
+    var shieldedReceives: [RecordKey] {
+        calls.members.filter { $0.key.isCarriedOver && !$0.value.traits.listens }
+            .sorted { $0.value.number < $1.value.number }.map(\.key)
+    }
+
+    /// The pending waits in call order, if the function continues as new and only a message could wake it.
+    var waitsThatBlockContinuation: [(key: RecordKey, traits: PendingCall.Traits)] {
+        guard isContinuing, openReads == 0, !isFrozen, !cancellation.isPending,
+            calls[RecordKey(.step, .continuation)]?.isRunningStep != true
+        else { return [] }
+        let waits = calls.members.filter { $0.key.key != .continuation }
+        guard waits.allSatisfy({ $0.key.isCarriedOver || $0.value.traits.giveUp != nil && $0.value.outcome == nil })
+        else { return [] }
+        return waits.sorted { $0.value.number < $1.value.number }.map { ($0.key, $0.value.traits) }
     }
 
     /// Only records still start, because a running step's own writes may be queued behind them.

@@ -16,9 +16,8 @@ extension RunExecution {
     ) async throws -> PendingCall.Reply {
         if isOver { try await refuse() }
         if kind == .wait { try Task.checkCancellation() }
-        if record.kind == .receipt, state.withLock({ $0.lifecycle.continuation != nil }) {
-            throw WorkflowError(
-                .wrongState, "the run is continuing as new, so its next execution receives the messages")
+        if record.kind == .receipt, isContinuing, record.isCarriedOver {
+            throw refuseWhileContinuing(record, isCleanup: BranchScope.current.isShielded)
         }
         var traits = traits
         traits.listens = traits.listens && kind != .record && (kind == .step || !BranchScope.current.isShielded)
@@ -119,12 +118,16 @@ extension RunExecution {
 
     /// Waits for something outside the scheduler. Meanwhile nothing is delivered, and a dry run does not end.
     package func withoutDeliveries<Value>(_ body: () async throws -> Value) async rethrows -> Value {
-        state.withLock { $0.scheduler.beginRead() }
-        defer {
-            state.withLock { $0.scheduler.endRead() }
-            executor.wake()
-        }
+        holdDeliveries()
+        defer { releaseDeliveries() }
         return try await body()
+    }
+
+    package func holdDeliveries() { state.withLock { $0.scheduler.beginRead() } }
+
+    package func releaseDeliveries() {
+        state.withLock { $0.scheduler.endRead() }
+        executor.wake()
     }
 
     /// Gives a pending call an outcome that is not recorded.
@@ -255,6 +258,7 @@ extension RunExecution: RunExecutorHost {
             _ = halt(.drained)
             return false
         case .none:
+            unblockContinuation()
             if state.withLock({ !$0.newBranchErrors.isEmpty && $0.scheduler.hasDeliveredAll }),
                 !mayStart(checkNewBranchErrors)
             {

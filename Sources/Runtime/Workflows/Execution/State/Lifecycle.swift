@@ -31,6 +31,8 @@ struct Lifecycle {
     var hasStoppedInOrder = false
     /// The function has called `continueAsNew`, and only cleans up.
     var continuation: CompositionOperation.Continuation?
+    /// The mailboxes whose waits have timed out because of that.
+    var closedMailboxes: Set<ByteText> = []
 
     /// The stack of the latest error that a function in another language has thrown during replay.
     var errorStack: String?
