@@ -50,7 +50,7 @@ extension WorkflowState {
                 if let build = run.build { own.pinned[build, default: 0] += 1 }
             }
             usage[run.type.name] = own
-            if let next = run.successor?.type {
+            if let next = run.pendingStart {
                 usage[next.name, default: CodeUsage()].pendingStarts[next.version, default: 0] += 1
             }
         }

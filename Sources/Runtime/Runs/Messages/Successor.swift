@@ -54,9 +54,27 @@ extension Run {
     mutating func expectSuccessor(_ start: WorkflowOperation.StartRun, box: Mailbox, sender: String) {
         guard let policy = start.options?.reuseID, policy != .never, relations?.parent == nil else { return }
         var next = Successor(type: start.type, input: start.input, followsSuccess: policy == .always)
+        if successor(after: .success([])) != nil { next.followsSuccess = true }
         next.senders = successor?.senders ?? [:]
         next.senders[box.text] = box.sender(sender)
         successor = next
+    }
+
+    /// Call this before a continuation, which forgets that a successor has received a signal.
+    mutating func carrySuccessorOver() {
+        guard successor?.senders.keys.contains(where: { messages?.boxes[$0]?.takenCount ?? 0 > 0 }) == true else {
+            return
+        }
+        successor?.hasStarted = false
+    }
+
+    /// The type of a start whose signal the run has not received.
+    var pendingStart: WorkflowType? {
+        successor?.senders.values.contains(where: isUnread) == true ? successor?.type : nil
+    }
+
+    private func isUnread(from sender: ByteText) -> Bool {
+        messages?.senders[sender]?.message.map { messages?.messages[$0]?.takenAt == nil } ?? false
     }
 
     /// The start that follows if the function ends with this result.
@@ -64,10 +82,7 @@ extension Run {
         guard let successor, cancellation == nil, let messages else { return nil }
         if case .success = result, !successor.followsSuccess { return nil }
         let isOwed = successor.senders.contains { box, sender in
-            guard let place = messages.senders[sender]?.message, messages.messages[place]?.takenAt == nil else {
-                return false
-            }
-            return !successor.hasStarted || messages.boxes[box]?.takenCount ?? 0 > 0
+            isUnread(from: sender) && (!successor.hasStarted || messages.boxes[box]?.takenCount ?? 0 > 0)
         }
         return isOwed ? successor : nil
     }

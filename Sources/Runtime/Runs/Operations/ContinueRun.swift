@@ -104,7 +104,10 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
                 keeping: 0
             ).apply(to: &state, context)
         }
-        _ = try state.withOwnedRun(run, context, whilePaused: false) { _ in OperationResult() }
+        _ = try state.withOwnedRun(run, context, whilePaused: false) { run in
+            run.carrySuccessorOver()
+            return OperationResult()
+        }
         state.beginNextExecution(of: key, type: type, input: input, formerID: formerID, keeping: kept, context)
         return OperationResult(runID: run.runID)
     }
