@@ -55,11 +55,13 @@ async def test_a_cancel_precedes_a_later_signal_while_the_run_waits_for_a_worker
         async with flotilla.WorkflowWorker([waiting], join=address, queue="shop"):
             pass
         async with flotilla.Client(address) as client:
-            await (run := await client.start(waiting)).cancel()
-            await run.signal(proceed, None)
-            async with flotilla.WorkflowWorker([waiting], join=address, queue="shop"):
-                with pytest.raises(flotilla.RunCancelled):
-                    await run.result(timeout=20)
+            # Each round is a race between the worker's threads.
+            for _ in range(20):
+                await (run := await client.start(waiting)).cancel()
+                await run.signal(proceed, None)
+                async with flotilla.WorkflowWorker([waiting], join=address, queue="shop"):
+                    with pytest.raises(flotilla.RunCancelled):
+                        await run.result(timeout=20)
 
 
 async def test_a_child_that_has_lost_a_race_can_be_awaited_again():

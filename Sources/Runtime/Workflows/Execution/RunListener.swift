@@ -90,8 +90,7 @@ extension RunExecution: RunListener {
         let cancellation = RecordKey(.step, StepKey.endRequest)
         if let known = run.outcome(of: cancellation) { didRecord(cancellation, known) }
         for check in state.withLock({ $0.isOver ? [] : $0.scheduler.watchers.allChecks }) { check(run) }
-        state.withLock { $0.scheduler.endRead() }
-        executor.wake()
+        releaseDeliveries()
     }
 
     package func didRequestCancellation() {

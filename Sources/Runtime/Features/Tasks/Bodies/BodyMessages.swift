@@ -55,6 +55,8 @@ struct BodyTerms: Codable, Sendable {
     var isReplayStrict: Bool?
     /// False tells an adopted execution that its former owner's pause or hold is over. Nil from older nodes.
     var isDraining: Bool?
+    /// How many changes follow, from the time when the run waited for a worker. Nil from older nodes.
+    var backlog: Int?
     var wantsSpans: Bool
     /// The build that the run is pinned to.
     var build: String?

@@ -272,7 +272,11 @@ final class LentBody: RemoteExecution {
             lease: lease.id, epoch: run.epoch, isAdoption: run.lease != nil, isTrial: !offer.needs.resources.isEmpty)
         let (number, isAlive) = peers.open(self, start, to: worker)
         if isAlive || start.isAdoption { link.noteContact() }
-        link.redirect { peers.send($0, on: number, to: worker) }
+        link.redirect { [backlog = changeCount.withLock { $0 }] news in
+            guard backlog > 0, case .terms(var terms) = news else { return peers.send(news, on: number, to: worker) }
+            terms.backlog = backlog
+            peers.send(.terms(terms), on: number, to: worker)
+        }
         // Calls arrive on the loop, and proposals go there.
         await withTaskExecutorPreference(tasks.loopExecutor) { await calls.answer(for: execution) }
         if execution?.isTerminated == true { link.send(.terminated) }

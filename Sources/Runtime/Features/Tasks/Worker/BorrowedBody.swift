@@ -10,13 +10,17 @@ struct BorrowedBody: Sendable {
     /// How many changes of the run the body has heard of; held while it hears of one, or is put to rest.
     private let changeCount = Lock(0)
     private let heardUntil: Lock<Int64>
+    /// The function waits for these changes. Otherwise it would record a cancellation behind a message that came later.
+    private let backlog: Lock<Int>
 
-    init(_ run: Run, _ key: RunKey, _ environment: EngineEnvironment, owner: any OwnerProxy) {
+    init(_ run: Run, _ key: RunKey, _ environment: EngineEnvironment, owner: any OwnerProxy, backlog: Int) {
         heardUntil = Lock(run.lastPlace)
         let cancel = CancelRequest()
         if run.cancellation != nil { cancel.make() }
         execution = RunExecution(
             key: key, recorded: run, environment: environment, mode: .worker(owner), cancel: cancel)
+        self.backlog = Lock(backlog)
+        if backlog > 0 { execution.holdDeliveries() }
     }
 
     private var loop: any Loop { execution.environment.loop }
@@ -31,11 +35,7 @@ struct BorrowedBody: Sendable {
         case .childEnded(let child, let excerpt):
             let run = try excerpt.run.run
             change { execution.didChange(run, child: child) }
-        case .endRequested:
-            change {
-                execution.cancel.make()
-                execution.didRequestCancellation()
-            }
+        case .endRequested: cancel()
         // Only the owner knows the reason.
         case .drain: execution.drain(for: .pause)
         case .endDrain: execution.endDrain(for: .pause)
@@ -43,6 +43,12 @@ struct BorrowedBody: Sendable {
         case .terms(let terms): try resume(terms)
         case .answer, .terminated: break
         }
+        let hasCaughtUp = backlog.withLock { count in
+            guard count > 0 else { return false }
+            if case .terms = news { count = 0 } else { count -= 1 }
+            return count == 0
+        }
+        if hasCaughtUp { execution.releaseDeliveries() }
     }
 
     /// Continues under a new owner, whose terms have everything that was recorded meanwhile.
@@ -57,7 +63,7 @@ struct BorrowedBody: Sendable {
         }
         if run.type != execution.recorded.type { execution.drain() }
         if run.status == .paused { execution.drain(for: .pause) }
-        if run.cancellation != nil { try hear(.endRequested) }
+        if run.cancellation != nil { cancel() }
         changeCount.withLock { count in
             // The new owner counts from here. A function that was evicted before has missed its terms.
             count = execution.isOver ? -1 : 0
@@ -66,6 +72,13 @@ struct BorrowedBody: Sendable {
             execution.didReplace(run)
             if terms.isDraining == false { execution.endDrain(for: .pause) }
             execution.setOwnerIsStopping(false)
+        }
+    }
+
+    private func cancel() {
+        change {
+            execution.cancel.make()
+            execution.didRequestCancellation()
         }
     }
 

@@ -21,7 +21,7 @@ final class WorkerExecution: Sendable {
         let environment = code.environment(terms, owner)
         workflowID = lent.key.workflowID.text
         guard let query = terms.query else {
-            let body = BorrowedBody(lent.run, lent.key, environment, owner: owner)
+            let body = BorrowedBody(lent.run, lent.key, environment, owner: owner, backlog: terms.backlog ?? 0)
             self.body = body
             work = { [release, pause = terms.restsAfter] in
                 await body.run(definition, restsAfter: pause, until: release)
