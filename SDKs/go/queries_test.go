@@ -1,6 +1,4 @@
-// Without cgo, the engine is a child process, which outlives a program that dies during a query.
-
-//go:build linux && cgo
+//go:build linux
 
 package flotilla_test
 

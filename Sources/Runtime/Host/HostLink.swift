@@ -8,8 +8,10 @@ final class HostLink: Sendable {
     enum Origin: Sendable {
         case step(WorkflowContext, StepContext, BranchScope)
         case instance(HostedInstance)
-        /// A query or an object's method, which is short and makes no calls.
+        /// An object's method, which is short and makes no calls.
         case handler
+        /// The same for a query, whose failure is not recorded.
+        case query
     }
 
     private struct Work {
@@ -17,6 +19,8 @@ final class HostLink: Sendable {
         let waiter: UnsafeContinuation<Frame, any Error>
         var isAborted = false
         var hasTimedOut = false
+
+        var endsWithHost: Bool { if case .query = origin { true } else { isAborted } }
     }
 
     private struct State {
@@ -68,7 +72,7 @@ final class HostLink: Sendable {
     func close() {
         let (executions, aborted) = state.withLock { state in
             state.isClosed = true
-            let aborted = state.works.filter(\.value.isAborted).sorted { $0.key < $1.key }
+            let aborted = state.works.filter(\.value.endsWithHost).sorted { $0.key < $1.key }
             for (number, _) in aborted { state.works[number] = nil }
             return (state.executions.sorted { $0.key < $1.key }, aborted)
         }
@@ -93,12 +97,14 @@ final class HostLink: Sendable {
         frame.call = number
         let answer = try await withTaskCancellationHandler {
             try await withUnsafeThrowingContinuation { waiter in
-                state.withLock { state in
-                    state.works[number] = Work(origin: origin, waiter: waiter)
+                let work = Work(origin: origin, waiter: waiter)
+                let isClosed = state.withLock { state in
+                    state.works[number] = work
                     // Under the lock, so that its `abort` cannot overtake it.
                     if !state.isClosed { pipe.send(frame) }
+                    return state.isClosed
                 }
-                if Task.isCancelled { abort(number, abortFlags()) }
+                if Task.isCancelled || isClosed && work.endsWithHost { abort(number, abortFlags()) }
             }
         } onCancel: {
             abort(number, abortFlags())
@@ -139,7 +145,7 @@ final class HostLink: Sendable {
         var activity = (isInTurn: executions.contains(where: \.isInTurn), isWorking: false)
         for work in works {
             switch work.origin {
-            case .handler: activity.isInTurn = true
+            case .handler, .query: activity.isInTurn = true
             case .step: activity.isWorking = true
             case .instance(let instance): activity.isWorking = activity.isWorking || work.isAborted || !instance.isReady
             }

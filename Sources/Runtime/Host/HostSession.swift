@@ -169,7 +169,8 @@ final class HostSession: Sendable {
     private static func perform(_ call: Frame, for origin: HostLink.Origin?) async throws -> [UInt8] {
         switch origin {
         case .instance(let instance)?: return try await instance.perform(call)
-        case .handler?, nil: throw WorkflowError(.contextEnded, "\(call.kind) was used after its attempt had ended")
+        case .handler?, .query?, nil:
+            throw WorkflowError(.contextEnded, "\(call.kind) was used after its attempt had ended")
         case .step(let context, let step, let scope)?:
             switch call.kind {
             case .heartbeat:

@@ -137,7 +137,7 @@ final class HostedExecution: Sendable {
         try await settled.wait()
         guard !execution.isOver else { throw WorkflowError(.unavailable, "the run has stopped on this node") }
         let answer = try await link.perform(
-            Frame(kind: .query, execution: number, name: name, payload: input), for: .handler)
+            Frame(kind: .query, execution: number, name: name, payload: input), for: .query)
         return try encodeMessage(try answer.value, "the answer to query '\(name)'")
     }
 }

@@ -108,19 +108,19 @@ package struct QueryReplay {
     package func answer(_ name: String, input: [UInt8]) async throws -> [UInt8] {
         var answer: Result<[UInt8], WorkflowError>?
         var isComplete = false
+        let loop = execution.environment.loop
+        let deadline = loop.now.advanced(by: Self.timeLimit)
         // Before the function is unwound, since its cleanup may change what the handler reads.
         let replayed = await execution.replayFunction(
             definition, input: try await execution.input(), within: Self.timeLimit
         ) { [execution] in
-            isComplete = execution.hasCaughtUp || execution.hasPassedAllRecords
+            isComplete = execution.hasCaughtUp || loop.now < deadline && execution.hasPassedAllRecords
             guard !Task.isCancelled, let handler = execution.query(name) else { return }
             answer = await WorkflowEngine.ask(handler, input)
         }
         try Task.checkCancellation()
         if let error = execution.unreadable { throw error }
-        guard execution.mismatch == nil,
-            replayed.result != nil || execution.hasCaughtUp || isComplete
-        else {
+        guard execution.mismatch == nil, replayed.result != nil || isComplete else {
             throw WorkflowError(
                 .unavailable,
                 "the history of '\(execution.key.workflowID)' does not match this node's code for "
