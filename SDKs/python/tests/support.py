@@ -108,10 +108,16 @@ def started(code: str, directory: Path, *arguments: str) -> Iterator[subprocess.
 @contextlib.contextmanager
 def stock_node(*options: str) -> Iterator[str]:
     """Runs `flotilla dev`, and yields its HTTP address."""
+    with stock_process(*options) as (_, address):
+        yield address
+
+
+@contextlib.contextmanager
+def stock_process(*options: str) -> Iterator[tuple[subprocess.Popen[str], str]]:
     command = [COMMAND, "dev", "--memory", "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
-            yield next(found[1] for line in process.stdout if (found := re.search(r"http://(.+)/", line)))
+            yield process, next(found[1] for line in process.stdout if (found := re.search(r"http://(.+)/", line)))
         finally:
             process.kill()
 

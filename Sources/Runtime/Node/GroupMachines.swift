@@ -88,7 +88,7 @@ final class GroupMachines: Sendable {
     }
 
     private func managementDidChange(_ view: ManagementState, _ change: ManagementChange) {
-        let forcedLosses = directory.replace(with: view).forcedLosses
+        let forcedLosses = directory.replace(with: view, at: core.value?.loop.now).forcedLosses
         if view.featureLevel > level.supported {
             fatalError.fulfill(
                 NodeError(

@@ -13,8 +13,12 @@ package final class FleetDirectory: Sendable {
     /// The nodes that have each version of each workflow. Every start needs it, so it is derived once per change.
     private let versions = Lock<[ByteText: [UInt32: Set<NodeID>]]>([:])
     private let problem = Lock<String?>(nil)
+    private let departure = Lock<MonotonicTime?>(nil)
 
     package init() {}
+
+    /// When this node last heard that a node was removed or replaced.
+    package var lastDeparture: MonotonicTime? { departure.withLock { $0 } }
 
     /// The management group's state as of the last change that was applied here.
     package var state: ManagementState { known.withLock { $0 } }
@@ -23,8 +27,11 @@ package final class FleetDirectory: Sendable {
     package func read<Value>(_ body: (ManagementState) -> Value) -> Value { known.withLock { body($0) } }
 
     /// - Returns: the state as it was before.
-    package func replace(with state: ManagementState) -> ManagementState {
+    package func replace(with state: ManagementState, at now: MonotonicTime?) -> ManagementState {
         if read({ $0.nodes != state.nodes }) {
+            if read(\.nodes).contains(where: { state.nodes[$0.key]?.instance != $0.value.instance }) {
+                departure.withLock { $0 = now }
+            }
             var index: [ByteText: [UInt32: Set<NodeID>]] = [:]
             for node in state.nodes.values {
                 for type in node.types {

@@ -115,8 +115,12 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             let second = Bell()
             group.addTask {
                 while !Task.isCancelled {
+                    let start = self.loop.now
                     do { try await self.loop.sleep(for: .seconds(1)) } catch { return }
-                    self.owned.sweep()
+                    let isCutOff = self.owned.hasSilentWorker ? await self.lacksQuorum() : false
+                    let elapsed = start.duration(to: self.loop.now)
+                    // No worker could be heard while this node was frozen, and perhaps none while it had no quorum.
+                    self.owned.sweep(excusing: isCutOff || elapsed > .seconds(3) ? elapsed : .zero)
                     self.kept.sweep()
                     self.watches.sweep(at: self.loop.now)
                     second.ring()

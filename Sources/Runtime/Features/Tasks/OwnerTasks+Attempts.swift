@@ -7,6 +7,8 @@ import FlotillaWorkflows
 extension OwnerTasks {
     /// A task that so many workers were lost with may be the reason.
     private static let lossesMax = 5
+    /// How long a worker needs to resend a result that was ready before the run had a new owner.
+    private static let resendTime: Duration = .seconds(5)
 
     private enum AssignmentEnd {
         case outcome(TaskOutcome)
@@ -36,6 +38,7 @@ extension OwnerTasks {
         while true {
             var record: TaskRecord
             let assignment: TaskAssignment
+            let least = inherited == nil ? .zero : Self.resendTime
             if let given = inherited.take() {
                 // Given out by an owner before this one: the worker is at it, unless it is lost as well.
                 (record, assignment) = (given, assign(offer, given))
@@ -47,7 +50,7 @@ extension OwnerTasks {
             }
             let number = offer.number
             defer { leave(number) }
-            switch try await follow(assignment, &record, offer, step) {
+            switch try await follow(assignment, &record, offer, step, forAtLeast: least) {
             case .outcome(let outcome):
                 guard let failure = outcome.failure else { return outcome.output ?? Array("null".utf8) }
                 try await close(record, step, ledger, isResultTaken: true)
@@ -74,11 +77,12 @@ extension OwnerTasks {
 
     /// Records the worker's progress until the worker no longer has the task.
     private func follow(
-        _ assignment: TaskAssignment, _ record: inout TaskRecord, _ offer: TaskOffer, _ step: StepContext
+        _ assignment: TaskAssignment, _ record: inout TaskRecord, _ offer: TaskOffer, _ step: StepContext,
+        forAtLeast least: Duration
     ) async throws -> AssignmentEnd {
         let runEnd = offer.timeouts?.run.map { limit in
             let spent = record.assignedAt.map { max(0, loop.wallNow.nanoseconds - $0) } ?? 0
-            return loop.now.advanced(by: max(.zero, limit - .nanoseconds(spent)))
+            return loop.now.advanced(by: max(least, limit - .nanoseconds(spent)))
         }
         while true {
             let progressEnd = offer.progressTimeout.map { loop.now.advanced(by: max(.zero, $0)) }

@@ -249,11 +249,19 @@ package final class OwnerTasks: Sendable {
         return try await assignment.isRecorded.value()
     }
 
-    /// Finds out which workers are lost.
-    package func sweep() {
+    /// Whether a worker has missed a heartbeat.
+    var hasSilentWorker: Bool {
         let now = loop.now
-        for assignment in state.withLock({ Array($0.assignments.values) })
-        where assignment.silence(at: now) > assignment.silenceMax { assignment.tell(.lost, now: now) }
+        return state.withLock { Array($0.assignments.values) }.contains { $0.silence(at: now) > .seconds(4) }
+    }
+
+    /// Finds out which workers are lost.
+    func sweep(excusing outage: Duration) {
+        let now = loop.now
+        for assignment in state.withLock({ Array($0.assignments.values) }) {
+            if outage > .zero { assignment.excuse(outage, now: now) }
+            if assignment.silence(at: now) > assignment.silenceMax { assignment.tell(.lost, now: now) }
+        }
     }
 
     /// Takes the tasks away from a worker that is known to be gone.

@@ -36,6 +36,7 @@ package final class TaskAssignment: Sendable {
         var news: [News] = []
         var reader: Promise<Void>?
         var heardAt: MonotonicTime
+        var excused = Duration.zero
         /// Nothing that comes now counts.
         var isDecided = false
     }
@@ -57,7 +58,7 @@ package final class TaskAssignment: Sendable {
     /// Hears from the worker.
     package func tell(_ news: News?, now: MonotonicTime) {
         let reader = state.withLock { state -> Promise<Void>? in
-            state.heardAt = now
+            (state.heardAt, state.excused) = (now, .zero)
             guard let news, !state.isDecided else { return nil }
             if case .progress = news {
                 // Only how far it is now matters.
@@ -70,6 +71,15 @@ package final class TaskAssignment: Sendable {
             return state.reader
         }
         reader?.fulfill(())
+    }
+
+    /// Leaves an outage out of the worker's silence, for up to a minute.
+    func excuse(_ outage: Duration, now: MonotonicTime) {
+        state.withLock { state in
+            guard state.excused < .seconds(60) else { return }
+            state.excused += outage
+            state.heardAt = min(now, state.heardAt.advanced(by: outage))
+        }
     }
 
     package func silence(at now: MonotonicTime) -> Duration { state.withLock { $0.heardAt }.duration(to: now) }

@@ -11,6 +11,8 @@ struct WorkerConnection: Sendable {
     private let token: CallerToken
     private let current = Lock(0)
     private let outage = Lock((failures: 0, warnsAt: ContinuousClock.now, hasHadAnswer: false))
+    /// Fulfilled when a request to the current node has timed out.
+    private let hang = Lock(Promise<Void>())
     var warn: @Sendable (String) -> Void = { Terminal.writeLine($0, to: .error) }
 
     /// A request that has lasted so long has reached a node.
@@ -54,7 +56,7 @@ struct WorkerConnection: Sendable {
     /// - Returns: the body of the answer; nil if another attempt may succeed.
     private func attempt(_ request: OutgoingRequest, at place: Int, isKnownToOldNodes: Bool) async throws -> [UInt8]? {
         do {
-            let answer = try await sender.send(request)
+            guard let answer = try await send(request) else { return nil }
             if (200..<300).contains(answer.status) {
                 outage.withLock { ($0.failures, $0.hasHadAnswer) = (0, true) }
                 return answer.body
@@ -76,9 +78,28 @@ struct WorkerConnection: Sendable {
         } catch let error as OutgoingError {
             try Task.checkCancellation()
             guard error.code != .invalidRequest else { throw CommandError(error.message) }
+            let hangs = error.code == .timedOut && current.withLock { $0 == place }
             fail(at: place, error.message)
+            if hangs { hang.withLock { Swift.exchange(&$0, with: Promise()) }.fulfill(()) }
         }
         return nil
+    }
+
+    /// - Returns: nil if a shorter request has found that the node hangs.
+    private func send(_ request: OutgoingRequest) async throws -> OutgoingAnswer? {
+        // A large upload may be what has delayed that request.
+        guard addresses.count > 1, request.timeout > .seconds(10), request.body.count < 256 << 10 else {
+            return try await sender.send(request)
+        }
+        return try await withThrowingTaskGroup(of: OutgoingAnswer?.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { try await sender.send(request) }
+            group.addTask { [hang = hang.withLock { $0 }] in
+                try await hang.wait()
+                return nil
+            }
+            return try await group.next() ?? nil
+        }
     }
 
     /// Moves on to the next address, and logs the cause now and then while all of them fail.

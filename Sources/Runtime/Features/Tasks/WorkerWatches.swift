@@ -76,8 +76,9 @@ extension NodeTasks {
         }
     }
 
-    /// Whether a load balancer may keep healthy workers away, or still send their requests to a node that hangs.
+    /// Whether a load balancer may keep healthy workers away, or still send their requests to a node that hangs or has left.
     func mayBeUnreachable() async -> Bool {
+        if let time = router.directory.lastDeparture, time.duration(to: loop.now) < Self.healthCheckTime { return true }
         let (nodes, core) = (router.directory.read { Array($0.nodes.keys) }, router.core)
         let hasLostNode = await core.onLoop {
             nodes.contains { core.silence(of: $0).map((Self.downTime..<Self.healthCheckTime).contains) == true }
@@ -86,7 +87,7 @@ extension NodeTasks {
     }
 
     /// Whether a cluster of this node has no leader. Its readiness check then fails, so its workers may not reach it.
-    private func lacksQuorum() async -> Bool {
+    func lacksQuorum() async -> Bool {
         for group in router.core.hosted.all where group.identity.kind == .workflow {
             if let membership = try? await group.membership(), membership.leader == nil { return true }
         }

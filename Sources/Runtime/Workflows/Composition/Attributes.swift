@@ -27,10 +27,10 @@ extension WorkflowContext {
 
 extension RunExecution {
     fileprivate func attributes() async throws -> [String: String] {
-        guard enclosingStep == nil else {
+        if let heart = enclosingStep?.context.heart {
             let found = Promise<[String: String]>()
             inspect(about: nil) { found.fulfill($0.attributes.texts) }
-            return try await found.wait()
+            return try await heart.excusing { try await found.wait() }
         }
         let step = attributesKey("$attributesRead")
         let record = RecordKey(.step, step)
@@ -89,7 +89,9 @@ extension RunExecution {
         // The number is random, because the attempts of all owners share the name.
         let step = StepKey(InnerKey.text("attributes"), environment.random() >> 11)
         do {
-            _ = try await propose(.composition(.setAttributes(address, step, changes)))
+            _ = try await enclosingStep?.context.heart.excusing {
+                try await propose(.composition(.setAttributes(address, step, changes)))
+            }
         } catch {
             throw Self.attributeError(error)
         }

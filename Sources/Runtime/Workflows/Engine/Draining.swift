@@ -146,8 +146,11 @@ extension RunExecution {
         guard isCurrent else { return }
         guard extensions > 0, !isShuttingDown, remoteOwner?.hasOpenProposal == true else {
             if hasRunningSteps {
-                environment.logger.log(
-                    .warning, "a step of run \(key) has outlasted its grace period, and is cancelled", metadata)
+                let problem =
+                    remoteOwner?.hasOpenProposal == true
+                    ? "may run again, because no node has answered within its grace period"
+                    : "has outlasted its grace period, and is cancelled"
+                environment.logger.log(.warning, "a step of run \(key) \(problem)", metadata)
             }
             _ = halt(.drained)
             return

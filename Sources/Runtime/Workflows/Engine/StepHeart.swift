@@ -27,6 +27,13 @@ package final class StepHeart: Sendable {
         var startedAt: MonotonicTime?
         /// How often the attempt has used each name for a call inside the step.
         var innerCounts: [ByteText: UInt64] = [:]
+        /// Since when the step has had an open call, and no answer.
+        var blockedSince: MonotonicTime?
+
+        /// The first second of a call counts, or a loop of emits would never time out.
+        func start(at now: MonotonicTime) -> MonotonicTime? {
+            startedAt?.advanced(by: blockedSince.map { max(.zero, $0.duration(to: now) - .seconds(1)) } ?? .zero)
+        }
     }
 
     package let execution: RunExecution
@@ -82,19 +89,36 @@ package final class StepHeart: Sendable {
             else { return nil }
             state.recordsAgainAt = now.advanced(by: interval)
             state.isRecording = true
-            state.callCount += 1
             return (told, state.toldCount)
         }
         guard let due else { return recordLater() }
         defer {
             state.withLock { state in
                 state.isRecording = false
-                state.callCount -= 1
                 state.beatAt = execution.environment.loop.now
             }
         }
-        _ = try await execution.propose(operation(recording: due.value))
+        _ = try await excusing { try await execution.propose(operation(recording: due.value)) }
         state.withLock { $0.recordedCount = max($0.recordedCount, due.count) }
+    }
+
+    /// Waits for the run's owner. That time is no silence of the step, and an outage does not use up its attempt.
+    func excusing<Value>(_ call: () async throws -> Value) async rethrows -> Value {
+        let loop = execution.environment.loop
+        let start = loop.now
+        state.withLock { state in
+            state.callCount += 1
+            state.blockedSince = state.blockedSince ?? start
+        }
+        defer {
+            let now = loop.now
+            state.withLock { state in
+                state.callCount -= 1
+                state.beatAt = min(now, state.beatAt.advanced(by: start.duration(to: now)))
+                (state.startedAt, state.blockedSince) = (state.start(at: now), state.callCount > 0 ? now : nil)
+            }
+        }
+        return try await call()
     }
 
     /// Records throttled progress after the interval, because no further heartbeat may come.
@@ -102,7 +126,10 @@ package final class StepHeart: Sendable {
         guard state.withLock({ $0.recordedCount < $0.toldCount && !exchange(&$0.hasTimer, with: true) }) else { return }
         let (loop, interval) = (execution.environment.loop, execution.environment.limits.progressInterval)
         loop.execute { [weak self] in
-            _ = loop.schedule(at: loop.now.advanced(by: interval)) { [weak self] in self?.recordThrottled() }
+            _ = loop.schedule(at: loop.now.advanced(by: interval)) { [weak self] in
+                // The codec may compress and encrypt.
+                if let self { loop.executeOnPool { self.recordThrottled() } }
+            }
         }
     }
 
@@ -118,7 +145,9 @@ package final class StepHeart: Sendable {
         }
         guard !isOver, !execution.isOver else { return }
         guard let due else { return recordLater() }
-        guard let operation = try? operation(recording: due.value) else { return }
+        guard let operation = try? operation(recording: due.value),
+            state.withLock({ !$0.hasEnded && !$0.isRecording && $0.recordedCount < due.count })
+        else { return }
         execution.submit(
             operation, refused: { _ in },
             done: { [self] _ in state.withLock { $0.recordedCount = max($0.recordedCount, due.count) } })
@@ -181,7 +210,10 @@ package final class StepHeart: Sendable {
     }
 
     /// The current time while the attempt is queued.
-    var startedAt: MonotonicTime { state.withLock { $0.startedAt } ?? execution.environment.loop.now }
+    var startedAt: MonotonicTime {
+        let now = execution.environment.loop.now
+        return state.withLock { $0.start(at: now) } ?? now
+    }
 
     /// Since when nothing was heard of it.
     package var silentSince: MonotonicTime {

@@ -70,6 +70,20 @@ import Testing
         }
     }
 
+    @Test("a worker keeps its task while the node is frozen")
+    func frozenNode() async throws {
+        let workflow = Self.workflow()
+        try await withSimulation(seed: 1, nodes: 1, workflows: [workflow]) { simulation in
+            _ = try await simulation.submit(workflow, id: "run")
+            let task = try await simulation.take("a")
+            simulation.pause(1)
+            await simulation.advance(by: .seconds(15))
+            simulation.resume(1)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await simulation.beat(task.token))
+        }
+    }
+
     @Test("a silent worker keeps its task until the heartbeat timeout", arguments: [5, 60])
     func heartbeat(seconds: Int) async throws {
         let workflow = Self.workflow(TaskTimeouts(heartbeat: .seconds(seconds)))

@@ -346,6 +346,21 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("no step repeats while a load balancer still sends requests to a node that was removed")
+    func removedNode() async throws {
+        try await withRun(of: 60, nodes: 4) { simulation, owner in
+            let removed = owner % 4 + 1
+            simulation.crash(removed)
+            try await simulation.ask { try await $0.removeNode(NodeID(UInt64(removed))) }
+            workers.isCutOff.withLock { $0 = true }
+            await simulation.advance(by: .seconds(25))
+            workers.isCutOff.withLock { $0 = false }
+            await simulation.advance(by: .seconds(50))
+            let status = try await simulation.ask { try await $0.describe("a").info.status }
+            #expect(status == .completed && repeated.isEmpty)
+        }
+    }
+
     @Test("runs that fill their queue's concurrency limit can still call an object")
     func objectBesideLimit() async throws {
         let calling = Workflow<Int, Int>("calling", version: 1) { _, context in

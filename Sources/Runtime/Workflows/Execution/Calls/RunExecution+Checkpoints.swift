@@ -18,7 +18,9 @@ extension RunExecution {
         // Before a number is taken: a value that is refused must not leave a gap.
         let bytes = try encode(value, "checkpoint '\(name)'")
         let key = ByteText(name)
-        guard enclosingStep == nil else { return try await appendInsideStep(bytes, to: key) }
+        if let heart = enclosingStep?.context.heart {
+            return try await heart.excusing { try await appendInsideStep(bytes, to: key) }
+        }
         try begin("checkpoint", name, counter: .checkpoints)
         defer { finish("checkpoint", name) }
         _ = count(name, counter: .checkpoints)

@@ -131,7 +131,8 @@ extension RunExecution {
                     .stepTimedOut, "attempt \(context.attempt) sent no heartbeat for \(heartbeatLimit)")
             }
             guard let next = [end, silentAt].compactMap(\.self).min() else { preconditionFailure("no limit") }
-            try await loop.sleep(for: now.duration(to: next))
+            // The end moves with the clock while the step waits for its owner, however little time is left.
+            try await loop.sleep(for: max(.milliseconds(1), now.duration(to: next)))
         }
     }
 }
