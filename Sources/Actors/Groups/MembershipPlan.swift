@@ -36,7 +36,7 @@ struct MembershipPlan {
 
     /// A removed node stops hearing from management, so its plan may wait for members that were replaced since.
     private var resignation: Step? {
-        guard !isWanted(leader), !wanted.lost.isEmpty else { return nil }
+        guard !isWanted(leader) else { return nil }
         let heirs = voters.filter { isWanted($0) && active.contains($0) }
         return heirs.isEmpty ? nil : .handOver(to: heirs)
     }

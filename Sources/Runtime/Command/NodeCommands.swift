@@ -1,4 +1,5 @@
 import FlotillaAPI
+import FlotillaFleet
 import FlotillaIO
 import FlotillaValues
 
@@ -41,15 +42,28 @@ enum NodeCommands {
         if !isDrained { Terminal.writeLine("The drain has not finished, so steps may run again.", to: .error) }
         _ = try client.send("DELETE", "/v1/nodes/\(id)")
         Terminal.writeLine("Removed node \(id).")
-        guard isLive, try await !wait("until node \(id) has handed its votes over", until: { !votes(id, client) })
+        guard isLive else { return warnOfLostQuorum(client) }
+        guard try await !wait("until node \(id) has handed its votes over", until: { !votes(id, client) })
         else { return }
         Terminal.writeLine("It still votes. Keep it running while 'flotilla status' lists it under VOTERS.", to: .error)
+    }
+
+    private static func warnOfLostQuorum(_ client: APIClient) {
+        let problems = (try? client.get("/v1/status", query: [("fleet", "1")]))?["fleet"]?["problems"]?.elements ?? []
+        guard problems.contains(where: { $0["code"]?.text == FleetProblem.Code.noQuorum.rawValue }) else { return }
+        Terminal.writeLine(
+            "A cluster has no quorum. Keep this node's data until 'flotilla status' is clear.", to: .error)
     }
 
     private static func votes(_ id: Int64, _ client: APIClient) -> Bool {
         guard let status = try? client.get("/v1/status") else {
             Terminal.writeLine("Its votes could not be read. Check 'flotilla status' before you stop it.", to: .error)
             return false
+        }
+        if status["node"] != .integer(id), let clusters = (try? client.get("/v1/clusters"))?["clusters"]?.elements,
+            clusters.contains(where: { $0["voters"]?.elements.contains(.integer(id)) == true })
+        {
+            return true
         }
         return status["groups"]?.elements.contains { group in
             // A removed node's own view of a group ends when the leader stops sending to it.

@@ -21,6 +21,8 @@ extension NodeServices {
     static let drainInterval: Duration = .milliseconds(50)
     /// How long leaving may take beyond the steps' grace period.
     private static let leaveTimeLimit: Duration = .seconds(30)
+    /// How long a removal waits for votes to move.
+    private static let handoverTime: Duration = .seconds(8)
 
     /// A node that is removed while it runs stays up and refuses work, so that its program decides when to stop.
     /// - Throws: `NodeError` if the node was removed before it started.
@@ -61,7 +63,12 @@ extension NodeServices {
         let state = directory.state
         guard let own = state.nodes[node] else { return }
         let view = FleetView(state: state, observation: await core.observe(state))
-        if state.mode != .single, !view.isSilent(node) { try await checkClusters(of: node, in: state) }
+        if state.mode != .single, !view.isSilent(node) {
+            let end = core.loop.now.advanced(by: Self.handoverTime)
+            while try await !checkClusters(of: node, mayWait: core.loop.now < end) {
+                try await core.loop.sleep(for: .milliseconds(250))
+            }
+        }
         guard !view.isSilent(node), state.nodes.count > 1,
             await view.liveSuccessors(of: own).isEmpty ? true : isAlone(node, in: state)
         else { return }
@@ -75,7 +82,9 @@ extension NodeServices {
     }
 
     /// A cluster without a quorum cannot copy its data, and is recovered only from a member.
-    private func checkClusters(of node: NodeID, in state: ManagementState) async throws {
+    /// - Returns: false if a cluster should first get successors for the voters that it has lost.
+    private func checkClusters(of node: NodeID, mayWait: Bool) async throws -> Bool {
+        let state = directory.state
         let clusters = state.clusters(on: node)
         let view = await view(state, asking: clusters)
         for cluster in clusters where view.inspections[cluster.group]?[node] != nil {
@@ -85,6 +94,21 @@ extension NodeServices {
                 "\(node) cannot be removed, because it has the data of cluster \(cluster.id), which has no quorum: \(cause). "
                     + "Start those nodes, or run 'flotilla cluster recover' first")
         }
+        let heirs = state.nodes[node].map(view.liveSuccessors) ?? []
+        for cluster in clusters where cluster.voters.contains(node) {
+            let answers = view.inspections[cluster.group] ?? [:]
+            guard view.votes(answers[node], cluster) else { continue }
+            let left = cluster.voters.filter { $0 != node && view.votes(answers[$0], cluster) }
+            let hasSpare = heirs.contains { !$0.isDraining && !left.contains($0.node) }
+            if mayWait, hasSpare, left.count < min(3, state.policy.targetClusterSize - 1) { return false }
+            guard !cluster.members.keys.contains(where: { $0 != node && answers[$0] != nil }), cluster.members.count > 1
+            else { continue }
+            throw NodeError(
+                .refused,
+                "\(node) cannot be removed, because it is the only reachable member of cluster \(cluster.id); run "
+                    + "'flotilla node drain \(node.rawValue)' first")
+        }
+        return true
     }
 
     /// Whether the only other node fails to answer. One that has just died, or was dead at this start, is not silent yet.
@@ -96,7 +120,7 @@ extension NodeServices {
 
     /// Waits briefly until the last node has a removed node's votes, because the operator may stop that one next.
     func awaitHandover(from node: NodeID) async throws {
-        let end = core.loop.now.advanced(by: .seconds(8))
+        let end = core.loop.now.advanced(by: Self.handoverTime)
         while directory.read({ $0.nodes.count == 1 && $0.departing[node] != nil }), core.removal.value == nil {
             guard core.loop.now < end else {
                 return logger.warning(

@@ -123,6 +123,9 @@ extension NodeServices {
 
     /// The groups themselves may have fewer voters than management wants.
     private func voterWarning(of groups: [NodeStatus.Group], _ view: ManagementState) async -> String? {
+        if view.nodes.count == 2, Set(groups.filter { $0.voters.count == 1 }.flatMap(\.voters)).count > 1 {
+            return "each of the two nodes is the only voter of a group, so the fleet needs both: add a third node"
+        }
         guard view.voterWarning == nil, view.nodes.count >= 3, let group = groups.first(where: { $0.voters.count == 1 })
         else { return view.voterWarning }
         let observation = await core.observe(view)

@@ -108,7 +108,11 @@ actor Rebalancer {
         }
         for cluster in clusters {
             observation.caughtUp[cluster.id] = Set(known[cluster.id]?.membership.caughtUp ?? [])
-            let isLive = { [observation] (node: NodeID) in state.nodes[node] != nil && observation.isReachable(node) }
+            let isLive = { [observation] (node: NodeID) in
+                // Only its cluster still hears from a removed voter.
+                state.nodes[node] == nil
+                    ? observation.caughtUp[cluster.id]?.contains(node) == true : observation.isReachable(node)
+            }
             if known[cluster.id]?.membership.hasQuorum(where: isLive) == true { observation.working.insert(cluster.id) }
             let parked = known[cluster.id]?.holdings?.held?.filter { $0.parked > 0 } ?? []
             if !parked.isEmpty { observation.parked[cluster.id] = Set(parked.map(\.type)) }

@@ -27,6 +27,8 @@ extension FleetFacts {
         case .timeZoneMissing: missingTimeZones
         case .queueWithoutWorkers: queuesWithoutWorkers
         case .serviceDegraded: view.state.isHeld ? [] : degradedServices
+        case .runsParked where !view.state.nodes.isEmpty && view.state.nodes.values.allSatisfy(\.isDraining):
+            heldRuns(code, \.parked, "parked, because all nodes are drained")
         case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
         case .runsPaused: heldRuns(code, \.paused, "paused")
         case .runsFailed: failedRuns

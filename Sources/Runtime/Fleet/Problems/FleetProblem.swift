@@ -61,7 +61,11 @@ extension FleetProblem.Code {
                 "a-node-is-unreachable",
                 "Start the node or repair its network. If it is gone, run 'flotilla node remove'."
             )
-        case .nodeNotReady: ("a-node-is-not-ready", "Wait until it has caught up. If it does not, read its log.")
+        case .nodeNotReady:
+            (
+                "a-node-is-not-ready",
+                "Wait until it has caught up, or read its log. If it is no member, ask another node."
+            )
         case .fleetHeld: ("the-fleet-is-on-hold", "Run 'flotilla fleet resume' when its workflows may run.")
         case .clockSkew: ("a-clock-is-wrong", "Correct the clock, and check the machine's time synchronization.")
         case .timeAhead: ("the-time-is-ahead", "Check that the clocks are right, then run 'flotilla fleet reset-time'.")

@@ -34,8 +34,11 @@ extension ManagementState {
             votersMax: cluster.spansFleet ? DesiredMembers.defaultVotersMax : max(1, voters.count))
         desired.diskless = Set(cluster.members.keys.filter(isDiskless))
         guard cluster.spansFleet, healsMembership else { return desired }
-        let reluctance = nodes.filter { !$0.value.isJoining }
-            .mapValues { ($0.isDiskless ? 2 : 0) + ($0.wantedRole == .learner ? 1 : 0) }
+        // Of two nodes, the same one votes in every group. Otherwise the fleet would need both.
+        let isPair = nodes.count == 2 && !nodes.values.contains(where: \.isDraining)
+        let reluctance = nodes.filter { !$0.value.isJoining }.mapValues { node -> Int in
+            (node.isDiskless ? 4 : 0) + (node.wantedRole == .learner ? 2 : 0) + (isPair && node.role != .voter ? 1 : 0)
+        }
         desired.lost = lost
         desired.preferences = VoterPreferences(
             declining: Set(nodes.values.filter { $0.isDraining || $0.isJoining }.map(\.node)), reluctance: reluctance)

@@ -48,6 +48,19 @@ struct FleetVotersTests {
         }
     }
 
+    @Test("of two nodes that are left, the same one votes in every group")
+    func pair() async throws {
+        try await withSimulations(seeds: 3, nodes: 3, workflows: []) { simulation in
+            simulation.crash(1)
+            await simulation.advance(by: .seconds(4))
+            simulation.restart(1)
+            await simulation.advance(by: .seconds(4))
+            try await simulation.node(1).removeNode(NodeID(3))
+            await simulation.advance(by: .seconds(10))
+            #expect(Set(try await simulation.node(1).status().groups.flatMap(\.voters)).count == 1)
+        }
+    }
+
     @Test("of ten nodes three vote; without the seven learners it commits, and they have the log as well")
     func learners() async throws {
         try await withSimulations(seeds: 2, nodes: 10, workflows: []) { simulation in

@@ -68,4 +68,20 @@ struct ClusterRepairAfterDrainTests {
             #expect(try await simulation.node(1).fleet().nodes.map(\.clusters) == [1, 1, 1])
         }
     }
+
+    @Test("a cluster beside a dead member outlives the quick removal of all its other members")
+    func quickRemovals() async throws {
+        try await withSimulation(seed: 1, nodes: 10, workflows: []) { simulation in
+            await simulation.advance(by: .seconds(30))
+            let clusters = try await simulation.node(1).fleet().clusters
+            let cluster = try #require(clusters.first { $0.voters.count == 5 && !$0.voters.contains(1) })
+            simulation.crash(Int(cluster.voters[4]))
+            await simulation.advance(by: .seconds(3))
+            for node in cluster.voters.prefix(4) { try await simulation.node(1).removeNode(NodeID(node)) }
+            await simulation.advance(by: .seconds(5))
+            for node in cluster.voters.prefix(4) { simulation.crash(Int(node)) }
+            await simulation.advance(by: .seconds(10))
+            #expect(try await simulation.node(1).fleet().clusters.compactMap(\.problem) == [])
+        }
+    }
 }
