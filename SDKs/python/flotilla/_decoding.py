@@ -171,7 +171,8 @@ def _needs_pydantic(origin: object, arguments: tuple[Any, ...]) -> bool:
 
 def _class(kind: Any, hint: object) -> Decoder:
     if converter := _converters.find(kind):
-        return converter.decode
+        # A copy, because a later member of a union may need the digits.
+        return lambda value: converter.decode(json.loads(json.dumps(value)) if Digits.exist else value)
     if kind in (str, bool):
         return _from((kind,), kind)
     if kind is int:

@@ -361,10 +361,12 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
         blank = decoder(type(blank))({name: item for name, item in members.items() if name[0] != "$"})
         _set_attributes(blank, members.get(_ADDED, {}))
     else:
-        blank.args = tuple(
+        args = tuple(
             decoder(bytes)(item) if index in members.get(_BYTES, []) else item
             for index, item in enumerate(members.pop("args", ()))
         )
+        # The class may be frozen.
+        object.__setattr__(blank, "args", args)
         _set_attributes(blank, members)
     if dataclasses.is_dataclass(blank) and not blank.args:
         object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))

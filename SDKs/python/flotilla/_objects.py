@@ -9,10 +9,10 @@ from typing import Any, Generic, TypeVar, get_args, get_origin, overload
 from ._annotations import Annotation
 from ._codec import Codec
 from ._decoding import Decoder, convert, decoder, parse
-from ._encoding import encode, members_of
+from ._encoding import encode, members_of, warn
 from ._saved_values import UNDECLARED
 from ._workflows import Input
-from .errors import InvalidInput
+from .errors import InvalidInput, Unencodable
 
 S = TypeVar("S")
 In = TypeVar("In")
@@ -46,7 +46,7 @@ class Object(Generic[S]):
     def __init__(self, name: str, initial: S, *, type: object = None, version: int = 1) -> None:
         self.name = name
         self.version = version
-        self._initial = parse(encode(initial))
+        self._initial, self._initial_payload = initial, encode(initial)
         self._has_type = type is not None or members_of(initial) is not None
         #: A method's type comes first. States that it does not fit, as those of version 0.2.0 may not, get the other.
         self._codecs = [self._codec_of(type or (Any if initial is None else initial.__class__))]
@@ -54,6 +54,16 @@ class Object(Generic[S]):
 
     def _codec_of(self, hint: object) -> Codec:
         return Codec(hint, f"the state of object {self.name}", must_decode=True)
+
+    def _initial_json(self) -> Any:
+        """Encodes the initial state like any other, once the methods have settled its type."""
+        try:
+            # The program may have changed the value since the declaration.
+            if encode(self._initial) == self._initial_payload:
+                self._initial_payload = self._check(self._initial)[0]
+        except Unencodable as error:
+            warn(f"before its first call, {error}")
+        return parse(self._initial_payload)
 
     def _decode(self, state: Any) -> Any:
         for codec in self._codecs[:-1]:
@@ -75,7 +85,7 @@ class Object(Generic[S]):
         hint = Annotation(function, code.co_varnames[0] if code and code.co_varnames else None).lenient.hint
         if get_origin(hint) is State and (declared := get_args(hint)[0]) is not Any:
             with contextlib.suppress(ValueError, TypeError):
-                convert(decoder(declared), self._initial)
+                convert(decoder(declared), parse(self._initial_payload))
                 self._codecs.insert(0, self._codec_of(declared))
                 self._has_type = True
 

@@ -102,7 +102,7 @@ class Session:
         for each in self._definitions:
             entry: Document = {"name": each.name, "version": each.version}
             if isinstance(each, Object):
-                entry |= {"initial": each._initial, "methods": list(each._methods), "checksState": True}
+                entry |= {"initial": each._initial_json(), "methods": list(each._methods), "checksState": True}
                 lists["objects"].append(entry)
             elif isinstance(each, Service):
                 lists["services"].append(entry)

@@ -5,7 +5,7 @@ import os
 import sys
 import traceback
 import weakref
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
@@ -32,8 +32,15 @@ class _Contained(Coroutine[Any, Any, Any]):
     def __getattr__(self, name: str) -> Any:
         return getattr(self._coroutine, name)
 
-    def __await__(self) -> Generator[Any, None, Any]:
-        return (yield from self._coroutine.__await__())
+    def __await__(self) -> Any:
+        # An earlier task factory, such as Sentry's, awaits this in a coroutine of its own.
+        return self
+
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        return self._resume(self._coroutine.send, None)
 
     def send(self, value: Any) -> Any:
         return self._resume(self._coroutine.send, value)

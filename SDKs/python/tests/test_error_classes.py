@@ -450,3 +450,25 @@ async def test_a_step_passes_on_the_cause_of_a_run_that_it_has_waited_for(how):
             await run.result()
         await flotilla.testing.replay([order], await run.history())
     assert [(type(each.cause), each.cause.amount) for each in (*errors, failed.value)] == [(CardExpired, 3)] * 3
+
+
+async def test_an_error_that_is_frozen_as_by_attrs_is_restored():
+    @flotilla.error
+    class Immutable(Exception):
+        def __setattr__(self, name, value):
+            if not name.startswith("__"):
+                raise AttributeError(name)
+            super().__setattr__(name, value)
+
+    @flotilla.step
+    def fail() -> None:
+        raise Immutable(7)
+
+    @flotilla.workflow
+    async def job() -> int:
+        try:
+            await fail()
+        except Immutable as error:
+            return error.args[0]
+
+    assert await asyncio.wait_for(result_of(job), 20) == 7

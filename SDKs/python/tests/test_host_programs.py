@@ -539,6 +539,25 @@ def test_an_exit_in_a_task_ends_an_async_program_unless_a_step_has_started_the_t
     assert (finished.stdout, finished.returncode) == ("SystemExit\n" * 4, 7), finished.stderr
 
 
+@pytest.mark.parametrize(("work", "outcome"), [("leave()", "SystemExit"), ("Request()", "LookupError")])
+def test_tasks_of_steps_work_under_a_factory_that_awaits_their_coroutines_as_sentry_does(work, outcome, tmp_path):
+    traced = """
+    class Request:
+        def __await__(self):
+            yield
+            raise LookupError
+
+    async def trace(coroutine):
+        return await coroutine
+
+    async def main():
+        asyncio.get_running_loop().set_task_factory(lambda _, work, **options: asyncio.Task(trace(work), **options))
+"""
+    program = SUBTASKS.replace("    async def main():\n", traced)
+    finished = python(program, tmp_path, "asyncio", f"asyncio.gather({work})")
+    assert finished.stdout == f"{outcome}\n", finished.stderr
+
+
 @pytest.mark.parametrize(
     "action", ["sys.exit(7)", "(signal.signal(15, signal.SIG_DFL), sys.exit(7))", "asyncio.create_task(leave())"]
 )

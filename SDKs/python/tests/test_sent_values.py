@@ -3,9 +3,11 @@
 from dataclasses import dataclass
 from decimal import Decimal
 
+import pydantic
 import pytest
 
 import flotilla
+from flotilla._decoding import decoder, parse
 from support import node_with
 
 pytestmark = pytest.mark.flotilla
@@ -97,3 +99,47 @@ async def test_a_state_that_does_not_fit_the_type_of_a_method_stays_plain_json()
 
     async with node_with(prices) as node:
         assert [await node.call(add, "shop") for _ in range(2)] == [1.25, 2.5]
+
+
+class Quota(pydantic.BaseModel):
+    calls_left: int = pydantic.Field(0, serialization_alias="callsLeft")
+    spare: int = pydantic.Field(0, exclude=True)
+
+
+async def test_an_initial_state_keeps_a_field_whose_alias_is_for_writing_only():
+    one, many = flotilla.Object("one", Quota(calls_left=3)), flotilla.Object("many", [Quota(calls_left=4)])
+
+    @one.method
+    def left(state) -> int:
+        return state.value.calls_left
+
+    @many.method
+    def first(state: flotilla.State[list[Quota]]) -> int:
+        return state.value[0].calls_left
+
+    async with node_with(one, many) as node:
+        assert (await node.call(left, "ann"), await node.call(first, "ann")) == (3, 4)
+
+
+@pytest.mark.parametrize(("initial", "reason"), [(Quota(spare=1), "at spare"), (None, "does not decode")])
+async def test_an_initial_state_that_does_not_come_back_is_logged(initial, reason, caplog):
+    quota = flotilla.Object("quota", initial, type=Quota)
+    quota.method(lambda state: None, name="touch")
+    async with node_with(quota):
+        assert reason in caplog.text
+
+
+async def test_a_converter_gets_plain_floats_in_a_program_with_decimals():
+    class Point:
+        pass
+
+    flotilla.converter(Point, encode=vars, decode=lambda value: type(value["x"]))
+    assert decoder(tuple[Decimal, Point])(parse(b'[1.50,{"x":1.50}]')) == (Decimal("1.50"), float)
+
+
+async def test_a_converter_that_fails_leaves_the_digits_for_other_members_of_its_union():
+    class Point:
+        pass
+
+    flotilla.converter(Point, encode=vars, decode=lambda value: value["x"])
+    assert str(decoder(Point | list[Decimal])(parse(b"[1.50]"))[0]) == "1.50"
