@@ -24,6 +24,8 @@ type branch struct {
 	failures int
 	// lastFlags are those of the reply that it has got last.
 	lastFlags wire.Flags
+	// lastKind is the kind of the call that got that reply.
+	lastKind wire.Kind
 	// lastResume is the number of its latest resume.
 	lastResume int
 	waits      recentWaits
@@ -153,7 +155,8 @@ func (w *Context) callerOf(step string) (*branch, error) {
 
 // start makes a call without waiting for its reply.
 func (b *branch) start(f wire.Frame, o *options) (*call, error) {
-	if f.Kind != wire.Shield {
+	isInterruptible := f.Kind != wire.Shield && f.Kind != wire.FixInput
+	if isInterruptible {
 		b.leaveIfInterrupted()
 	}
 	var err error
@@ -167,7 +170,7 @@ func (b *branch) start(f wire.Frame, o *options) (*call, error) {
 	e.lastCall++
 	c := &call{number: e.lastCall, kind: f.Kind, name: f.Name, scope: b.scope, branch: b}
 	e.calls[c.number] = c
-	if b.scope.number == 0 && f.Kind != wire.Shield && f.Kind != wire.Branch {
+	if b.scope.number == 0 && isInterruptible && f.Kind != wire.Branch {
 		e.continuation.rootCall = c
 	}
 	f.Call, f.Scope = c.number, b.scope.number
@@ -184,7 +187,7 @@ func (b *branch) wait(c *call) ([]byte, error) {
 		b.park()
 	}
 	b.noteWait(c.kind)
-	b.lastFlags = c.reply.Flags
+	b.lastFlags, b.lastKind = c.reply.Flags, c.kind
 	b.hasHeard = b.hasHeard || c.reply.Flags&wire.Heard != 0
 	b.execution.hasHeard = b.execution.hasHeard || b.hasHeard
 	if c.reply.Kind == wire.Value {
@@ -226,13 +229,17 @@ func performWith[T any](w *Context, kind wire.Kind, name string, value T, o *opt
 }
 
 // recorded decodes the result of a successful call. It does not return if the result does not fit.
-func recorded[T any](w *Context, name string, payload []byte, err error) (value T, _ error) {
+func recorded[T any](w *Context, name string, payload []byte, err error) (T, error) {
+	return recordedWithKey[T](w, name, nil, payload, err)
+}
+
+func recordedWithKey[T any](w *Context, name string, key any, payload []byte, err error) (value T, _ error) {
 	if err != nil {
 		return value, err
 	}
 	value, err = decodeRecord[T](payload)
 	w.execution.current.requireDecoded("value", name, err)
-	return value, nil
+	return withFixedDefaults(w, name, key, payload, value), nil
 }
 
 // requireDecoded takes the outcome of decoding each recorded value and error. A problem means that the code differs

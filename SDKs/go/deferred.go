@@ -81,7 +81,7 @@ func (e *execution) noteResume(b *branch) {
 // function may make them before its step.
 func (b *branch) noteWait(kind wire.Kind) {
 	switch kind {
-	case wire.Now, wire.Random, wire.UUID, wire.IsCancelled, wire.Patched, wire.Shield,
+	case wire.Now, wire.Random, wire.UUID, wire.IsCancelled, wire.Patched, wire.Shield, wire.FixInput,
 		wire.Checkpoint, wire.Latest, wire.Emit, wire.SetAttributes, wire.Attributes, wire.Reply, wire.Reject:
 	default:
 		copy(b.waits[1:], b.waits[:])

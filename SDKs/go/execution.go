@@ -65,6 +65,8 @@ type execution struct {
 	hasHeard bool
 	// origins holds the call that returned each error.
 	origins map[error]uint32
+	// decoded counts the values that may have had defaults, by label.
+	decoded map[string]int
 }
 
 type identity struct {

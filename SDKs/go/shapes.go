@@ -16,6 +16,8 @@ type shape struct {
 	// isCustom says that the type has methods to encode and to decode itself.
 	isCustom bool
 	hasAny   bool
+	// hasDecoder says that decoding runs a method, which may fill in defaults.
+	hasDecoder bool
 	// hasLiteral says that the type has a json.RawMessage, a json.Number or a pointer to what may be null.
 	hasLiteral bool
 	// hazard names a part of the type that is refused when it has a value.
@@ -57,6 +59,7 @@ func (s *shape) inspect(t reflect.Type, seen map[reflect.Type]bool) {
 	seen[t] = true
 	encodes, decodes := implements(t, marshalers), implements(t, unmarshalers)
 	s.isPlain = s.isPlain && !encodes && !decodes
+	s.hasDecoder = s.hasDecoder || decodes
 	if encodes && decodes {
 		return
 	}

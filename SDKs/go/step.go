@@ -42,7 +42,8 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	if failed, ok := err.(*Error); ok && failed.Failure != nil {
 		w.execution.checkRegistered(name, failed.Failure)
 	}
-	if value, err = recorded[T](w, name, payload, err); err == nil && w.execution.current.lastFlags&wire.Compare != 0 {
+	compares := err == nil && w.execution.current.lastFlags&wire.Compare != 0
+	if value, err = recordedWithKey[T](w, name, o.members["key"], payload, err); compares {
 		compare(w.execution, "step", name, payload, value)
 	}
 	return value, err
