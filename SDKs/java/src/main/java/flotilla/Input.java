@@ -1,9 +1,14 @@
 package flotilla;
 
+import flotilla.RoundTrip.Difference;
+import flotilla.RoundTrip.Severity;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.TreeSet;
+import java.util.function.Predicate;
 
 /**
  * Decodes a run's input, and records the members that decoding fills in, so that every replay gets the same ones.
@@ -44,7 +49,7 @@ final class Input {
         Json fixed = Json.wrap(fiber.call(
                 new Frame(Wire.FIX_INPUT, label).options("occurrence", occurrence).payload(completed.bytes())).payload);
         // After a change of the code, the record may be that of another value. So the given members come first.
-        return fiber.decode(merge(given, fixed).bytes(), type, kind, name);
+        return fiber.decode(merge(given, fixed, added -> true).bytes(), type, kind, name);
     }
 
     /** Returns the JSON with the members that were filled in, or null if there are none that a record could fix. */
@@ -52,10 +57,30 @@ final class Input {
         if (input instanceof Json || !isContainer(given)) return null;
         try {
             Json encoded = values.json(input, type);
-            Json completed = merge(given, encoded);
+            Set<String> names = new TreeSet<>();
+            Json completed = merge(given, encoded, name -> {
+                names.add(name);
+                return true;
+            });
             if (completed == given) return null;
             // A class may reorder its elements, or have getters without setters.
-            return values.json(values.result(completed, type), type).equals(encoded) ? completed : null;
+            Object back = values.result(completed, type);
+            if (!values.json(back, type).equals(encoded)) return null;
+            // A getter may mask or round a default. Such members are left out, one name at a time.
+            Difference difference = values.compare(input, back);
+            for (var rest = List.copyOf(names).iterator(); difference.severity() == Severity.CHANGED && rest.hasNext();) {
+                String suspect = rest.next();
+                Json fewer = merge(given, encoded, name -> names.contains(name) && !name.equals(suspect));
+                back = values.result(fewer, type);
+                Difference other = values.compare(input, back);
+                if (other.equals(difference) || !values.json(back, type).equals(encoded)) continue;
+                names.remove(suspect);
+                completed = fewer;
+                difference = other;
+                rest = List.copyOf(names).iterator();
+            }
+            if (difference.severity() == Severity.CHANGED) values.warnOnce(difference.describe("a default of " + type));
+            return completed == given ? null : completed;
         } catch (FlotillaException e) {
             // An input class need not be encodable.
             return null;
@@ -63,7 +88,7 @@ final class Input {
     }
 
     /** Adds to the given JSON, which keeps members that the class does not write. Returns it if nothing is added. */
-    private static Json merge(Json given, Json encoded) {
+    private static Json merge(Json given, Json encoded, Predicate<String> adds) {
         if (given.isNull()) return isEmpty(encoded) ? given : encoded;
         if (!isContainer(given) || given.bytes()[0] != encoded.bytes()[0] || given.equals(encoded)) return given;
         boolean hasGrown = false;
@@ -71,7 +96,8 @@ final class Input {
             Map<String, Json> members = new LinkedHashMap<>(given.members());
             for (Map.Entry<String, Json> member : encoded.members().entrySet()) {
                 Json before = given.get(member.getKey());
-                Json after = merge(before, member.getValue());
+                Json after = merge(before, member.getValue(), adds);
+                if (after != before && before.isNull() && !adds.test(member.getKey())) continue;
                 if (after != before) members.put(member.getKey(), after);
                 hasGrown |= after != before;
             }
@@ -81,7 +107,7 @@ final class Input {
         List<Json> others = encoded.elements();
         if (elements.size() != others.size()) return given;
         for (int i = 0; i < elements.size(); i++) {
-            Json after = merge(elements.get(i), others.get(i));
+            Json after = merge(elements.get(i), others.get(i), adds);
             hasGrown |= elements.set(i, after) != after;
         }
         return hasGrown ? Json.of(elements) : given;

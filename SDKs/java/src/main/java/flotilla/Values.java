@@ -219,7 +219,7 @@ final class Values {
         }
     }
 
-    private Difference compare(Object value, Object back) {
+    Difference compare(Object value, Object back) {
         try {
             return jackson == null ? Difference.NONE : jackson.roundTrip.between(value, back);
         } catch (RuntimeException | StackOverflowError e) {

@@ -80,6 +80,28 @@ class InputTest {
         }
     }
 
+    static final class Login {
+        public UUID id = UUID.randomUUID();
+        private String token = "guest";
+        private String pin = "0000";
+
+        public String getToken() {
+            return "***";
+        }
+
+        public String getPin() {
+            return "***";
+        }
+    }
+
+    @Test
+    void aDefaultIsNotReplacedByItsMask() {
+        assertTrue(isRecorded(Login.class, "{}", login -> {
+            assertEquals("guest 0000", login.token + " " + login.pin);
+            return login.id;
+        }));
+    }
+
     @Test
     void aFieldInitializerIsDrawnOnce() {
         assertTrue(isRecorded(Order.class, "{'item': 'kettle'}", order -> order.id));
