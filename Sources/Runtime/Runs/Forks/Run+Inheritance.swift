@@ -19,19 +19,25 @@ extension Run {
         }
     }
 
-    /// The time of the latest step or child of the user's.
+    /// The time of the latest step, child or signal of the user's.
     var lastEffectAt: Int64 {
         var latest = Int64.min
-        steps.visit { if RecordKey(.step, $0).isEffect { latest = max(latest, $1.recordedAt) } }
+        steps.visit {
+            if RecordKey(.step, $0).isEffect || $0.name.text.hasPrefix("$signal/") {
+                latest = max(latest, $1.recordedAt)
+            }
+        }
         return latest
     }
 
     /// Gives the open timeouts their whole time again, as a retry does. Otherwise they would expire at once.
-    mutating func restartTimeouts(_ context: ApplyContext) {
+    mutating func restartTimeouts(of source: Run, _ context: ApplyContext) {
         for (key, timer) in timers.sorted()
         where timer.firedAt == nil && Timer.isTimeout(timer.fingerprint, name: key.name) {
+            // A source that is a fork has restarted it too.
+            let start = timer.deadline > source.startedAt ? max(timer.startedAt, source.startedAt) : timer.startedAt
             timers.update(key) {
-                $0.deadline = max($0.deadline, context.time(after: max(0, $0.deadline &- $0.startedAt)))
+                $0.deadline = max($0.deadline, context.time(after: max(0, $0.deadline &- start)))
             }
         }
     }

@@ -106,7 +106,7 @@ extension ForkRun: ReplicatedOperation {
                 run.messages?.dropAnswers(after: startedAt, toAwakeablesAfter: lastStepAt)
                 run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
             }
-            run.restartTimeouts(context)
+            run.restartTimeouts(of: source, context)
             if let step = source.stepOutOfOrder(around: moment) {
                 run.record(Array("true".utf8), as: ReplayMarker(.misplaced, RecordKey(.step, step)).key, context)
             }

@@ -109,7 +109,7 @@ extension RunExecution {
         return WorkflowError(.wrongState, "the run is continuing as new, so its next execution receives the messages")
     }
 
-    /// Whether a refused wait with a time limit times out. Only the first in a shield does, so that a loop of reminders ends.
+    /// Whether a refused wait with a time limit times out. Only a mailbox's first shielded one does, so that a loop of reminders ends.
     func timesOutWhileContinuing(_ box: Mailbox) -> Bool {
         BranchScope.current.isShielded && isContinuing
             && state.withLock { $0.lifecycle.closedMailboxes.insert(box.text).inserted }
