@@ -19,7 +19,6 @@ type options struct {
 	traceparent    string
 	isRetryable    func(error) bool
 	cancelsWithRun bool
-	attemptTimeout time.Duration
 	signal         func(Caller) object
 }
 
@@ -170,7 +169,6 @@ type Retry struct {
 	Jitter float64
 	// AttemptTimeout limits one attempt, HeartbeatTimeout the time between its heartbeats, and TotalTimeout all
 	// attempts together. Each cancels the attempt's context.
-	// Outside a simulation, AttemptTimeout is also the Deadline of the step's context, which is then cancelled.
 	AttemptTimeout, HeartbeatTimeout, TotalTimeout time.Duration
 	// CancelWithRun cancels the attempt's context when the run is cancelled.
 	CancelWithRun bool
@@ -194,9 +192,6 @@ func (r Retry) apply(o *options) string {
 		policy["jitter"] = 0
 	}
 	o.isRetryable, o.cancelsWithRun = r.If, r.CancelWithRun
-	if r.AttemptTimeout != 0 {
-		o.attemptTimeout = r.AttemptTimeout
-	}
 	return "Retry"
 }
 

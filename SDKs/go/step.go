@@ -13,7 +13,6 @@ type step struct {
 	code         func(context.Context) ([]byte, error)
 	isRetryable  func(error) bool
 	isAtMostOnce bool
-	timeout      time.Duration
 }
 
 // Step runs code and records its result or its error. A replay returns the record without running the code.
@@ -38,7 +37,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 		}
 		data, err := encodeResult(s, name, result)
 		return data, Permanent(err)
-	}, o.isRetryable, o.members["atMostOnce"] == true, o.attemptTimeout})
+	}, o.isRetryable, o.members["atMostOnce"] == true})
 	if failed, ok := err.(*Error); ok && failed.Failure != nil {
 		w.execution.checkRegistered(name, failed.Failure)
 	}
@@ -121,27 +120,9 @@ func (e *execution) attempt(f wire.Frame) {
 		return
 	}
 	e.session.startWork(f, e, s, func(w *work) ([]byte, error) {
-		ctx := context.WithValue(w.ctx, workKey{}, w)
-		if isSimulated := e.session.closeWithin == 0; isSimulated || s.timeout == 0 {
-			return s.code(ctx)
-		}
-		deadline := time.Now().Add(s.timeout)
-		result, err := s.code(deadlineContext{ctx, deadline})
-		if err != nil && !time.Now().Before(deadline) {
-			// A socket that has taken the deadline may fail just before the library's timer fires.
-			w.awaitStop(time.Second)
-		}
-		return result, err
+		return s.code(context.WithValue(w.ctx, workKey{}, w))
 	})
 }
-
-// deadlineContext only reports its deadline. The library ends the attempt, so that it is recorded as timed out.
-type deadlineContext struct {
-	context.Context
-	deadline time.Time
-}
-
-func (c deadlineContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
 // IdempotencyKey returns a key that is the same for all attempts of a step. It is empty outside a step.
 func IdempotencyKey(ctx context.Context) string {

@@ -227,22 +227,3 @@ func TestTheFrameNumbersAreThoseOfTheHeader(t *testing.T) {
 	equal(t, normalize(matches(t, "internal/wire/kinds.go", `(\w+ +\w+ = \d+)`)),
 		normalize(matches(t, "../c/flotilla.h", `FLOTILLA_(?:FRAME|FLAG)_(\w+ = \d+)`)))
 }
-
-func TestAnAttemptTimeoutIsTheDeadlineOfTheStepsContext(t *testing.T) {
-	returns(t, time.Hour)(runOnce(t, Config{}, func(w *Context) (time.Duration, error) {
-		return Step(w, "ask", func(ctx context.Context) (time.Duration, error) {
-			deadline, _ := ctx.Deadline()
-			return time.Until(deadline).Round(time.Hour), nil
-		}, Retry{Attempts: 1, AttemptTimeout: time.Hour})
-	}))
-}
-
-func TestAStepThatFailsAtItsDeadlineHasTimedOut(t *testing.T) {
-	returns(t, true)(runOnce(t, Config{}, func(w *Context) (bool, error) {
-		return errors.Is(Do(w, "read", func(ctx context.Context) error {
-			deadline, _ := ctx.Deadline()
-			time.Sleep(time.Until(deadline))
-			return errors.New("i/o timeout")
-		}, Retry{Attempts: 1, AttemptTimeout: 200 * time.Millisecond}), ErrStepTimedOut), nil
-	}))
-}
