@@ -39,7 +39,9 @@ public final class WorkflowContext extends RunContext {
 
     @Override
     <T> T decode(byte[] json, TypeRef<T> type, String kind, String name) {
-        T value = Input.decodeReceived(execution.fiber(), json, type, kind, name);
+        // Recording a checkpoint's defaults would let other branches overtake this one in an older history.
+        T value = kind.equals("checkpoint") ? execution.fiber().decode(json, type, kind, name)
+                : Input.decodeReceived(execution.fiber(), json, type, kind, name);
         if (kind.equals("checkpoint") || kind.equals("condition")) execution.fiber().compare(kind, name, json, value, type);
         return value;
     }
