@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"strings"
 	"time"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -65,17 +66,57 @@ func (w *work) holdForExit(err error, isPermanent bool) bool {
 	}
 	// This stops the attempt's timeouts, which would record a failure too.
 	w.write(wire.Frame{Kind: wire.Queued})
-	if w.awaitStop(limit); limit < s.closeWithin && isClosed(s.config.Stopping) {
-		w.awaitStop(s.closeWithin)
+	if w.awaitStop(limit, s.config.Stopping); isClosed(s.config.Stopping) {
+		w.holdUntilStop()
 	}
 	return limit > signalWithin && isClosed(s.stopSent)
 }
 
-func (w *work) awaitStop(limit time.Duration) {
+// holdUntilStop holds a failure during a drain, which may itself be waiting for the run. Direct waits end at once.
+// Others cannot be recognized, such as one for the run's parent, so the node stops by itself in the end.
+func (w *work) holdUntilStop() {
+	s := w.session
+	if w.ctx.Err() != nil || isClosed(s.stopSent) {
+		return
+	}
+	s.held.Store(w, " "+runPath(w.execution.identity().WorkflowID)+"/")
+	defer s.held.Delete(w)
+	s.waits.Range(func(call, request any) bool {
+		s.endIfHeld(call.(uint32), request.(string))
+		return true
+	})
+	if w.awaitStop(s.closeWithin, nil); w.ctx.Err() == nil && !isClosed(s.stopSent) {
+		w.log(LevelWarning, "closing, because a failed step has waited "+s.closeWithin.String()+" for Close")
+		s.sendStop()
+	}
+}
+
+// endIfHeld refuses a request that waits for a held run.
+func (s *session) endIfHeld(call uint32, request string) {
+	s.held.Range(func(_, path any) bool {
+		if !strings.Contains(request, path.(string)) {
+			return true
+		}
+		reason := errorReport{Code: ErrStopped, Message: "the program is stopping; the run continues later"}
+		s.dispatch(wire.Frame{Kind: wire.Refusal, Call: call, Payload: reason.bytes()})
+		s.conn.Send(wire.Frame{Kind: wire.Withdraw, Call: call})
+		return false
+	})
+}
+
+func (s *session) sendStop() {
+	s.stop.Do(func() {
+		s.conn.Send(wire.Frame{Kind: wire.Stop})
+		close(s.stopSent)
+	})
+}
+
+func (w *work) awaitStop(limit time.Duration, earlier <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(w.ctx, limit)
 	defer cancel()
 	select {
 	case <-w.session.stopSent:
+	case <-earlier:
 	case <-ctx.Done():
 	}
 }

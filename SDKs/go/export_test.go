@@ -1,10 +1,15 @@
 package flotilla
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // HoldNoFailures makes the nodes that a test opens record a failure at once, even if an exit may have caused it.
-func HoldNoFailures(t *testing.T) {
+func HoldNoFailures(t *testing.T) { HoldFailuresFor(t, 0) }
+
+func HoldFailuresFor(t *testing.T, limit time.Duration) {
 	before := closeWithin
-	closeWithin = 0
+	closeWithin = limit
 	t.Cleanup(func() { closeWithin = before })
 }

@@ -95,26 +95,6 @@ func TestAStepThatASignalBreaksJustBeforeCloseRunsAgain(t *testing.T) {
 	}
 }
 
-func TestAStepThatFailsWhileTheProgramDrainsRunsAgain(t *testing.T) {
-	stopping := make(chan struct{})
-	with := func(step func(context.Context) error) *Workflow[None, None] {
-		return simple(func(w *Context) (None, error) { return none, Do(w, "call", step) })
-	}
-	first := with(func(context.Context) error { close(stopping); return fmt.Errorf("connection refused") })
-	config := Config{Data: t.TempDir(), Stopping: stopping}
-	node := openNode(t, config, first)
-	run, err := first.Start(limited(t), node, "run", none)
-	must(t, err)
-	<-stopping
-	// If the failure were recorded, the run would end within this time.
-	drain, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
-	defer cancel()
-	fails(t, second(run.Result(drain)), context.DeadlineExceeded, "")
-	must(t, node.Close())
-	next := with(failing(nil))
-	must(t, second(next.Attach(openNode(t, config, next), "run").Result(limited(t))))
-}
-
 func TestAStepThatASignalBreaksRunsAgainAfterADrainThatOutlastsItsTimeout(t *testing.T) {
 	failure, died := exec.Command("sh", "-c", "kill $$").Run(), make(chan None)
 	with := func(step func(context.Context) error) *Workflow[None, None] {

@@ -44,8 +44,8 @@ type Config struct {
 	ReconnectWindow time.Duration
 
 	// Stopping is closed when the program begins to shut down, such as the Done channel of signal.NotifyContext. A step
-	// that fails from then on runs again if Close follows within 30 s, unless its error is permanent or it is at most
-	// once. Set it if you drain a server before Close.
+	// that fails from then on runs again after Close, unless its error is permanent or it is at most once. Waits for
+	// its run end with ErrStopped, and the node closes by itself 30 s later. Set it if you drain a server before Close.
 	Stopping <-chan struct{}
 
 	// Log takes the records of the node and of Context.Log, possibly concurrently. Nil writes to package log.
@@ -194,10 +194,7 @@ func (c *Client) Close() error { return c.Shutdown(context.Background()) }
 func (c *Client) Shutdown(ctx context.Context) error {
 	s := c.session
 	if ctx.Err() == nil {
-		s.stop.Do(func() {
-			s.conn.Send(wire.Frame{Kind: wire.Stop})
-			close(s.stopSent)
-		})
+		s.sendStop()
 	}
 	select {
 	case <-s.done:

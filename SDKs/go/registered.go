@@ -186,7 +186,7 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 		if i > 0 {
 			sizeMax = wrappedSizeMax / len(inner)
 		}
-		if d := entries[i].compare(links[i], recorded.Value, sizeMax); d.severity != unchanged {
+		for _, d := range entries[i].compare(links[i], recorded.Value, sizeMax) {
 			warnings = append(warnings, d.describe("the error '"+recorded.Type+"'"))
 		}
 	}
@@ -208,10 +208,10 @@ func (r registeredError) mistakenFor(err error) (name string) {
 	return ""
 }
 
-// lostField returns the path of an unexported field that is zero only in the copy.
-func lostField(a, b reflect.Value) string {
+// lostFields returns the paths of the unexported fields that are zero only in the copy.
+func lostFields(a, b reflect.Value) (paths []string) {
 	if a, b = reflect.Indirect(a), reflect.Indirect(b); a.Kind() != reflect.Struct || !b.IsValid() {
-		return ""
+		return nil
 	}
 	for i := 0; i < a.NumField(); i++ {
 		field := a.Type().Field(i)
@@ -219,37 +219,34 @@ func lostField(a, b reflect.Value) string {
 			continue
 		}
 		if (!field.IsExported() || field.Anonymous) && !a.Field(i).IsZero() && b.Field(i).IsZero() {
-			return "." + field.Name
-		}
-		if field.Anonymous {
-			if path := lostField(a.Field(i), b.Field(i)); path != "" {
-				return path
-			}
+			paths = append(paths, "."+field.Name)
+		} else if field.Anonymous {
+			paths = append(paths, lostFields(a.Field(i), b.Field(i))...)
 		}
 	}
-	return ""
+	return paths
 }
 
-// compare finds the field that a record changes most. The fields of the annex do not count.
-func (r registeredError) compare(err error, value []byte, sizeMax int) (worst difference) {
+// compare finds the fields that a record changes. The fields of the annex do not count.
+func (r registeredError) compare(err error, value []byte, sizeMax int) (found []difference) {
 	defer func() { _ = recover() }() // The user's methods may panic.
 	restored, _ := r.restore(value, nil)
 	if r.sentinel != nil || restored == nil {
-		return worst
+		return nil
 	}
 	check := func(path string, a, b reflect.Value) {
 		data, err := encode(a.Interface(), "an error")
 		if err != nil {
-			if worst.severity == unchanged && path != "" && !a.IsZero() && b.IsZero() {
-				worst = difference{retyped, path, "it has no JSON, and comes back as zero"}
+			if path != "" && !a.IsZero() && b.IsZero() {
+				found = append(found, difference{retyped, path, "it has no JSON, and comes back as zero"})
 			}
 			return
 		}
-		if d := (comparison{}).values(a, b); d.severity > worst.severity {
+		if d := (comparison{}).values(a, b); d.severity != unchanged {
 			if b.IsZero() && len(value)+len(path)+len(data) > sizeMax {
 				d.text = fmt.Sprintf("the error does not fit into %d bytes, so this comes back as zero; shorten it", sizeMax)
 			}
-			worst = difference{d.severity, path, d.text}
+			found = append(found, difference{d.severity, path, d.text})
 		}
 	}
 	a, b := reflect.Indirect(reflect.ValueOf(err)), reflect.Indirect(reflect.ValueOf(restored))
@@ -265,10 +262,10 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (worst di
 			check("."+field.Name, field.value, back)
 		}
 	}
-	if path := lostField(a, b); path != "" && worst.severity == unchanged {
-		return difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`"}
+	for _, path := range lostFields(a, b) {
+		found = append(found, difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`"})
 	}
-	return worst
+	return found
 }
 
 // faithful returns a value to encode, or a pointer to it if only that comes back equal, as with a big.Int.

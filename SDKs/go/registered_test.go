@@ -185,3 +185,24 @@ func TestTheWarningForALargeFieldOfAnErrorNamesItsSize(t *testing.T) {
 		t.Error(log)
 	}
 }
+
+type lossyError struct {
+	Count, Limit any
+	code, line   int
+}
+
+func (lossyError) Error() string { return "lossy" }
+
+func init() { RegisterError[lossyError]("Lossy") }
+
+func TestEveryChangedFieldOfAnErrorIsLogged(t *testing.T) {
+	var log journal
+	fails(t, second(runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) {
+		return none, Do(w, "call", failing(lossyError{1, 2, 3, 4}))
+	})), ErrFailed, "lossy")
+	for _, field := range []string{".Count", ".Limit", ".code", ".line"} {
+		if !strings.Contains(log.String(), field) {
+			t.Errorf("%s is not in the log: %s", field, &log)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package flotilla
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +38,8 @@ type session struct {
 	isServing atomic.Bool
 	// closeWithin is zero in a simulation, which no exit can harm.
 	closeWithin time.Duration
+	// held has the path of the run of each work in holdUntilStop. waits has the name of each long poll, by call.
+	held, waits sync.Map
 	// running counts executions and work.
 	running sync.WaitGroup
 	// failedRuns holds the failure types of the failed histories that a replayer was given, by run ID.
@@ -175,6 +178,12 @@ func (s *session) request(ctx context.Context, f wire.Frame) (wire.Frame, error)
 	s.requests[f.Call] = answer
 	s.mutex.Unlock()
 	s.conn.Send(f)
+	// A step keeps waiting, because it might record the error.
+	if s.config.Stopping != nil && strings.HasSuffix(f.Name, "wait="+longPoll) && ctx.Value(workKey{}) == nil {
+		s.waits.Store(f.Call, f.Name)
+		defer s.waits.Delete(f.Call)
+		s.endIfHeld(f.Call, f.Name)
+	}
 	select {
 	case reply, ok := <-answer:
 		if !ok {

@@ -43,6 +43,7 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 		s.conn.Arrive()
 		var result []byte
 		var isPermanent bool
+		mayHold := e != nil && !policy.isAtMostOnce
 		protectThen(w.log, func() (err error) {
 			if result, err = code(w); err != nil {
 				err = explainNil(err)
@@ -50,12 +51,17 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 				handsOver := !policy.isAtMostOnce && w.watchesClosing.Load() && isClosed(s.stopSent)
 				isPermanent = errors.As(err, &marked) || !handsOver && policy.isRetryable != nil && !policy.isRetryable(err)
 				// After STOP, the library records only permanent failures.
-				if e != nil && !policy.isAtMostOnce && w.holdForExit(err, isPermanent) {
+				if mayHold && w.holdForExit(err, isPermanent) {
 					isPermanent = false
 				}
 			}
 			return err
-		}, func(err error) { w.answer(w.answerFrame(result, err, isPermanent, w.ctx.Err() != nil)) })
+		}, func(err error) {
+			if _, hasPanicked := err.(*panicError); hasPanicked && mayHold {
+				w.holdForExit(err, isPermanent)
+			}
+			w.answer(w.answerFrame(result, err, isPermanent, w.ctx.Err() != nil))
+		})
 	}()
 }
 
