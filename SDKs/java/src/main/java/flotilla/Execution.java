@@ -158,7 +158,7 @@ final class Execution {
             } else if (message.query == null) {
                 isInTurn = true;
                 message.turn.forEach(this::apply);
-            } else if (message.query.start(() -> answer(message.query))) {
+            } else if (message.query.start(Threads::startAlone, () -> answer(message.query))) {
                 return;
             }
         }

@@ -28,6 +28,10 @@ final class Host implements Link.Listener {
     final Log log = new Log();
     final Map<Integer, Work> works = new ConcurrentHashMap<>();
     final Map<Long, Execution> executions = new ConcurrentHashMap<>();
+    /** The path of the run of each attempt whose failure is held during a drain. */
+    final Map<Work, String> held = new ConcurrentHashMap<>();
+    /** The open long polls. */
+    final Set<Request> waits = ConcurrentHashMap.newKeySet();
     /** Whether workflows only replay histories, and so must not log. */
     final boolean isReplayer;
     /** The run IDs of the failed histories that a replayer was given. */
@@ -101,7 +105,6 @@ final class Host implements Link.Listener {
 
     /**
      * Holds back the failure of an attempt if an exit may have caused it. The library records no failure after STOP.
-     * The wait is limited, because a hook may be waiting for the run.
      *
      * @return whether the JVM may be exiting and STOP was sent
      */
@@ -114,11 +117,29 @@ final class Host implements Link.Listener {
             hasLostChild |= subprocesses.hasJustEnded();
         }
         // A program that handles the signal itself drains its requests before it exits.
-        if (!isExiting()) return hasLostChild && ExitSymptoms.namesSignal(error) && awaitStop(work, DRAIN_MAX);
+        if (!isExiting() && hasLostChild && ExitSymptoms.namesSignal(error) && awaitStop(work, DRAIN_MAX)) return true;
+        if (!isExiting()) return false;
         // Hooks run concurrently, so another one may close a step's resources before this node is stopping. The
         // application's hook may close the node only after this run, so then other failures must not wait.
-        boolean waits = closesOnExit || hasLostChild || ExitSymptoms.namesSignal(error) || ExitSymptoms.namesClosing(error);
-        return waits ? awaitStop(work, closeTimeout) : isClosing();
+        boolean holds = closesOnExit || hasLostChild || ExitSymptoms.namesSignal(error) || ExitSymptoms.namesClosing(error);
+        if (holds) holdUntilStop(work);
+        return isClosing();
+    }
+
+    /**
+     * A hook may be waiting for the run. Direct waits end at once. Others cannot be recognized, such as one for the
+     * run's parent, so the node stops by itself in the end.
+     */
+    private void holdUntilStop(Work work) {
+        Execution execution = executions.get(work.frame.execution);
+        if (execution == null || work.isAborted || isClosing()) return;
+        held.put(work, " /v1/workflows/" + Names.escape(execution.workflowId) + "/");
+        waits.forEach(Request::endIfHeld);
+        if (!awaitStop(work, closeTimeout) && !work.isAborted) {
+            log.write(Level.WARNING, "closing, because a failed step has waited " + closeTimeout + " for close()", null);
+            sendStop();
+        }
+        held.remove(work);
     }
 
     private static boolean isExiting() {
@@ -259,11 +280,15 @@ final class Host implements Link.Listener {
         return future;
     }
 
+    private void sendStop() {
+        link.send(new Frame(Wire.STOP));
+        stopSent.complete(null);
+    }
+
     void close() {
         // An earlier interrupt is often the request to close. Only a later one cuts the grace period short.
         boolean wasInterrupted = Thread.interrupted();
-        link.send(new Frame(Wire.STOP));
-        stopSent.complete(null);
+        sendStop();
         try {
             ended.get(TimeUnit.NANOSECONDS.convert(closeTimeout), TimeUnit.NANOSECONDS);
         } catch (InterruptedException e) {

@@ -20,6 +20,8 @@ final class Request {
     private final Frame frame;
     /** The future's callbacks get the class loader of their own caller. */
     private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
+    private final Thread caller = Thread.currentThread();
+    private CompletableFuture<?> outcome;
     private boolean repeatsWhilePending;
 
     Request(Host host, String method, String target) {
@@ -74,7 +76,21 @@ final class Request {
         var future = new CompletableFuture<T>();
         ask(future, reader);
         future.whenComplete((value, error) -> withdraw());
+        if (frame.name.contains(WAIT)) {
+            outcome = future;
+            host.waits.add(this);
+            future.whenComplete((value, error) -> host.waits.remove(this));
+            endIfHeld();
+        }
         return future;
+    }
+
+    /** Ends a wait for a run that is held until the node closes. A step keeps waiting, as it might record the error. */
+    void endIfHeld() {
+        if (host.held.isEmpty() || host.held.values().stream().noneMatch(frame.name::contains)) return;
+        if (host.works.values().stream().anyMatch(work -> work.runsOn(caller))) return;
+        host.callBack(loader, () -> outcome.completeExceptionally(
+                new FlotillaException(ErrorCode.STOPPED, "the JVM is exiting; the run continues later")));
     }
 
     private <T> void ask(CompletableFuture<T> future, Function<byte[], T> reader) {

@@ -81,12 +81,10 @@ final class Threads implements Executor {
         }
     }
 
-    /** Runs a task on a platform thread. Code that computes on a virtual thread holds up all others on its carrier. */
-    void executeOnPlatform(Runnable task) {
-        pool.execute(task);
-    }
-
-    /** Runs a task on a new thread, so that it shares no thread-local state with another caller's. */
+    /**
+     * Runs a task on a new platform thread, so that it shares no thread-local state with another caller's. Code that
+     * computes on a virtual thread would hold up all others on its carrier.
+     */
     static void startAlone(Runnable task) {
         STEPS.newThread(task).start();
     }

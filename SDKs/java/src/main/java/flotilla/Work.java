@@ -24,15 +24,15 @@ final class Work {
     private final AtomicBoolean isAnswered = new AtomicBoolean();
     /** Keeps an interrupt from reaching the thread's next task. */
     private final ReentrantLock lock = new ReentrantLock();
-    private Thread thread;
+    private volatile Thread thread;
 
     Work(Host host, Frame frame) {
         this.host = host;
         this.frame = frame;
     }
 
-    boolean start(Runnable task) {
-        return start(host.threads::executeOnPlatform, task);
+    boolean runsOn(Thread other) {
+        return thread == other;
     }
 
     /** Runs a task on another thread, or fails the work if there is none. Returns whether it started. */

@@ -19,6 +19,7 @@ import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BiConsumer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -54,10 +55,31 @@ class GuestTest {
     }
 
     @Test
+    void aQueryHandlerSeesNoThreadLocalOfAnotherRun() {
+        var caller = new ThreadLocal<String>();
+        var swap = Query.of("swap", String.class, String.class);
+        Workflow<Void, String> desk = workflow("desk", w -> {
+            w.answer(swap, name -> {
+                String before = String.valueOf(caller.get());
+                caller.set(name);
+                return before;
+            });
+            return "done";
+        });
+        try (Node node = node(desk).open()) {
+            for (int i = 0; i < 20; i++) {
+                Run<String> run = get(node.start(desk, "desk" + i, null));
+                get(run.result());
+                assertEquals("null", get(run.query(swap, "Ann")));
+            }
+        }
+    }
+
+    @Test
     void aFullHeapWhileAStepIsAnsweredStopsTheNodeAndHangsNothing() {
         var host = Host.open("node", node());
         var closed = host.whenClosed();
-        new Work(host, new Frame(Wire.ATTEMPT)).start(() -> {
+        new Work(host, new Frame(Wire.ATTEMPT)).start(Threads::startAlone, () -> {
             throw new OutOfMemoryError("Java heap space");
         });
         Fixtures.assertContains("Java heap space", get(closed.handle((none, error) -> error.getMessage())));
@@ -88,6 +110,16 @@ class GuestTest {
         private Exiting() {}
 
         public static void main(String[] arguments) throws InterruptedException {
+            exit(arguments[0], Fixtures.DAY, (node, run) -> {
+                for (int i = 0; i < 2; i++) {
+                    assertEquals(ErrorCode.STOPPED, get(run.result().handle((none, e) -> ((FlotillaException) e).code())));
+                }
+                get(run.history());
+            });
+        }
+
+        static void exit(String data, Duration closeTimeout, BiConsumer<Node, Run<String>> drain)
+                throws InterruptedException {
             var started = new CountDownLatch(1);
             var poolClosed = new CountDownLatch(1);
             Workflow<Void, String> save = workflow("save", w -> w.step("save", String.class, ONLY_IO, step -> {
@@ -95,17 +127,31 @@ class GuestTest {
                 poolClosed.await();
                 throw new IllegalStateException("the pool is closed");
             }));
-            Node node = Node.builder().data(Path.of(arguments[0])).add(save).closeOnExit(false).open();
+            Node node = Node.builder().data(Path.of(data)).add(save).closeOnExit(false).closeTimeout(closeTimeout).open();
             Run<String> run = start(node, save);
             started.await();
             Runtime.getRuntime().addShutdownHook(new Thread(() -> {
                 poolClosed.countDown();
-                // If the failure were sent, the run would end within this time.
-                run.result().exceptionally(e -> null).completeOnTimeout(null, 500, TimeUnit.MILLISECONDS).join();
+                drain.accept(node, run);
                 node.close();
+                Runtime.getRuntime().halt(0);
             }));
-            System.exit(0);
+            System.exit(1);
         }
+    }
+
+    /** Its drain lasts as long as the node does. */
+    static final class ExitingSlowly {
+        private ExitingSlowly() {}
+
+        public static void main(String[] arguments) throws InterruptedException {
+            Exiting.exit(arguments[0], Duration.ofMillis(200), (node, run) -> get(node.whenClosed()));
+        }
+    }
+
+    @Test
+    void aDrainThatOutlastsTheCloseTimeoutRecordsNoFailure(@TempDir Path folder) throws Exception {
+        assertStepRunsAgainAfter(ExitingSlowly.class, folder);
     }
 
     @Test
