@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import decimal
 import functools
+import weakref
 from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
@@ -43,8 +44,7 @@ class Attempt(Work):
     """One run of a step's function."""
 
     is_attempt = True
-    #: A `def` step that a plain function has called on the event loop, and that nothing has awaited.
-    skipped_step: str | None = None
+    nested_calls: "NestedCalls | None" = None
     #: The step has learned that its host is closing, so it may raise anything to be run again.
     saw_closing = False
     _is_beating = False
@@ -85,7 +85,7 @@ class Attempt(Work):
     def succeed(self, result: object) -> None:
         if self.refusal_at_exit is not None and not self.invocation.at_most_once and not self.is_aborted:
             return self.raised(self.refusal_at_exit)
-        if (name := self.skipped_step) is None:
+        if not self.nested_calls or (name := self.nested_calls.dropped()) is None:
             return super().succeed(result)
         remedy = "await it, call its `.function`, or make the calling step a plain def"
         return self.fail(WrongState(f"step {name} was called in async code and has not run; {remedy}"), True)
@@ -175,16 +175,14 @@ class Attempt(Work):
 current: ContextVar[Attempt | None] = ContextVar("flotilla.attempt", default=None)
 
 
-class NestedCall:
-    """Lives as long as the coroutine of a step's call, and fails the current attempt if that is dropped unstarted."""
+class NestedCalls(dict[object, tuple[str, Coroutine[Any, Any, Any]]]):
+    """The names and coroutines of the `def` steps that plain functions have called on the loop, until they start."""
 
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self.attempt = current.get()
-
-    def __del__(self) -> None:
-        if self.attempt is not None:
-            self.attempt.skipped_step = self.name
+    def dropped(self) -> str | None:
+        """Releases the calls, and returns the name of one that was not cancelled and that nothing else holds."""
+        waiting = [(name, weakref.ref(call)) for name, call in self.values() if getattr(call, "cr_frame", None)]
+        self.clear()
+        return next((name for name, call in waiting if call() is None), None)
 
 
 class StepContext:

@@ -4,10 +4,11 @@ import asyncio
 import contextvars
 import functools
 import os
+import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from . import _attempts, _failures, _greenlets, _guard, _subtasks
+from . import _attempts, _failures, _foreign, _greenlets, _guard, _subtasks
 from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
@@ -54,6 +55,19 @@ class Host(Connection):
         _greenlets.separate_loops()
         if self._workflows:
             _guard.install()
+            _foreign.watch_collector()
+        gets_signals = threading.current_thread() is threading.main_thread()
+        self._handlers = _foreign.SignalHandlers() if self._workflows and gets_signals else None
+
+    def _read(self, data: bytes) -> None:
+        if self._handlers is None:
+            return super()._read(data)
+        # Once for all turns of an exchange, because it takes system calls.
+        try:
+            self._handlers.wrap()
+            super()._read(data)
+        finally:
+            self._handlers.unwrap()
 
     def receive(
         self, kind: int, flags: int, call: int, scope: int, execution: int, name: bytes, options: bytes, payload: bytes

@@ -288,6 +288,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def __init__(self) -> None:
         self.root = Scope(0, None)
+        #: The loop that was running before this one.
+        self.program_loop: asyncio.AbstractEventLoop | None = None
         self.branches: dict[int, Branch] = {}
         #: Whether a reply has told any task that the run is cancelled.
         self.has_heard = False
@@ -402,6 +404,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def run(self, function: Callable[[], None]) -> None:
         """Calls a function with this loop as the running one."""
         outer, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+        self.program_loop = outer.program_loop if isinstance(outer, WorkflowLoop) else outer
         asyncio._set_running_loop(self)
         sys.set_asyncgen_hooks(self._keep_generator, None)
         try:

@@ -13,7 +13,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar
 from . import _cleanup, _refusals
 from . import _frames as frames
 from ._annotations import Annotation
-from ._attempts import Invocation, NestedCall
+from ._attempts import Invocation, NestedCalls, current
 from ._captures import cells_of
 from ._codec import Codec
 from ._encoding import Duration, duration, encode, options, present
@@ -159,11 +159,13 @@ class Step(Generic[P, R]):
             plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
             return plain
         # A plain function cannot await, and may not know that it runs on an event loop.
-        caller = sys._getframe(1).f_code
-        is_plain = (
-            not caller.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR) and caller.co_name[0] != "<"
-        )
-        return self._call_on_thread(args, kwargs, NestedCall(self.name) if is_plain else None)
+        if (attempt := current.get()) is None or attempt.is_answered or _can_await(sys._getframe(1)):
+            return self._call_on_thread(args, kwargs, None)
+        calls = attempt.nested_calls = attempt.nested_calls or NestedCalls()
+        key = object()
+        call = self._call_on_thread(args, kwargs, lambda: calls.pop(key, None))
+        calls[key] = (self.name, call)
+        return call
 
     def __repr__(self) -> str:
         return f"<step {self.name}>"
@@ -172,9 +174,11 @@ class Step(Generic[P, R]):
         name: str = getattr(self, "__qualname__", "")
         return name if getattr(sys.modules.get(self.__module__), name, None) is self else super().__reduce__()
 
-    async def _call_on_thread(self, args: tuple[Any, ...], kwargs: dict[str, Any], call: NestedCall | None) -> R:
-        if call is not None:
-            call.attempt = None
+    async def _call_on_thread(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], on_start: Callable[[], object] | None
+    ) -> R:
+        if on_start is not None:
+            on_start()
         result = await asyncio.to_thread(self.function, *args, **kwargs)
         value: R = await result if inspect.isawaitable(result) else result
         return value
@@ -270,6 +274,13 @@ class Step(Generic[P, R]):
         if self._retry is not None and self._retry.cancel_with_run:
             return False
         return (_cleanup.is_running() or _cleanup.is_waiting(branch.cleans_for)) and await patched(_CLEANUP_PATCH)
+
+
+def _can_await(frame: types.FrameType) -> bool:
+    """Whether a frame is async code. A comprehension counts as the code that runs it."""
+    while frame.f_code.co_name.endswith(("comp>", "<genexpr>")) and frame.f_back is not None:
+        frame = frame.f_back
+    return bool(frame.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
 
 
 def _misfit(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str | None:

@@ -14,6 +14,7 @@ from ._continuation import Continuation
 from ._decoding import convert, parse
 from ._encoding import Duration, duration, options, present, warn
 from ._execution import required, running
+from ._logging import logging_execution
 from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
 from .errors import InvalidInput, UndecodableInput, WrongState
@@ -222,7 +223,7 @@ def input_codec(target: Workflow[Any, Any] | str, version: int | None) -> Codec:
 def current_run() -> RunInfo:
     """Returns the run that this workflow code or step belongs to."""
     attempt = _attempts.current.get()
-    execution = running() or (attempt.execution if attempt else None)
+    execution = running() or (attempt.execution if attempt else logging_execution.get())
     if execution is None:
         raise WrongState("current_run() works only in a workflow function and its steps")
     return execution.info

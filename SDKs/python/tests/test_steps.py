@@ -359,6 +359,45 @@ async def test_an_async_step_fails_if_a_plain_function_drops_the_call_of_a_def_s
             await (await node.start(guarded)).result()
 
 
+@flotilla.step
+def mail() -> int:
+    return 1
+
+
+def mail_all():
+    return [mail() for _ in range(2)]
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("helper", [mail_all, lambda: mail(), lambda: all(mail() for _ in range(2))])
+async def test_an_async_step_fails_if_a_comprehension_or_a_lambda_drops_the_call_of_a_def_step(helper):
+    @flotilla.step
+    async def notify():
+        helper()
+
+    @flotilla.workflow
+    async def notifying():
+        await notify()
+
+    with pytest.raises(flotilla.RunFailed, match="mail was called in async code"):
+        await result_of(notifying)
+
+
+async def test_an_async_step_may_gather_or_cancel_the_calls_that_a_comprehension_makes():
+    @flotilla.step
+    async def notify():
+        for call in mail_all():
+            asyncio.create_task(call).cancel()
+        del call
+        return sum(await asyncio.gather(*[mail() for _ in range(2)], *mail_all()))
+
+    @flotilla.workflow
+    async def notifying():
+        return await notify()
+
+    assert await result_of(notifying) == 4
+
+
 async def test_a_step_cannot_change_the_decimal_context_of_its_workflow():
     @flotilla.step
     def configure() -> None:
