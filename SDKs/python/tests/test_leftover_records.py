@@ -1,9 +1,11 @@
 """A record that no call takes any more does not change the rest of its run."""
 
+import asyncio
+
 import pytest
 
 import flotilla
-from support import echo, node_with, redeploy, until_waiting
+from support import echo, node_with, redeploy, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -58,7 +60,6 @@ async def test_a_retried_run_takes_a_later_patch_and_matches_its_unchanged_code(
         except Exception:
             await alert()
             raise
-        # This could be a `finally` whose old side is the alert.
         doubtful = await flotilla.patched("doubtful")
         await echo(1)
         first = await flotilla.patched("first")
@@ -73,4 +74,53 @@ async def test_a_retried_run_takes_a_later_patch_and_matches_its_unchanged_code(
         await redeploy(run)
         await flotilla.testing.replay([ordering], await run.history())
         await run.signal(proceed, None)
-        assert await run.result() == [False, True, True]
+        assert await run.result() == [True, True, True]
+        [warning] = (await run.describe())["warnings"]
+        assert "new side of the patch 'doubtful'" in warning
+
+
+@pytest.mark.parametrize("removed", ["patch", "step"])
+async def test_a_removal_after_a_lost_race_does_not_pause_a_strict_run(removed):
+    deployed = []
+
+    @flotilla.workflow(strict=True)
+    async def racing() -> int:
+        loser = asyncio.create_task(flotilla.Signal("never").receive())
+        await echo(0)
+        loser.cancel()
+        if not deployed:
+            await (flotilla.patched("gift wrap") if removed == "patch" else alert())
+        await echo(1)
+        await proceed.receive()
+        return await echo(2)
+
+    async with node_with(racing) as node:
+        run = await node.start(racing)
+        await redeploy(run, lambda: deployed.append(True))
+        await run.signal(proceed, None)
+        assert await run.result(timeout=10) == 2
+
+
+@pytest.mark.parametrize("is_map", [False, True])
+async def test_a_lower_concurrency_does_not_run_both_sides_of_a_patch(is_map):
+    deployed = []
+
+    async def handle(number):
+        if number == 0:
+            await proceed.receive()
+        return await echo("new") if deployed and await flotilla.patched("new") else await alert()
+
+    @flotilla.workflow(strict=True)
+    async def handling() -> list[str | None]:
+        if is_map:
+            return (await flotilla.map(handle, [0, 1], concurrency=1 if deployed else 2)).get()
+        return [await handle(0), await handle(1)] if deployed else await asyncio.gather(handle(0), handle(1))
+
+    async with node_with(handling) as node:
+        run = await node.start(handling)
+        await redeploy(run, lambda: deployed.append(True))
+        await run.signal(proceed, None)
+        if is_map:
+            assert await run.result(timeout=10) == [None, None]
+        else:
+            assert "reaches the patch 'new'" in await asyncio.wait_for(until_paused(run), 10)

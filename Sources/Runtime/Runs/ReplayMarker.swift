@@ -70,6 +70,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case undone
         /// The source of this fork has recorded this step out of the order of its calls.
         case misplaced
+        /// The history does not show whether the run has had this patch's old side. The occurrence is 1 if it is taken.
+        case doubtful
     }
 
     package var kind: Kind

@@ -68,6 +68,9 @@ extension ReplayMarker {
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
+        case .doubtful:
+            "the run takes the \(call.key.occurrence == 0 ? "old" : "new") side of the patch '\(call.key.name)'; after a retry "
+                + "or a removed step, its history does not show whether it had begun the old side"
         case .misplaced:
             "a deploy or a retry has recorded step \(call.key) out of order, and a fork keeps records by their time; check "
                 + "which steps this one has repeated or skipped"

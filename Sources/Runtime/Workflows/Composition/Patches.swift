@@ -38,7 +38,7 @@ extension RunExecution {
         let known: Bool? = try recorded.steps[step].map { try decode($0.value, "patch '\(id)'") }
         // A step always runs the deployed code, and its calls record nothing.
         guard enclosingStep == nil else { return known ?? true }
-        let isNew = known == nil && isInNewCode(patch: id)
+        let isNew = try known == nil && isInNewCode(patch: id)
         let hasFinished = recorded.status.isFinished || notes?.isComplete == true
         guard !isDryRun || known != nil || isNew && !hasFinished else { return false }
         var answer = PatchAnswer(
@@ -54,32 +54,6 @@ extension RunExecution {
         }
         state.withLock { $0.patches[step.name] = answer }
         return answer.isTaken
-    }
-
-    /// Whether no earlier execution has passed this point.
-    private func isInNewCode(patch id: String) -> Bool {
-        if followsRelease4, state.withLock({ $0.isInOldTurn }) { return false }
-        if hasCaughtUp, state.withLock({ $0.claims.startedCalls.isEmpty }) { return true }
-        // No call claims the records of a removed step, a removed patch or a retried handler.
-        let (isPast, isOfSDK) = (isPastHistory, id.hasPrefix(StepKey.sdkPatchPrefix))
-        return state.withLock { state in
-            let position = state.scheduler.position
-            guard state.unclaimed.hasHistory, let latest = position.latest,
-                case let call = RecordKey(latest.kind, latest.key), !position.isAdded(call),
-                // Another branch may be further than this one. A receipt has the time of its message.
-                !state.unclaimed.hasAnyRecord(
-                    after: call.kind == .receipt ? position.ofWaits : min(latest.time, position.ofWaits))
-            else { return false }
-            if isOfSDK { return true }
-            // This may be a `finally` that has run its old side after the failure.
-            if recorded.steps[ReplayMarker(.redone, call).key] != nil,
-                !state.unclaimed.obsolete(isRetried: true).isEmpty
-            {
-                return false
-            }
-            let hasNewMessage = call.kind == .receipt && !state.scheduler.inbox.hasReceipt(call.key)
-            return isPast || hasNewMessage || !state.unclaimed.hasUnexplainedRecord
-        }
     }
 
     /// Does not wait. No call starts before a taken patch is committed, so that older code cannot run the other side too.

@@ -133,7 +133,12 @@ extension RunExecution {
     func noteEnd(of call: RecordKey, addedAt position: Int64) {
         guard Task.isCancelled || isCancelled else { return }
         let isAccepted = isAccepted || !recorded.isBaselineOfOperator
-        state.withLock { $0.unclaimed.noteInterruption(at: position, isAccepted: isAccepted) }
+        let isRunCancelled = isCancelled
+        state.withLock { state in
+            // Unchanged code also cancels waits that were too young to be recorded.
+            let end = isRunCancelled || state.scheduler.position.isAdded(call) ? .max : state.scheduler.waitedUntil
+            state.unclaimed.noteInterruption(at: position, until: end, isAccepted: isAccepted)
+        }
         guard !isCancelled, !isOver else { return }
         // The timer of a timeout that the run had left in time fires as soon as an added call waits inside it.
         let skipped = state.withLock { state -> RecordKey? in

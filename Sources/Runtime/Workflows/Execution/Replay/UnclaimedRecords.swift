@@ -40,8 +40,8 @@ struct UnclaimedRecords {
     /// False for a run whose differences are not checked.
     private(set) var hasHistory = false
 
-    /// The position of an added call that was cancelled. The code has then skipped the steps after it, and not dropped them.
-    private var interruptedAt: Int64?
+    /// From each unrecorded call to its cancellation. If a deploy has added it, the code has skipped the steps in between.
+    private var interruptions: [(start: Int64, end: Int64)] = []
     /// The first error that a branch has thrown by itself, and its position.
     private var failedBranch: (error: String, position: Int64)?
     /// The latest such error, until the function claims another record.
@@ -58,7 +58,7 @@ struct UnclaimedRecords {
 
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
-            && open.isEmpty && (interruptedAt == nil && failedBranch == nil || passed.isEmpty)
+            && open.isEmpty && (interruptions.isEmpty && failedBranch == nil || passed.isEmpty)
     }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
@@ -206,9 +206,14 @@ struct UnclaimedRecords {
         }
     }
 
-    /// Whether any record is left after a position, also one that counts as no difference.
-    func hasAnyRecord(after position: Int64) -> Bool {
-        [times, passed, addedEffects, exempt, excused].contains { $0.values.contains { $0 > position } }
+    /// Whether a record after a position is unclaimed, even if the replay has passed it.
+    func hasUnclaimed(after position: Int64) -> Bool {
+        [times, passed].contains { $0.values.contains { $0 > position } }
+    }
+
+    /// The same for the records that count as no difference.
+    func hasObsolete(after position: Int64) -> Bool {
+        hasExempt(after: position) || excused.values.contains { $0 > position }
     }
 
     /// Whether a record is left that reordered code may still claim.
@@ -274,8 +279,8 @@ struct UnclaimedRecords {
     }
 
     /// - Parameter isAccepted: an operator has accepted the history after the cancellation.
-    mutating func noteInterruption(at position: Int64, isAccepted: Bool) {
-        interruptedAt = min(position, interruptedAt ?? .max)
+    mutating func noteInterruption(at position: Int64, until end: Int64, isAccepted: Bool) {
+        interruptions.append((position, end))
         guard !isAccepted else { return }
         for (record, time) in exempt where time > position && record.kind == .step {
             (exempt[record], times[record]) = (nil, time)
@@ -284,7 +289,11 @@ struct UnclaimedRecords {
 
     /// The earliest step that the cancellation of an added call has kept the function from reaching.
     var firstUnreached: RecordKey? {
-        interruptedAt.flatMap { Self.earliest(of: steps(after: $0)) }
+        guard !interruptions.isEmpty else { return nil }
+        return Self.earliest(
+            of: steps(after: .min).filter { record, time in
+                !record.key.isPatchMarker && interruptions.contains { $0.start < time && time <= $0.end }
+            })
     }
 
     /// The earliest unclaimed step or child of the user's after a position.
