@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import flotilla
-from support import echo, node_with
+from support import echo, node_with, redeploy, until, until_paused
 
 pytestmark = pytest.mark.flotilla
 
@@ -112,3 +112,31 @@ async def test_every_signal_with_start_is_handled_although_each_successor_contin
         are_sent.set()
         await run.result()
     assert handled == [0, 1, 2, 3]
+
+
+async def test_a_rollback_to_an_announced_continuation_does_not_drop_a_later_signal():
+    batch = [1]
+
+    @flotilla.workflow
+    async def batching() -> None:
+        try:
+            for _ in range(batch[-1]):
+                await ack.receive()
+            await flotilla.continue_as_new()
+        finally:
+            await flotilla.shield(flotilla.sleep(3600))
+
+    async def has(text):
+        return text in str(await run.describe())
+
+    async def has_two_receipts():
+        return sum(event["kind"] == "receipt" for event in (await run.history())["events"]) == 2
+
+    async with node_with(batching) as node:
+        run = await node.start(batching, signal=(ack, 1))
+        await until(lambda: has("$continuing"))
+        await redeploy(run, lambda: batch.append(3))
+        await run.signal(ack, 2)
+        await until(has_two_receipts)
+        await redeploy(run, lambda: batch.append(1))
+        assert "the last 1 of the run's signals" in await asyncio.wait_for(until_paused(run), 10)

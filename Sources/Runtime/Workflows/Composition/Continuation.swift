@@ -65,7 +65,8 @@ extension RunExecution {
         let reply = try await BranchScope.with(
             { $0.isShielded = false }, { try await schedule(record, .wait, work: announce) })
         switch reply {
-        case .outcome(.value): break
+        // Another deploy may have passed over the recorded announcement, and received more.
+        case .outcome(.value): if recorded.steps[step] != nil { try checkDroppedMessages(isContinuing: true) }
         case .outcome(.failure(let failed)): throw error(of: failed, at: step)
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
