@@ -191,6 +191,7 @@ enum flotilla_frame_flag {
     FLOTILLA_FLAG_JOINS = 256,
     FLOTILLA_FLAG_COMPARE = 512,
     FLOTILLA_FLAG_INEXACT = 1024,
+    FLOTILLA_FLAG_UNSTARTED = 2048,
 };
 
 #ifdef __cplusplus

@@ -75,11 +75,13 @@ class Attempt(Work):
         function, is_async = self.invocation.function, self.invocation.is_async
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
 
-    def decline(self) -> bool:
-        # The library drops a failure during a shutdown, unless the step is at most once or was cancelled.
-        if not self.host.is_stopping or self.invocation.at_most_once or self.is_aborted:
+    def decline(self, has_started: bool = False) -> bool:
+        # The library drops a failure during a shutdown, unless the step has run at most once or was cancelled.
+        if not self.host.is_stopping or self.is_aborted or (has_started and self.invocation.at_most_once):
             return False
-        super().fail(RuntimeError("the process closed before the step could finish"))
+        payload = _failures.describe(RuntimeError("the process closed before the step could finish"))
+        flags = 0 if has_started else frames.UNSTARTED
+        self.answer(frames.pack(frames.FAILED, self.number, flags=flags, payload=payload))
         return True
 
     def succeed(self, result: object) -> None:

@@ -101,7 +101,7 @@ class Work:
         self._is_queued = is_queued
         self.host.send(frames.pack(frames.QUEUED if is_queued else frames.STARTED, 0, self.number))
 
-    def decline(self) -> bool:
+    def decline(self, has_started: bool = False) -> bool:
         """Only an attempt can be left to another process."""
         return False
 
@@ -183,7 +183,7 @@ class Work:
                 self.fail(problem)
             else:
                 # Closing need not wait for the grace period.
-                self.decline()
+                self.decline(has_started=True)
 
         self.host.loop.call_later(seconds, decide)
 

@@ -356,16 +356,17 @@ def test_a_child_that_a_step_forks_while_serving_ends_at_its_first_sigterm(tmp_p
     assert python(code, tmp_path).stdout == f"{-signal.SIGTERM}\nclosed\n"
 
 
-async def test_a_closing_worker_starts_no_step_that_waits_for_a_thread(address: str) -> None:
+@pytest.mark.parametrize("at_most_once", [False, True])
+async def test_a_closing_worker_starts_no_step_that_waits_for_a_thread(address: str, at_most_once: bool) -> None:
     begun = []
 
-    @flotilla.step
+    @flotilla.step(at_most_once=at_most_once)
     def occupy(number: int) -> None:
         begun.append(number)
         while number == 0 and not flotilla.current_step().is_closing:
             time.sleep(0.01)
 
-    @flotilla.step
+    @flotilla.step(at_most_once=at_most_once)
     async def note() -> None:
         submitted.set()
 

@@ -110,6 +110,7 @@ final class HostLink: Sendable {
             abort(number, abortFlags())
         }
         guard answer.kind == .failed else { return answer }
+        if answer.flags.contains(.unstarted) { throw AttemptNotStarted() }
         let error = ErrorJSON.error(answer.payload)
         throw answer.flags.contains(.permanent) ? (error as? WorkflowError)?.permanent ?? error : error
     }

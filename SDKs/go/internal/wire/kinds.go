@@ -93,4 +93,5 @@ const (
 	Joins          Flags = 256
 	Compare        Flags = 512
 	Inexact        Flags = 1024
+	Unstarted      Flags = 2048
 )

@@ -57,6 +57,8 @@ struct Frame: Sendable, Equatable {
         static let compare = Flags(rawValue: 512)
         /// On an attempt's `done`: decoding the result does not give it back.
         static let inexact = Flags(rawValue: 1024)
+        /// On an attempt's `failed`, after `stop`: the step's code was never called.
+        static let unstarted = Flags(rawValue: 2048)
         /// On a `request` between processes that share a directory: its host wants values as they were written.
         static let verbatim = Flags(rawValue: 0x8000)
     }

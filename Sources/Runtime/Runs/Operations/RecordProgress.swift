@@ -7,6 +7,7 @@ extension WorkflowOperation {
     package struct RecordProgress: Hashable, Sendable {
         package var address: RunAddress
         package var step: StepKey
+        /// From `FeatureLevel.release4` on, 0 takes back the start of an attempt that never ran.
         package var attempt: UInt32
         /// Empty where the attempt only begins.
         package var value: [UInt8]
@@ -51,6 +52,10 @@ extension WorkflowOperation.RecordProgress: ReplicatedOperation {
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         try state.withOwnedRun(address, context) { run in
             let failed = run.attempts[step]?.effort.attempt ?? 0
+            if attempt == 0, context.featureLevel >= FeatureLevel.release4 {
+                run.progress[step]?.attempt = failed
+                return OperationResult()
+            }
             guard run.steps[step] == nil, !run.isArchived(step), failed < attempt || mutated(.takesLateProgress) else {
                 return OperationResult(wasDone: true)
             }

@@ -199,6 +199,7 @@ extension RunExecution {
             // The body hears of it in this backoff.
             return try await nextAttempt(at: step, soon)
         }
+        if error is AttemptNotStarted { try await handOver(unstarted: step, runs: call.runs) }
         if call.runs != .atMostOnce {
             try await dropIfShuttingDown(error, of: step, heart)
             try await pauseIfUndecodable(error, heart)

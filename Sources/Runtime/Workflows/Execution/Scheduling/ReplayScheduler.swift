@@ -330,6 +330,8 @@ extension ReplayScheduler {
         return found
     }
 
+    mutating func exemptFromSweeps(_ step: RecordKey) { calls.update(step) { $0.sweeps = 2 } }
+
     /// Returns the steps that were running at the previous call too, each once, and whether others may follow.
     mutating func takeSlowSteps() -> (slow: [StepKey], hasMore: Bool) {
         var candidates: [RecordKey] = []

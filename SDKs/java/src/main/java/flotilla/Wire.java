@@ -90,6 +90,7 @@ final class Wire {
     static final int FLAG_JOINS = 256;
     static final int FLAG_COMPARE = 512;
     static final int FLAG_INEXACT = 1024;
+    static final int FLAG_UNSTARTED = 2048;
 
     private Wire() {}
 }
