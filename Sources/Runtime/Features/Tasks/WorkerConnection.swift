@@ -5,14 +5,10 @@ import FlotillaValues
 
 /// How a worker asks nodes: the one that answered last, and the next where it does not.
 struct WorkerConnection: Sendable {
-    /// With their schemes.
-    private let addresses: [String]
+    private let addresses: NodeAddresses
     private let sender: CurlSender
     private let token: CallerToken
-    private let current = Lock(0)
     private let outage = Lock((failures: 0, warnsAt: ContinuousClock.now, hasHadAnswer: false))
-    /// Fulfilled when a request to the current node has timed out.
-    private let hang = Lock(Promise<Void>())
     var warn: @Sendable (String) -> Void = { Terminal.writeLine($0, to: .error) }
 
     /// A request that has lasted so long has reached a node.
@@ -25,8 +21,7 @@ struct WorkerConnection: Sendable {
     /// - Parameter hosts: such as "127.0.0.1:8001".
     init(_ hosts: [String], _ options: ParsedOptions, on loop: EventLoop?) throws {
         let client = APIClient(options)
-        let scheme = client.certificates == nil ? "http://" : "https://"
-        addresses = hosts.map { $0.contains("://") ? $0 : scheme + $0 }
+        addresses = NodeAddresses(hosts, usesTLS: client.certificates != nil)
         token = client.token
         sender = try CurlSender.start(to: .all, certificates: client.certificates, on: loop)
     }
@@ -41,8 +36,8 @@ struct WorkerConnection: Sendable {
     ) async throws -> JSONText {
         var (backoff, generator) = (Backoff(), SystemRandomNumberGenerator())
         while true {
-            let (place, address) = current.withLock { ($0, addresses[$0 % addresses.count]) }
-            let request = try request(address + path, body, timeout: limit + wait)
+            let place = addresses.place
+            let request = try request(addresses[place] + path, body, timeout: limit + wait)
             let sentAt = ContinuousClock.now
             if let body = try await attempt(request, at: place, isKnownToOldNodes: !path.hasPrefix("/v1/workers")) {
                 return (try? JSONText(parsing: body)) ?? .null
@@ -56,7 +51,7 @@ struct WorkerConnection: Sendable {
     /// - Returns: the body of the answer; nil if another attempt may succeed.
     private func attempt(_ request: OutgoingRequest, at place: Int, isKnownToOldNodes: Bool) async throws -> [UInt8]? {
         do {
-            guard let answer = try await send(request) else { return nil }
+            let answer = try await addresses.send(request, at: place, by: sender)
             if (200..<300).contains(answer.status) {
                 outage.withLock { ($0.failures, $0.hasHadAnswer) = (0, true) }
                 return answer.body
@@ -78,40 +73,22 @@ struct WorkerConnection: Sendable {
         } catch let error as OutgoingError {
             try Task.checkCancellation()
             guard error.code != .invalidRequest else { throw CommandError(error.message) }
-            let hangs = error.code == .timedOut && current.withLock { $0 == place }
             fail(at: place, error.message)
-            if hangs { hang.withLock { Swift.exchange(&$0, with: Promise()) }.fulfill(()) }
+            if error.code == .timedOut { await addresses.probeAll(by: sender) }
         }
         return nil
     }
 
-    /// - Returns: nil if a shorter request has found that the node hangs.
-    private func send(_ request: OutgoingRequest) async throws -> OutgoingAnswer? {
-        // A large upload may be what has delayed that request.
-        guard addresses.count > 1, request.timeout > .seconds(10), request.body.count < 256 << 10 else {
-            return try await sender.send(request)
-        }
-        return try await withThrowingTaskGroup(of: OutgoingAnswer?.self) { group in
-            defer { group.cancelAll() }
-            group.addTask { try await sender.send(request) }
-            group.addTask { [hang = hang.withLock { $0 }] in
-                try await hang.wait()
-                return nil
-            }
-            return try await group.next() ?? nil
-        }
-    }
-
     /// Moves on to the next address, and logs the cause now and then while all of them fail.
     private func fail(at place: Int, _ cause: String) {
-        current.withLock { if $0 == place { $0 += 1 } }
+        addresses.leave(place)
         let isDue = outage.withLock { outage in
             outage.failures += 1
-            guard outage.failures > 2 * addresses.count, outage.warnsAt <= .now else { return false }
+            guard outage.failures > 2 * addresses.all.count, outage.warnsAt <= .now else { return false }
             outage.warnsAt = .now + .seconds(30)
             return true
         }
-        if isDue { warn("no node responds at \(addresses.joined(separator: ", ")); retrying: \(cause)") }
+        if isDue { warn("no node responds at \(addresses.all.joined(separator: ", ")); retrying: \(cause)") }
     }
 
     private func request(_ url: String, _ body: JSONText, timeout: Duration) throws -> OutgoingRequest {
@@ -124,17 +101,20 @@ struct WorkerConnection: Sendable {
 
     /// Keeps a watch open until the task is cancelled, so that the fleet notices at once if this process dies.
     func watch(_ worker: TaskWorker, window: Duration? = nil) async {
+        async let _: Void = addresses.watch(by: sender)
         let query = window.map { "?window=\(Int($0 / .milliseconds(1)))ms" } ?? ""
         let body = JSONText.object(["queue": .string(worker.queue)])
-        var (place, failures) = (current.withLock { $0 }, 0)
+        var (place, failures) = (addresses.place, 0)
         while !Task.isCancelled {
-            let url = "\(addresses[place % addresses.count])/v1/workers/\(worker.id)/watch\(query)"
+            let url = "\(addresses[place])/v1/workers/\(worker.id)/watch\(query)"
             let sentAt = ContinuousClock.now
             let answer = try? await sender.send(request(url, body, timeout: WorkerWatches.waitDefault * 3))
             // A watch that was dropped must be back within `WorkerWatches.returnTime`, so the first retries are quick.
             let wasHeld = sentAt.duration(to: .now) > Self.heldTime
             failures = wasHeld ? 0 : failures + 1
-            if answer?.status != 204, !wasHeld || sentAt.duration(to: .now) >= Self.connectTimeout { place += 1 }
+            if answer?.status != 204, !wasHeld || sentAt.duration(to: .now) >= Self.connectTimeout {
+                place = max(place + 1, addresses.place)
+            }
             if failures > 0 { try? await Task.sleep(for: failures <= 10 ? .milliseconds(40) : .seconds(1)) }
         }
     }
@@ -142,9 +122,9 @@ struct WorkerConnection: Sendable {
 
 extension WorkerConnection: StreamTransport {
     func exchange(_ batch: StreamBatch) async throws -> StreamBatch? {
-        let place = current.withLock { $0 }
+        let place = addresses.place
         var request = try request(
-            "\(addresses[place % addresses.count])/v1/workers/\(batch.key.worker)/stream", .null,
+            "\(addresses[place])/v1/workers/\(batch.key.worker)/stream", .null,
             timeout: StreamBatch.wait + Self.connectTimeout)
         (request.body, request.headers[0].value) = (batch.encoded, StreamBatch.mediaType)
         guard let body = try await attempt(request, at: place, isKnownToOldNodes: false) else { return nil }
@@ -155,5 +135,5 @@ extension WorkerConnection: StreamTransport {
         return response
     }
 
-    func tryNextNode() { current.withLock { $0 += 1 } }
+    func tryNextNode() { addresses.leave(addresses.place) }
 }

@@ -12,13 +12,10 @@ final class RemoteRole: HostRole, RequestTarget {
         options: [.value("join", "HOST:PORT,...", "").alias("http")] + APIClient.connectionOptions)
 
     private let hello: Hello
-    /// With their schemes.
-    private let addresses: [String]
+    private let addresses: NodeAddresses
     private let token: CallerToken
     private let certificates: HTTPClient.Certificates?
     private let sender = Lock<CurlSender?>(nil)
-    /// Counts the nodes that have failed; the next one is asked.
-    private let failures = Lock(0)
 
     var target: any RequestTarget { self }
 
@@ -30,10 +27,9 @@ final class RemoteRole: HostRole, RequestTarget {
         let options = try EmbeddedCommands.parse(words, Self.connection)
         let client = APIClient(options)
         let given = options.string("join") ?? Terminal.environment(APIClient.environmentName)
-        addresses = (given ?? APIClient.defaultAddress).split(separator: ",").map { address in
-            (address.contains("://") ? "" : client.certificates == nil ? "http://" : "https://") + address
-        }
-        guard !addresses.isEmpty else { throw options.fail("--join names no node") }
+        let hosts = (given ?? APIClient.defaultAddress).split(separator: ",").map(String.init)
+        guard !hosts.isEmpty else { throw options.fail("--join names no node") }
+        addresses = NodeAddresses(hosts, usesTLS: client.certificates != nil)
         (self.hello, token, certificates) = (hello, client.token, client.certificates)
     }
 
@@ -46,6 +42,7 @@ final class RemoteRole: HostRole, RequestTarget {
         }
         var failure: (any Error)?
         do {
+            async let _: Void = addresses.watch(by: started)
             if hello.role == .worker {
                 try await work(didStart: ready)
             } else {
@@ -85,8 +82,8 @@ final class RemoteRole: HostRole, RequestTarget {
             return try await DeployCheckRequest(hello: hello, target: self).respond(to: request)
         }
         guard let sender = sender.withLock({ $0 }) else { throw NotSent(reason: "the client is not ready") }
-        let place = failures.withLock { $0 }
-        var outgoing = OutgoingRequest(addresses[place % addresses.count] + request.target)
+        let place = addresses.place
+        var outgoing = OutgoingRequest(addresses[place] + request.target)
         (outgoing.method, outgoing.body) = (request.method, request.body)
         do throws(CommandError) { outgoing.headers = try token.headers() } catch {
             throw FrameOptions.invalid("\(error)")
@@ -95,15 +92,14 @@ final class RemoteRole: HostRole, RequestTarget {
         outgoing.headers += request.headers
         (outgoing.connectTimeout, outgoing.timeout) = (.seconds(3), HTTPAPI.resultWaitMax + .seconds(35))
         outgoing.answerBytesMax = Frame.sizeMax - Frame.headerSize
-        func tryNextNode() { failures.withLock { if $0 == place { $0 += 1 } } }
         do throws(OutgoingError) {
-            let answer = try await sender.send(outgoing)
-            if answer.status >= 502 { tryNextNode() }
+            let answer = try await addresses.send(outgoing, at: place, by: sender)
+            if answer.status >= 502 { addresses.leave(place) }
             return HTTPResponse(status: answer.status, body: answer.body)
         } catch {
             try Task.checkCancellation()
             guard error.code != .invalidRequest else { throw FrameOptions.invalid(error.message) }
-            tryNextNode()
+            addresses.leave(place)
             guard error.mayHaveArrived else { throw NotSent(reason: "no node responds: \(error.message)") }
             return .problem(.unavailable("\(error.message); the outcome is unknown"))
         }
