@@ -59,6 +59,16 @@ extension RaftGroup: GroupProposer {
         try? submit(.perform { group in body(group.stateMachine) })
     }
 
+    /// Ends the pending proposals and reads, because this node will hear no answer. Their outcome is unknown.
+    package nonisolated func timeOutRequests(because reason: String) {
+        let error = GroupError(.timedOut, reason)
+        try? submit(
+            .perform { group in
+                for completion in group.pending.removeAll() { completion.finish(.failure(error)) }
+                for completion in group.reads.removeAll() { completion.finish(.failure(error)) }
+            })
+    }
+
     /// Runs `body` on the loop, in the group.
     nonisolated func perform<Result: Sendable>(
         _ body: @escaping @Sendable (isolated RaftGroup) -> Result

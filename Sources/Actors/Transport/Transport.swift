@@ -186,6 +186,7 @@ public actor Transport: LoopConfined {
                 if case .ready(node) = link.state { link.connection.close() }
             }
             peers[node] = nil
+            failRequests { $0.node == node }
             lineage.update { $0.peers[node] = nil }
         }
     }

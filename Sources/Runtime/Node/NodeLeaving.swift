@@ -29,6 +29,8 @@ extension NodeServices {
     func awaitRemoval() async throws {
         guard let reason = try? await core.removal.wait() else { return }
         removal.succeed(())
+        directory.setMistake(directory.mistake ?? reason)
+        for group in core.hosted.all where group.identity.kind == .workflow { group.timeOutRequests(because: reason) }
         if !wasMember.withLock({ $0 }) { throw NodeError(.joinRefused, reason) }
     }
 

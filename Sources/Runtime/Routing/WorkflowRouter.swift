@@ -107,6 +107,7 @@ package struct WorkflowRouter: Sendable {
 
     package func pause(_ search: inout Search, because reason: String) async throws {
         try checkRunning()
+        if let removal = core.removal.value { throw WorkflowError(.unavailable, removal) }
         guard core.loop.now < search.deadline else { throw WorkflowError(.unavailable, reason) }
         var generator = ClosureGenerator(draw: random)
         try await core.loop.sleep(for: search.backoff.next(using: &generator))
