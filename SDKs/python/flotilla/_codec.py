@@ -120,7 +120,7 @@ class Codec:
             if not self._is_subtle and back == value:
                 return None
         changes = _judged(self._changes(value, back, "", set()), self.hint)
-        return min(changes, key=lambda change: change.is_declared, default=None)
+        return min(changes, key=lambda change: (change.is_declared, not change.text), default=None)
 
     def _changes(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         kind, other = type(value), type(back)

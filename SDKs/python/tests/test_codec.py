@@ -682,3 +682,13 @@ def test_a_mapping_with_several_values_for_a_key_is_refused(method):
     assert Codec(dict[str, str]).encode(query("1")) == b'{"a":"1"}'
     with pytest.raises(flotilla.Unencodable, match="several values"):
         Codec(dict[str, str]).encode(query("1", "2"))
+
+
+@pytest.mark.parametrize("day", [date(2026, 1, 1), "2026-01-01"])
+def test_an_undeclared_member_of_a_typed_dict_that_loses_its_type_is_logged(day, caplog):
+    class Row(TypedDict):
+        day: date
+
+    flotilla._encoding.warn.cache_clear()
+    Codec(Row, "the row").encode({"day": day, "seen": datetime(2026, 1, 1)})
+    assert "at seen: datetime becomes str" in caplog.text
