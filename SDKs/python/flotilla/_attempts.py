@@ -213,7 +213,7 @@ class StepContext:
     @property
     def is_closing(self) -> bool:
         """Whether the node or worker is closing. The step has the grace period left, and runs again if it raises."""
-        self._attempt.saw_closing = self._attempt.host.is_stopping
+        self._attempt.saw_closing = self._attempt.host.is_stopping or self._attempt.host.exit_hold.is_active
         return self._attempt.saw_closing
 
     def heartbeat(self, progress: object = None) -> None:

@@ -13,7 +13,9 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
+from . import _exit_hold
 from ._client import Client, StartSettings
+from ._daemons import StepThread
 from ._encoding import Duration
 from ._execution import running
 from ._host import Definition
@@ -33,6 +35,29 @@ P = ParamSpec("P")
 T = TypeVar("T")
 In = TypeVar("In")
 Out = TypeVar("Out")
+
+_nodes: set[Client] = set()
+os.register_at_fork(after_in_child=_nodes.clear)
+
+
+def _finish_steps() -> None:
+    hosts = {node._host: _exit_hold.grace_seconds(node._hello["settings"]) for node in list(_nodes) if node._host}
+    waits = [asyncio.run_coroutine_threadsafe(host.exit_hold.drain(grace), host.loop) for host, grace in hosts.items()]
+    try:
+        # A step may be blocking its loop.
+        concurrent.futures.wait(waits, max(hosts.values(), default=0))
+    finally:
+        for host in hosts:
+            # Another thread may have closed the node.
+            with contextlib.suppress(RuntimeError):
+                host.loop.call_soon_threadsafe(host.loop.call_later, _exit_hold.HOLD_SECONDS, host.exit_hold.release)
+
+
+@functools.cache
+def _watch_exit() -> None:
+    importlib.import_module("._exit_pools", __package__).watch()
+    # A handler that is registered when the exit begins runs first.
+    vars(threading)["_register_atexit"](atexit.register, _finish_steps)
 
 
 class _LoopThread:
@@ -77,6 +102,10 @@ class _LoopThread:
                     raise
                 finally:
                     self._opener = None
+            host = self._client._host
+            if host and host.exit_hold.is_active and threading.current_thread() is threading.main_thread():
+                # An exit handler may wait for a run.
+                self._running_loop().call_soon_threadsafe(host.exit_hold.release)
             return self._running_loop()
 
     def _running_loop(self) -> asyncio.AbstractEventLoop:
@@ -99,22 +128,30 @@ class _LoopThread:
                         runner.run(done.wait())
 
         self._loop, self._done, self._process = loop, done, os.getpid()
-        self._thread = threading.Thread(target=serve, name="flotilla", daemon=True)
+        self._thread = StepThread(target=serve, name="flotilla", daemon=True)
         # Exit handlers run in reverse order, and these two remove the temporary files and the pools of running steps.
         weakref.finalize(self, int).detach()
         util = importlib.import_module("multiprocessing.util")
+        if isinstance(self._client, Node):
+            _nodes.add(self._client)
         # A child of `multiprocessing` runs only these at its exit.
-        self._finalizer = util.Finalize(None, self.close, exitpriority=100)
-        atexit.register(self.close)
+        self._finalizer = util.Finalize(None, self.close, exitpriority=100 if self._client in _nodes else 99)
+        atexit.register(self._close_at_exit)
         # This fails if the exit has begun.
         with contextlib.suppress(RuntimeError):
-            importlib.import_module("._exit_pools", __package__).watch()
+            _watch_exit()
         self._thread.start()
+
+    def _close_at_exit(self) -> None:
+        # Steps may still use a client. Its finalizer closes it after the nodes.
+        if self._client in _nodes or not _nodes:
+            self.close()
 
     def _end(self) -> None:
         if self._loop is None:
             return
-        atexit.unregister(self.close)
+        atexit.unregister(self._close_at_exit)
+        _nodes.discard(self._client)
         self._finalizer.cancel()
         self._loop.call_soon_threadsafe(self._done.set)
         self._loop = None

@@ -13,6 +13,7 @@ from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
 from ._execution import Execution
+from ._exit_hold import ExitHold
 from ._loop import log
 from ._objects import Object
 from ._services import Service
@@ -38,6 +39,7 @@ class Host(Connection):
         # Empty, because the caller that opens a node may be serving a request.
         self.context = contextvars.Context()
         self.threads = Threads(threads)
+        self.exit_hold = ExitHold(self)
         self.works: dict[int, Work] = {}
         self.has_new_tasks = False
         #: Tells the forked child of a step from the step, without a system call before each one.
@@ -81,7 +83,7 @@ class Host(Connection):
                 target.turn(flags, payload)
         elif kind == frames.ATTEMPT:
             if target is not None and scope in target.invocations:
-                _attempts.Attempt(target, call, scope, flags, name, options, payload).begin()
+                self.exit_hold.admit(_attempts.Attempt(target, call, scope, flags, name, options, payload))
             else:
                 self.send(frames.pack(frames.FAILED, call, payload=_GONE))
         elif kind == frames.BEGIN:
@@ -160,6 +162,7 @@ class Host(Connection):
 
     def did_begin_stop(self) -> None:
         self.threads.decline_waiting()
+        self.exit_hold.did_begin_stop()
 
     def did_close(self) -> None:
         for work in list(self.works.values()):

@@ -2,12 +2,12 @@
 
 import contextlib
 import queue
-import threading
 from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
 from . import _django
+from ._daemons import StepThread
 from ._loop import log
 
 #: Further abandoned threads keep their slots.
@@ -50,6 +50,7 @@ class Threads:
         self._idle: dict[int, list[_Inbox]] = {}
         self._idle_count = 0
         self._waiting: deque[Job] = deque()
+        self._is_paused = False
 
     def submit(self, job: Job) -> None:
         """Runs a job now, or when a slot is free."""
@@ -66,7 +67,7 @@ class Threads:
                 self.retire(next(iter(self._idle)))
             inbox = queue.SimpleQueue()
             try:
-                threading.Thread(target=_work, args=(inbox,), name="flotilla-step", daemon=True).start()
+                StepThread(target=_work, args=(inbox,), name="flotilla-step", daemon=True).start()
             except RuntimeError as problem:
                 # The system has no thread left, or the interpreter is exiting.
                 if not self._busy:
@@ -108,13 +109,18 @@ class Threads:
         self._fill()
 
     def _fill(self) -> None:
-        while self._waiting and len(self._busy) < self._limit:
+        while self._waiting and not self._is_paused and len(self._busy) < self._limit:
             if (job := self._waiting.popleft()).is_answered:
                 continue
             job.set_queued(False)
             self._start(job)
             if self._waiting and self._waiting[0] is job:
                 break
+
+    def set_paused(self, is_paused: bool) -> None:
+        """While it is paused, waiting jobs do not take free slots."""
+        self._is_paused = is_paused
+        self._fill()
 
     def decline_waiting(self) -> None:
         """Lets the runs of waiting jobs move at once."""

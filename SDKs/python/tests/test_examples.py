@@ -36,7 +36,7 @@ def test_the_readmes_example_runs(tmp_path: Path) -> None:
     assert python(example, tmp_path).stdout == "['paid kettle', 'paid box']\n"
 
 
-@pytest.mark.parametrize("page", ["tutorial", "reference"])
+@pytest.mark.parametrize("page", ["tutorial", "reference", "values"])
 def test_the_code_of_a_page_runs(page: str, tmp_path: Path) -> None:
     files: dict[str, str] = {}
     for block in blocks(REPOSITORY / "docs/python" / f"{page}.md"):
@@ -71,7 +71,7 @@ def test_the_tutorials_worker_serves_a_start_from_the_command_line(wait: str, st
 
 
 def test_the_reference_mentions_every_public_name() -> None:
-    page = (REPOSITORY / "docs/python/reference.md").read_text()
+    page = "".join((REPOSITORY / f"docs/python/{name}.md").read_text() for name in ("reference", "values", "hosts"))
     classes = (flotilla.Node, flotilla.Run, flotilla.testing.Simulation)
     names = flotilla.__all__ + [name for each in classes for name in dir(each) if name[0] != "_"]
     assert [name for name in names if not re.search(rf"[`.]{name}\b", page)] == []

@@ -302,7 +302,7 @@ def test_the_exit_leaves_a_running_step_its_temporary_files(tmp_path):
         async def report() -> None:
             await export()
 
-        node = flotilla.BlockingNode([report], memory=True).open()
+        node = flotilla.BlockingNode([report], memory=True, step_grace_period="2s").open()
         atexit.register(exiting.set)
         node.start(report)
         started.wait()

@@ -1,0 +1,120 @@
+"""The exit of an interpreter whose node is still open."""
+
+import pytest
+
+from support import python
+
+# `first` runs until the exit has reached the node.
+PROGRAM = """
+import atexit, sys, threading, time, flotilla
+started, finished = threading.Event(), threading.Event()
+
+@flotilla.step
+def first() -> None:
+    started.set()
+    while not flotilla.current_step().is_closing:
+        time.sleep(0.01)
+    print("first")
+
+@flotilla.step(at_most_once=True)
+async def second() -> None:
+    print("second")
+    finished.set()
+
+@flotilla.step(at_most_once=True)
+def queued() -> None:
+    print("queued")
+
+@flotilla.workflow
+async def order() -> None:
+    await first()
+    await second()
+
+@flotilla.workflow
+async def other() -> None:
+    await queued()
+
+node = flotilla.BlockingNode([order, other], data="data", threads=1, step_grace_period="1h")
+run = node.start(order, id="one")
+"""
+
+
+def test_running_steps_end_before_exit_handlers_and_further_ones_are_handed_over(tmp_path):
+    ending = """
+started.wait()
+node.start(other, id="two")
+while len(node.aio._host.works) < 2:
+    time.sleep(0.01)
+atexit.register(print, "flushed")
+"""
+    ended = python(PROGRAM + ending, tmp_path)
+    assert ended.stdout == "first\nflushed\n", ended.stderr
+    ended = python(PROGRAM + "print(run.result(), node.get_run('two').result())", tmp_path)
+    assert ended.stdout.endswith("None None\n"), ended.stderr
+
+
+@pytest.mark.parametrize(("handler", "seconds"), [("run.result", 3600), ("finished.wait", 0.1)])
+def test_an_exit_handler_can_wait_for_further_steps(handler, seconds, tmp_path):
+    ending = f"flotilla._exit_hold.HOLD_SECONDS = {seconds}; started.wait(); atexit.register({handler})"
+    ended = python(PROGRAM + ending, tmp_path)
+    assert ended.stdout == "first\nsecond\n", ended.stderr
+
+
+@pytest.mark.parametrize("at_most_once", [False, True])
+def test_a_stuck_step_gets_one_grace_period(at_most_once, tmp_path):
+    program = f"""
+        import atexit, threading, time, flotilla
+        started = threading.Event()
+
+        @flotilla.step(at_most_once={at_most_once})
+        def hang() -> None:
+            started.set()
+            threading.Event().wait()
+
+        @flotilla.workflow
+        async def order() -> None:
+            await hang()
+
+        atexit.register(lambda: print(time.monotonic() - began))
+        flotilla.BlockingNode([order], memory=True, step_grace_period="0.05m1000ms").start(order)
+        started.wait()
+        began = time.monotonic()
+    """
+    assert 4 <= float(python(program, tmp_path).stdout) < 8
+
+
+def test_a_client_stays_open_until_the_node_has_closed(tmp_path):
+    program = """
+        import atexit, flotilla
+        node = flotilla.BlockingNode(memory=True, http="127.0.0.1:0").open()
+        atexit.register(lambda: print(client.count_runs()))
+        client = flotilla.BlockingClient(node.http_address).open()
+    """
+    ended = python(program, tmp_path)
+    assert (ended.stdout, "Traceback" in ended.stderr) == ("0\n", False), ended.stderr
+
+
+@pytest.mark.parametrize("keyword", ["def", "async def"])
+def test_the_exit_names_the_threads_that_are_daemons_only_because_a_step_started_them(keyword, tmp_path):
+    program = f"""
+        import threading, flotilla
+        forever = threading.Event().wait
+
+        def monitor():
+            thread = threading.Thread(target=forever)
+            thread.daemon = True
+            thread.start()
+
+        @flotilla.step
+        {keyword} notify() -> None:
+            threading.Thread(target=forever, name="mail").start()
+            threading.Thread(target=forever, daemon=True).start()
+            monitor()
+
+        @flotilla.workflow
+        async def order() -> None:
+            await notify()
+
+        flotilla.BlockingNode([order], memory=True).start(order).result()
+    """
+    assert python(program, tmp_path).stderr.count("threads that steps have started (mail)") == 1
