@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import flotilla
-from support import echo, node_with, redeploy, until_paused, until_waiting
+from support import echo, node_with, redeploy, until, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -124,3 +124,52 @@ async def test_a_lower_concurrency_does_not_run_both_sides_of_a_patch(is_map):
             assert await run.result(timeout=10) == [None, None]
         else:
             assert "reaches the patch 'new'" in await asyncio.wait_for(until_paused(run), 10)
+
+
+@pytest.mark.parametrize("shape", ["sleep first", "value before", "return"])
+async def test_a_rollback_pauses_before_the_old_side_of_a_patch(shape):
+    rolled_back = []
+
+    @flotilla.workflow
+    async def paying() -> None:
+        if not rolled_back:
+            if shape == "value before":
+                await flotilla.now()
+            await flotilla.patched("new")
+            await flotilla.sleep(0.01)
+            await echo("new")
+        elif shape == "value before":
+            await alert()
+        await proceed.receive()
+        if shape == "sleep first":
+            await alert()
+
+    async def waits_for_signal():
+        return "proceed" in str((await run.describe())["waits"])
+
+    async with node_with(paying) as node:
+        run = await node.start(paying)
+        await until(waits_for_signal)
+        await redeploy(run, lambda: rolled_back.append(True))
+        await run.signal(proceed, None)
+        assert "took the patch 'new'" in await asyncio.wait_for(until_paused(run), 10)
+        assert "alert" not in [step["name"] for step in (await run.describe())["steps"]]
+
+
+async def test_a_later_patch_is_taken_after_the_removal_of_an_open_wait():
+    deployed = []
+
+    @flotilla.workflow
+    async def ordering() -> bool:
+        await echo(1)
+        if not deployed:
+            await flotilla.Signal("approval").receive()
+        await alert()
+        await proceed.receive()
+        return await flotilla.patched("fraud check")
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        await redeploy(run, lambda: deployed.append(True))
+        await run.signal(proceed, None)
+        assert await run.result(timeout=10)

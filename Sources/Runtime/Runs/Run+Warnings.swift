@@ -70,7 +70,7 @@ extension ReplayMarker {
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .doubtful:
             "the run takes the \(call.key.occurrence == 0 ? "old" : "new") side of the patch '\(call.key.name)'; after a retry "
-                + "or a removed step, its history does not show whether it had begun the old side"
+                + "or a removed call, its history does not show whether it had begun the old side"
         case .misplaced:
             "a deploy or a retry has recorded step \(call.key) out of order, and a fork keeps records by their time; check "
                 + "which steps this one has repeated or skipped"

@@ -52,7 +52,11 @@ extension RunExecution {
             throw pause(afterBranchError: error, before: later)
         }
         // The call may be the old side of a patch whose new side is that later record.
-        if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
+        if let patch = state.withLock({
+            $0.unclaimed.firstPatch(until: position)
+                ?? (call.isEffect && !call.key.hasKey && !$0.matcher.isStrict
+                    ? $0.unclaimed.patch(soonAfter: position) : nil)
+        }) {
             try pause(passing: patch, at: call)
         }
         if hasEffect, call.kind == .step,
@@ -202,7 +206,14 @@ extension RunExecution {
         try checkRace("returns")
         try checkOutlastedWait()
         try checkDroppedMessages(isContinuing: false)
-        guard let later = laterRecord else { return }
+        let later = laterRecord
+        if let marker = state.withLock({ $0.unclaimed.patchBeforeDroppedStep }) {
+            throw pause(
+                "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code returns "
+                    + "without it and without a step after it", remedy: "deploy the code that has the patch",
+                accepting: "skips the rest of the patch")
+        }
+        guard let later else { return }
         notes?.note(loss: "this code returns before the recorded \(later.kind) \(later.key)")
         guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
         throw pause(

@@ -7,8 +7,8 @@ import FlotillaValues
 
 extension RunExecution {
     private enum Doubt {
-        /// A retry has forgotten or kept a step that may be the patch's old side.
-        case retry
+        /// A retry or a deploy has left a call behind that may be the patch's old side.
+        case unknown
         /// This step is either removed, or still to be called.
         case step(RecordKey)
     }
@@ -20,7 +20,7 @@ extension RunExecution {
         let isOfSDK = id.hasPrefix(StepKey.sdkPatchPrefix)
         let (isNew, doubt): (Bool, Doubt?) =
             hasCaughtUp && state.withLock { $0.claims.startedCalls.isEmpty }
-            ? (true, hasSiblingsToRedo ? .retry : nil) : weighLeftovers(isOfSDK: isOfSDK)
+            ? (true, hasSiblingsToRedo ? .unknown : nil) : weighLeftovers(isOfSDK: isOfSDK)
         guard let doubt, !isOfSDK, !recorded.status.isFinished, notes?.isComplete != true else { return isNew }
         if case .step(let step) = doubt, isStrict {
             throw pause(
@@ -44,15 +44,25 @@ extension RunExecution {
             let call = RecordKey(latest.kind, latest.key)
             // Another branch may be further than this one. A receipt has the time of its message.
             let time = call.kind == .receipt ? position.ofWaits : min(latest.time, position.ofWaits)
-            guard !position.isAdded(call), !state.unclaimed.hasUnclaimed(after: time) else { return (false, nil) }
+            guard !position.isAdded(call) else {
+                // After a deploy has removed the call that the run was in, all later calls count as added.
+                let left = state.unclaimed.all(after: position.ofWaits)
+                guard left.allSatisfy({ recorded.outcome(of: $0) == nil }) else { return (false, nil) }
+                let hasMovedOn = isOfSDK || position.ofAllWaits > position.ofWaits
+                return (
+                    hasMovedOn && !left.contains(where: \.isEffect)
+                        && !state.claims.startedCalls.contains(where: position.isAdded), .unknown
+                )
+            }
+            guard !state.unclaimed.hasUnclaimed(after: time) else { return (false, nil) }
             guard !state.unclaimed.hasObsolete(after: time) else {
-                return (false, recorded.checkedUntil > .min ? .retry : nil)
+                return (false, recorded.checkedUntil > .min ? .unknown : nil)
             }
             guard !isOfSDK, state.unclaimed.hasUnexplainedRecord else {
                 return (
                     true,
                     state.unclaimed.obsolete(isRetried: true).contains(where: \.isEffect)
-                        && recorded.steps[ReplayMarker(.redone, call).key] != nil ? .retry : nil
+                        && recorded.steps[ReplayMarker(.redone, call).key] != nil ? .unknown : nil
                 )
             }
             let hasNewOutcome = isPast || call.kind == .receipt && !state.scheduler.inbox.hasReceipt(call.key)

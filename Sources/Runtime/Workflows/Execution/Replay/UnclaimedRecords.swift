@@ -24,6 +24,8 @@ struct UnclaimedRecords {
     private var patches: [RecordKey: Int64] = [:]
     /// The step that follows each of them directly. Code that has only dropped the `patched` call still claims it.
     private var followers: [RecordKey: RecordKey] = [:]
+    /// The user's patches that were taken since version 0.3.0. Released programs rely on looser checks of the others.
+    private var recentPatches: Set<RecordKey> = []
 
     /// The records of `now`, `random` and `uuid` that follow another of their name.
     private var values: [RecordKey: Int64] = [:]
@@ -98,6 +100,11 @@ struct UnclaimedRecords {
             guard !key.isPatchMarker || isTaken(step.value) else { return }
             guard add(.step, key, step.recordedAt, step.fingerprint) else { return }
             if key.isPatchMarker { patches[RecordKey(.step, key)] = step.recordedAt }
+            if key.isPatchMarker, step.fingerprint == Fingerprint.immediatePatch,
+                !key.name.text.hasPrefix(StepKey.patchPrefix + StepKey.sdkPatchPrefix)
+            {
+                recentPatches.insert(RecordKey(.step, key))
+            }
             if key.occurrence > 0, key.isValue { values[RecordKey(.step, key)] = step.recordedAt }
         }
         for (end, time) in run.awaitedChildren { add(.step, end.key, time) }
@@ -214,6 +221,11 @@ struct UnclaimedRecords {
     /// The same for the records that count as no difference.
     func hasObsolete(after position: Int64) -> Bool {
         hasExempt(after: position) || excused.values.contains { $0 > position }
+    }
+
+    /// The records of both kinds, and the added steps, in no order.
+    func all(after position: Int64) -> [RecordKey] {
+        [times, passed, exempt, excused, addedEffects].flatMap { $0.filter { $0.value > position }.keys }
     }
 
     /// Whether a record is left that reordered code may still claim.
@@ -378,7 +390,26 @@ struct UnclaimedRecords {
 
     /// Returns a patch that the position has passed together with its first step.
     var skippedPatch: StepKey? {
-        followers.filter { patches[$0.key] != nil && passed[$0.value] != nil }.keys.min()?.key
+        followers.filter { patches[$0.key] != nil && passed[$0.value] != nil }.keys.min()?.key ?? patchBeforeDroppedStep
+    }
+
+    /// The record right after a patch may be a timer, or that of another branch, so any later step may be on its new side.
+    var patchBeforeDroppedStep: StepKey? {
+        guard !patches.isEmpty, let time = passed.filter({ $0.key.isEffect && !$0.key.key.hasKey }).values.max() else {
+            return nil
+        }
+        return Self.earliest(of: patches.filter { $0.value < time && recentPatches.contains($0.key) })?.key
+    }
+
+    /// Returns a patch that the run took before its next wait. A rollback may have removed it with the calls before it.
+    func patch(soonAfter position: Int64) -> StepKey? {
+        guard let patch = Self.earliest(of: patches.filter { $0.value > position && recentPatches.contains($0.key) }),
+            let time = patches[patch],
+            !times.contains(where: {
+                [.receipt, .sleep].contains($0.key.kind) && position < $0.value && $0.value < time
+            })
+        else { return nil }
+        return patch.key
     }
 
     /// Returns the patch marker that a call has passed over, if the call was made at `position`.
