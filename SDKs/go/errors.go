@@ -135,6 +135,11 @@ func findError(err error, visit func(error) bool) bool {
 	switch err := err.(type) {
 	case interface{ Unwrap() []error }:
 		others = err.Unwrap()
+	// The lists of hashicorp/go-multierror and go.uber.org/multierr predate that method.
+	case interface{ WrappedErrors() []error }:
+		others = err.WrappedErrors()
+	case interface{ Errors() []error }:
+		others = err.Errors()
 	case *Error:
 		others = err.inner
 	case *wrappedError:

@@ -139,11 +139,26 @@ func isDeclared(t reflect.Type) bool {
 
 func isRegistered(err error) bool {
 	for _, entry := range registered() {
-		if entry.matches(err) {
+		if entry.matches(err) || entry.matches(entry.converted(err)) {
 			return true
 		}
 	}
 	return false
+}
+
+// converted returns the registered error that err's As method gives, or else err.
+func (r registeredError) converted(err error) error {
+	if _, isOwn := err.(*Error); isOwn {
+		return err
+	}
+	if converter, ok := err.(interface{ As(any) bool }); ok && r.declared != nil {
+		if target := reflect.New(r.declared); converter.As(target.Interface()) {
+			if found, ok := target.Elem().Interface().(error); ok {
+				return found
+			}
+		}
+	}
+	return err
 }
 
 // recordChain describes the outermost registered error in err's chain, and puts the others into its annex. It also
@@ -157,6 +172,10 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 	for _, usesIs := range []bool{false, true} {
 		findError(err, func(link error) bool {
 			for _, entry := range registered() {
+				link := link
+				if usesIs && !seen[entry.name] {
+					link = entry.converted(link)
+				}
 				isDue := usesIs || entry.sentinel == nil || isSame(link, entry.sentinel)
 				if isDue && len(links) < wrappedMax && !seen[entry.name] && entry.matches(link) {
 					seen[entry.name] = true
