@@ -203,7 +203,7 @@ public actor Transport: LoopConfined {
             "\(node) of cluster \(String(cluster, radix: 16)) considers this node a member of its fleet: "
             + "if this node lost its data and bootstrapped a new fleet by mistake, stop it, empty its data "
             + "directory and start it with --join \(address), without --bootstrap"
-        if isNews { logger.error("a node of another fleet tried to connect", ["what": strangersCall ?? ""]) }
+        if isNews { logger.error("a node of another fleet tried to connect", ["node": "\(node)", "address": address]) }
     }
 
     /// How long nothing was heard of a node, by this loop's own running time; nil for a node never seen.

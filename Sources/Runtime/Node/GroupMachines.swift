@@ -57,7 +57,10 @@ final class GroupMachines: Sendable {
     }
 
     /// Called before the first group is hosted.
-    func belong(to identity: NodeIdentity) { membership.withLock { $0.identity = identity } }
+    func belong(to identity: NodeIdentity) {
+        membership.withLock { $0.identity = identity }
+        directory.cluster.withLock { $0 = identity.cluster }
+    }
 
     /// Whether the node must not run workflows. A new node does not know of a hold before it sees its own registration.
     var isHeld: Bool { !membership.withLock { $0.isRegistered } || directory.read { $0.isHeld } }

@@ -209,9 +209,12 @@ final class NodeServices: Sendable {
             if isMember || count == 0 || last == nil { last = now }
             return last.map { $0.duration(to: now) > Self.removalPatience } ?? false
         }
+        // The last node of a fleet that has shrunk has the only copy of its data.
+        let isNewFleet = directory.read { $0.nextDeparture == 1 }
         // A founder that would have joined that node, had it been up, has split its fleet.
         let call =
-            count <= 1 ? core.strangersCallNow : configuration.founds && configuration.leavesOnStop ? callOfSeed : nil
+            count <= 1 && isNewFleet
+            ? core.strangersCallNow : configuration.founds && configuration.leavesOnStop && count > 1 ? callOfSeed : nil
         let mistake =
             isRemoved
             ? "\(identity.node) was removed from its fleet: stop it once no group needs its vote; it can then rejoin "
@@ -221,7 +224,10 @@ final class NodeServices: Sendable {
 
     /// Set if a node at one of the `join` addresses belongs to another fleet. On the loop.
     var callOfSeed: String? {
-        core.strangersAddress.map(configuration.join.contains) == true ? core.strangersCallNow : nil
+        guard let address = core.strangersAddress, configuration.join.contains(address) else { return nil }
+        return
+            "the node at \(address) belongs to another fleet, so one of the two was created by mistake; compare their "
+            + "runs with 'flotilla workflow list' before you erase either"
     }
 
     /// A node that starts may not have heard yet that it is a member.

@@ -22,9 +22,14 @@ extension NodeTasks {
             throw WorkflowError(.unavailable, "some nodes are older than this worker; upgrade all nodes first")
         }
         try router.directory.checkMembership()
+        let cluster = router.directory.cluster.withLock { $0 }
+        guard request.cluster == 0 || request.cluster == cluster else {
+            throw WorkflowError(.unavailable, "this node belongs to another fleet than the worker's runs")
+        }
         watches.touch(request.key, at: loop.now)
         let nodes = router.directory.read { $0.nodes.keys.sorted() }
         var response = StreamBatch(gateway: node, nodes: nodes, keeper: keeper(of: request.key.queue))
+        if !router.directory.read({ $0.nodes.values.allSatisfy(\.isDiskless) }) { response.cluster = cluster }
         guard request.gateway == node else {
             // If the gateway is gone, the worker continues with this node.
             guard await liveNodes().contains(request.gateway),

@@ -39,6 +39,8 @@ package struct StreamBatch: Sendable {
     /// In a response: the nodes of the fleet, and the one that keeps the worker's queue.
     var nodes: [NodeID] = []
     var keeper = NodeID(0)
+    /// In a response, the fleet's cluster ID, or 0 without a disk. A worker sends it back while it has that fleet's runs.
+    var cluster: UInt64 = 0
 }
 
 extension StreamBatch {
@@ -68,6 +70,7 @@ extension StreamBatch {
         }
         for node in nodes { writer.varint(8, node.rawValue) }
         writer.varint(9, keeper.rawValue)
+        writer.varint(10, cluster)
     }
 
     package init(decoding bytes: [UInt8]) throws(WireError) { try self.init(ProtobufReader(bytes)) }
@@ -86,6 +89,7 @@ extension StreamBatch {
             case 7: segments.append(try Self.segment(try reader.message()))
             case 8: nodes.append(NodeID(try reader.varint()))
             case 9: keeper = NodeID(try reader.varint())
+            case 10: cluster = try reader.varint()
             default: try reader.skip()
             }
         }

@@ -38,6 +38,7 @@ final class StreamClient: Sendable {
         var (sendsAt, pollsAt) = (MonotonicTime(nanoseconds: 0), MonotonicTime(nanoseconds: 0))
         var alarm: (time: MonotonicTime, token: TimerToken)?
         var isRung = false
+        var (cluster, hasRuns) = (UInt64(0), false)
 
         mutating func replacePipe(to node: NodeID) {
             lastGeneration += 1
@@ -105,6 +106,9 @@ final class StreamClient: Sendable {
         if isFirst { bell.ring() }
     }
 
+    /// While the worker has runs, nodes of another fleet refuse it.
+    func setHasRuns(_ hasRuns: Bool) { state.withLock { $0.hasRuns = hasRuns } }
+
     func tick() {
         let isIsolated = state.withLock { state in
             state.ticks += 1
@@ -169,6 +173,7 @@ final class StreamClient: Sendable {
         state.openRequests += 1
         state.isRung = false
         var request = StreamBatch(key: key, gateway: state.gateway, route: state.route, number: state.lastRequest)
+        if state.hasRuns { request.cluster = state.cluster }
         guard hasOutput else { return request }
         var budget = StreamBatch.budget
         // The first node changes, so that none takes the whole budget for long.
@@ -202,7 +207,7 @@ final class StreamClient: Sendable {
         }
         if request.gateway == response.gateway { state.failures = 0 }
         if state.openRequests == 0 { (state.sendsAt, state.pollsAt) = (now, now.advanced(by: Self.batchTime)) }
-        state.keeper = response.keeper
+        (state.keeper, state.cluster) = (response.keeper, response.cluster)
         if response.nodes != state.nodes {
             state.nodes = response.nodes
             state.pipes = state.pipes.filter { response.nodes.contains($0.key) }

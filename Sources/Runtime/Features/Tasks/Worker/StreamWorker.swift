@@ -170,6 +170,7 @@ final class StreamWorker: Sendable {
     // MARK: On the loop
 
     private func tick() {
+        client.setHasRuns(state.withLock { !$0.leases.entries.isEmpty })
         client.tick()
         let live = client.liveAddresses
         let (unowned, outage) = state.withLock { state in
@@ -285,6 +286,7 @@ final class StreamWorker: Sendable {
                 state.leases.begin(execution, of: lease)
                 state.startCount += 1
             }
+            client.setHasRuns(true)
             starts.continuation.yield(Start(lease: lease, execution: execution))
         } catch {
             code.logger.error("a workflow stopped on this worker: \(error)")
