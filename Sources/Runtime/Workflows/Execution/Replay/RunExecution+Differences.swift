@@ -52,12 +52,17 @@ extension RunExecution {
             throw pause(afterBranchError: error, before: later)
         }
         // The call may be the old side of a patch whose new side is that later record.
-        if let patch = state.withLock({
-            $0.unclaimed.firstPatch(until: position)
-                ?? (call.isEffect && !call.key.hasKey && !$0.matcher.isStrict
-                    ? $0.unclaimed.patch(soonAfter: position) : nil)
-        }) {
+        if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
             try pause(passing: patch, at: call)
+        }
+        if call.isEffect, !call.key.hasKey, !isStrict, !mutated(.ignoresPatchMarkers),
+            let marker = state.withLock({ $0.unclaimed.patch(soonAfter: position) })
+        {
+            throw pause(
+                "this code starts step \(call.key), which is new before the run took the patch "
+                    + "'\(marker.name.text.dropFirst(StepKey.patchPrefix.count))'",
+                remedy: "restore that patch if it was rolled back, or guard the call with a new one",
+                accepting: "starts the call, which is safe if this code still has the patch")
         }
         if hasEffect, call.kind == .step,
             let moved = state.withLock({ $0.movedBranches.record(repeatedBy: call.key, among: $0.unclaimed) })

@@ -50,7 +50,7 @@ extension RunExecution {
                 guard left.allSatisfy({ recorded.outcome(of: $0) == nil }) else { return (false, nil) }
                 let hasMovedOn = isOfSDK || position.ofAllWaits > position.ofWaits
                 return (
-                    hasMovedOn && !left.contains(where: \.isEffect)
+                    hasMovedOn && !left.contains(where: { isOfSDK ? $0.isEffect : $0.kind != .receipt })
                         && !state.claims.startedCalls.contains(where: position.isAdded), .unknown
                 )
             }

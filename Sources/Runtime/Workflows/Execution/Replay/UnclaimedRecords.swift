@@ -406,7 +406,8 @@ struct UnclaimedRecords {
         guard let patch = Self.earliest(of: patches.filter { $0.value > position && recentPatches.contains($0.key) }),
             let time = patches[patch],
             !times.contains(where: {
-                [.receipt, .sleep].contains($0.key.kind) && position < $0.value && $0.value < time
+                ($0.key.kind == .receipt || $0.key.kind == .sleep || ConditionKey(step: $0.key.key) != nil)
+                    && position < $0.value && $0.value < time
             })
         else { return nil }
         return patch.key
