@@ -28,7 +28,7 @@ async def test_a_worker_with_a_running_step_avoids_another_fleet(tmp_path):
     async with asyncio.timeout(60), real, flotilla.Node(data=tmp_path / "second", http=ANY_PORT) as second:
         address = real.http_address
         async with flotilla.WorkflowWorker([working], join=f"{address},{second.http_address}", queue="shop"):
-            run = await real.start("working", id="a")
+            await real.start("working", id="a")
             await has_begun.wait()
             await real.close()
             async with flotilla.Node(data=tmp_path / "real", http=address) as restarted:

@@ -117,7 +117,7 @@ extension NodeServices {
         status.ready =
             directory.mistake == nil && view.nodes[identity.node] != nil && view.slots.hasHomes
             && expected.isSubset(of: executing) && needed.isSubset(of: led)
-        if status.ready, awaitsVote(in: status.groups, view) { status.ready = false }
+        if isNewlyCaughtUp(status.ready), awaitsVote(in: status.groups, view) { status.ready = false }
         return status
     }
 
@@ -137,16 +137,24 @@ extension NodeServices {
             + "alone: start or add nodes until three with disks may vote"
     }
 
-    /// Whether a single voter is about to share its votes with this node. Until then, stopping that voter loses the quorum.
-    private func awaitsVote(in groups: [NodeStatus.Group], _ view: ManagementState) -> Bool {
-        let (me, now) = (identity.node, core.loop.now)
-        let since = caughtUpAt.withLock { time in
-            time = time ?? now
-            return time ?? now
+    /// Whether the node may still wait for its votes. That time starts over while it copies a further cluster.
+    private func isNewlyCaughtUp(_ isCaughtUp: Bool) -> Bool {
+        let now = core.loop.now
+        return caughtUpAt.withLock { time in
+            if let time, time.duration(to: now) >= Self.promotionTime { return false }
+            time = isCaughtUp ? time ?? now : nil
+            return isCaughtUp
         }
-        guard since.duration(to: now) < Self.promotionTime, view.mode == .single, view.leastVoters > 1,
-            view.mayVote.contains(me), view.nodes[me]?.isDiskless == false
-        else { return false }
+    }
+
+    /// Whether a group that lacks voters is about to get this node's vote. Until then, the next stop may lose its quorum.
+    private func awaitsVote(in groups: [NodeStatus.Group], _ view: ManagementState) -> Bool {
+        let me = identity.node
+        guard view.leastVoters > 1, view.mayVote.contains(me), view.nodes[me]?.isDiskless == false else { return false }
+        if view.mode == .twoTier, view.policy.followsNodes {
+            let (own, size) = (view.clusters(on: me), view.policy.targetClusterSize)
+            if own.isEmpty || own.contains(where: { $0.voters.count < size && !$0.voters.contains(me) }) { return true }
+        }
         return groups.contains { [$0.voters, $0.outgoingVoters].contains { $0.count == 1 && $0 != [me.rawValue] } }
     }
 

@@ -84,4 +84,19 @@ struct ClusterRepairAfterDrainTests {
             #expect(try await simulation.node(1).fleet().clusters.compactMap(\.problem) == [])
         }
     }
+
+    @Test("a new third node is not ready before it votes")
+    func readyAfterVote() async throws {
+        try await withSimulation(seed: 1, nodes: 3, workflows: [], configure: Self.large(from: 3, size: 3)) {
+            simulation in
+            await simulation.advance(by: .seconds(20))
+            simulation.crash(3)
+            await simulation.advance(by: .seconds(6))
+            try await simulation.node(1).removeNode(NodeID(3))
+            await simulation.advance(by: .seconds(10))
+            simulation.addNode(workflows: [])
+            try await simulation.node(4).untilReady()
+            #expect(try await simulation.node(4).status().groups.map(\.voters.count) == [3, 3])
+        }
+    }
 }
