@@ -97,6 +97,12 @@ struct BorrowedBody: Sendable {
         return .rests(until: until, changes: changeCount.withLock { $0 }, isDisturbed: isDisturbed)
     }
 
+    /// Keeps the function from starting anything for a time. On the loop.
+    func hold(for time: Duration) {
+        execution.holdDeliveries()
+        _ = loop.schedule(at: loop.now.advanced(by: time)) { [execution] in execution.releaseDeliveries() }
+    }
+
     func stop(_ reason: RunExecution.Stop) { _ = execution.halt(reason) }
 
     /// - Returns: what the owner has to hear; nil where the task was cancelled.

@@ -17,6 +17,7 @@ final class StreamWorker: Sendable {
     }
 
     private struct State {
+        var awakeAt: MonotonicTime?
         var leases: WorkerLeases
         var session: Session?
         var lastPoll: UInt64 = 0
@@ -169,7 +170,17 @@ final class StreamWorker: Sendable {
 
     // MARK: On the loop
 
+    /// A process that was frozen may have lost its runs. They start no step until the nodes have had time to say so.
+    private func noticeFreeze() {
+        let now = code.loop.now
+        let gap = state.withLock { exchange(&$0.awakeAt, with: now) }?.duration(to: now) ?? .zero
+        guard gap > OwnerTasks.silenceMax - .seconds(2) else { return }
+        code.logger.warning("this worker was frozen, so its runs may have moved", ["for": "\(gap)"])
+        for execution in state.withLock({ $0.leases.executions }) { execution.hold(for: .seconds(5)) }
+    }
+
     private func tick() {
+        noticeFreeze()
         client.setHasRuns(state.withLock { !$0.leases.entries.isEmpty })
         client.tick()
         let live = client.liveAddresses
@@ -215,6 +226,7 @@ final class StreamWorker: Sendable {
     }
 
     @Sendable private func handle(_ event: StreamClient.Event) throws {
+        noticeFreeze()
         switch event {
         case .failure: firstContact.fulfill(())
         case .response:

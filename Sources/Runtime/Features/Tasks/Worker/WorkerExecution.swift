@@ -55,6 +55,8 @@ final class WorkerExecution: Sendable {
         }
     }
 
+    func hold(for time: Duration) { body?.hold(for: time) }
+
     func stop(_ reason: RunExecution.Stop) {
         // In this order, so that the function records nothing of the calls that fail.
         body?.stop(reason)
