@@ -49,6 +49,8 @@ class Storage(CommandTest):
 
     def test_a_rescue_does_not_give_up_other_clusters_unasked(self):
         fleet = two_cluster_fleet(self.addCleanup)
+        # Otherwise both clusters would take the new node.
+        fleet.any.run("policy", "set", "--cluster-size", 3)
         data = fleet.add(400).wait_until_ready().data
         fleet.stop(400)
         self.assertIn("--abandon-clusters", run("storage", "rescue", data, "--accept-loss", status=1).errors)
