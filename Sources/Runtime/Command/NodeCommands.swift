@@ -49,22 +49,23 @@ enum NodeCommands {
     }
 
     private static func warnOfLostQuorum(_ client: APIClient) {
-        let problems = (try? client.get("/v1/status", query: [("fleet", "1")]))?["fleet"]?["problems"]?.elements ?? []
-        guard problems.contains(where: { $0["code"]?.text == FleetProblem.Code.noQuorum.rawValue }) else { return }
-        Terminal.writeLine(
-            "A cluster has no quorum. Keep this node's data until 'flotilla status' is clear.", to: .error)
+        let problems = (try? client.get("/v1/status", query: [("fleet", "1")]))?["fleet"]?["problems"]?.elements
+        guard problems?.contains(where: { $0["code"]?.text == FleetProblem.Code.noQuorum.rawValue }) != false else {
+            return
+        }
+        let cause = problems == nil ? "The fleet's status could not be read." : "A cluster has no quorum."
+        Terminal.writeLine("\(cause) Keep this node's data until 'flotilla status' is clear.", to: .error)
     }
 
     private static func votes(_ id: Int64, _ client: APIClient) -> Bool {
-        guard let status = try? client.get("/v1/status") else {
+        guard let status = try? client.get("/v1/status"),
+            let clusters = status["node"] == .integer(id)
+                ? [] : (try? client.get("/v1/clusters"))?["clusters"]?.elements
+        else {
             Terminal.writeLine("Its votes could not be read. Check 'flotilla status' before you stop it.", to: .error)
             return false
         }
-        if status["node"] != .integer(id), let clusters = (try? client.get("/v1/clusters"))?["clusters"]?.elements,
-            clusters.contains(where: { $0["voters"]?.elements.contains(.integer(id)) == true })
-        {
-            return true
-        }
+        if clusters.contains(where: { $0["voters"]?.elements.contains(.integer(id)) == true }) { return true }
         return status["groups"]?.elements.contains { group in
             // A removed node's own view of a group ends when the leader stops sending to it.
             group["voters"]?.elements.contains(.integer(id)) == true
