@@ -1,5 +1,6 @@
 """Workflow code refuses changed values, except where a history already has them."""
 
+import asyncio
 from dataclasses import dataclass
 from decimal import Decimal
 
@@ -143,3 +144,19 @@ async def test_a_converter_that_fails_leaves_the_digits_for_other_members_of_its
 
     flotilla.converter(Point, encode=vars, decode=lambda value: value["x"])
     assert str(decoder(Point | list[Decimal])(parse(b"[1.50]"))[0]) == "1.50"
+
+
+async def test_calls_fail_while_the_initial_state_does_not_decode_and_work_once_it_is_fixed(tmp_path):
+    def declare(initial):
+        items = flotilla.Object("items", initial, type=Item)
+        return items, items.method(lambda state: state.value.name, name="name")
+
+    items, name = declare({"name": 1})
+    async with flotilla.Node([items], data=tmp_path) as node:
+        for _ in range(2):
+            with pytest.raises(flotilla.FlotillaError, match=r"initial state of object items .*name: expected str"):
+                await asyncio.wait_for(node.call(name, "ann"), 10)
+    items, name = declare(Item("kettle"))
+    async with flotilla.Node([items], data=tmp_path) as node:
+        assert await node.state(items, "ann") == Item("kettle")
+        assert await asyncio.wait_for(node.call(name, "ann"), 10) == "kettle"
