@@ -1,7 +1,7 @@
 """The application's own conversions to and from JSON."""
 
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, get_args, get_origin
 
 T = TypeVar("T")
 
@@ -35,6 +35,12 @@ def converter(kind: type[T], *, encode: Callable[[T], object], decode: Callable[
 def find(kind: type) -> Converter | None:
     """Returns the converter of a class, or of its nearest base."""
     return next((registered[base] for base in kind.__mro__ if base in registered), None) if registered else None
+
+
+def is_in(hint: object) -> bool:
+    """Whether an annotation names a class that has a converter."""
+    kind = get_origin(hint) or hint
+    return (isinstance(kind, type) and find(kind) is not None) or any(map(is_in, get_args(hint)))
 
 
 def refusal(kind: type) -> TypeError:

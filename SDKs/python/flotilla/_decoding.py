@@ -4,8 +4,10 @@ import base64
 import collections
 import dataclasses
 import enum
+import functools
 import itertools
 import json
+import operator
 import re
 import types
 import typing
@@ -160,6 +162,8 @@ def _build(hint: Any) -> Decoder:
 
 def _needs_pydantic(origin: object, arguments: tuple[Any, ...]) -> bool:
     """Whether pydantic chooses among the members of a union. Other members keep Flotilla's encodings."""
+    if any(map(_converters.is_in, arguments)):
+        return False
     if origin is typing.Annotated:
         return _pydantic.is_in(arguments[0]) and any(hasattr(each, "discriminator") for each in arguments[1:])
     members = [each for each in arguments if each is not types.NoneType]
@@ -262,8 +266,18 @@ def _literal(hint: object, choices: tuple[Any, ...]) -> Decoder:
     return decode
 
 
+def _with_models_joined(members: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Lets pydantic still choose among the other models of a union in which one has a converter."""
+    models = tuple(filter(_pydantic.is_in, members))
+    others = tuple(itertools.filterfalse(_converters.is_in, models))
+    if others == models or not _needs_pydantic(typing.Union, others):
+        return members
+    joined = functools.reduce(operator.or_, others)
+    return tuple(joined if each is others[0] else each for each in members if each not in others[1:])
+
+
 def _union(hint: object, members: tuple[Any, ...]) -> Decoder:
-    choices = [decoder(member) for member in members if member is not types.NoneType]
+    choices = [decoder(member) for member in _with_models_joined(members) if member is not types.NoneType]
     plain = {member for member in members if member in (str, int, float, bool, types.NoneType)}
     # `Plan | str` has the values of `Plan`, whereas `Path | str` would make a path of every string.
     first: dict[tuple[type, object], object] = {}

@@ -692,3 +692,24 @@ def test_an_undeclared_member_of_a_typed_dict_that_loses_its_type_is_logged(day,
     flotilla._encoding.warn.cache_clear()
     Codec(Row, "the row").encode({"day": day, "seen": datetime(2026, 1, 1)})
     assert "at seen: datetime becomes str" in caplog.text
+
+
+def test_a_converter_decodes_its_member_of_a_union_and_pydantic_chooses_among_the_others():
+    class Money(pydantic.BaseModel):
+        kind: Literal["money"] = "money"
+        cents: int
+
+    class Voucher(pydantic.BaseModel):
+        kind: Literal["voucher"] = "voucher"
+
+    class Gift(Voucher):
+        sender: str
+
+    flotilla.converter(Money, encode=lambda money: money.cents, decode=lambda cents: Money(cents=cents))
+    tagged = Annotated[Money | Voucher, pydantic.Field(discriminator="kind")]
+    for hint, values in [
+        (Voucher | Money | Gift | None, [Money(cents=5), Voucher(), Gift(sender="ann"), None]),
+        (list[Money] | Voucher, [[Money(cents=5)], Voucher()]),
+        (tagged, [Money(cents=5), Voucher()]),
+    ]:
+        assert [decoder(hint)(parse(Codec(hint).encode(value))) for value in values] == values
