@@ -1,6 +1,6 @@
 """Recognises the failure of a step whose child process has died of a signal for the whole process group.
 
-The program's own handler gets that signal too, but only another handler could observe that.
+`_witness` covers the children whose exit code does not show the signal.
 """
 
 import concurrent.futures

@@ -77,6 +77,7 @@ def _note_child(starter: types.FrameType | None) -> None:
         # `subprocess`, `multiprocessing` and gevent each have such a class.
         child = owner if any(kind.__name__ == "Popen" for kind in type(owner).__mro__) else None
         attempt.children = (*attempt.children, child)[-_CHILDREN_MAX:]
+        attempt.host.witness.start()
 
 
 def _audit(event: str, arguments: tuple[object, ...]) -> None:

@@ -18,6 +18,7 @@ from ._loop import log
 from ._objects import Object
 from ._services import Service
 from ._threads import Threads
+from ._witness import Witness
 from ._work import Work
 from ._workflows import RunInfo, Workflow
 from .errors import FlotillaError, Unavailable
@@ -40,6 +41,7 @@ class Host(Connection):
         self.context = contextvars.Context()
         self.threads = Threads(threads)
         self.exit_hold = ExitHold(self)
+        self.witness = Witness()
         self.works: dict[int, Work] = {}
         self.has_new_tasks = False
         #: Tells the forked child of a step from the step, without a system call before each one.
@@ -168,6 +170,7 @@ class Host(Connection):
         for work in list(self.works.values()):
             work.abort(may_abandon=True)
         self.threads.close()
+        self.witness.close()
         _subtasks.release(self)
         if asyncio._get_running_loop() is self.loop and asyncio.current_task() is not None:
             # From Python 3.14 on, a task cannot run inside another one.

@@ -179,11 +179,13 @@ class Work:
         def decide() -> None:
             if seconds < _EXIT_SECONDS and _is_exiting():
                 self._fail_unless_stopping(problem, _EXIT_SECONDS)
-            elif not self.host.is_stopping:
-                self.fail(problem)
-            else:
+            elif self.host.is_stopping:
                 # Closing need not wait for the grace period.
                 self.decline(has_started=True)
+            elif seconds < _EXIT_SECONDS and self.is_attempt and self.host.witness.has_seen_signal(_EXIT_SECONDS):
+                self._fail_unless_stopping(problem, _EXIT_SECONDS)
+            else:
+                self.fail(problem)
 
         self.host.loop.call_later(seconds, decide)
 

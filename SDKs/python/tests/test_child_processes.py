@@ -11,7 +11,7 @@ import pytest
 import uvloop
 
 import flotilla
-from support import node_with, result_of
+from support import node_with, python, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -169,3 +169,75 @@ async def test_a_held_failure_does_not_use_up_the_grace_period(tmp_path, monkeyp
         await began.wait()
     async with flotilla.Node([render], data=tmp_path) as node:
         await node.get_run("one", render).result(timeout=20)
+
+
+DRAINING = """
+import asyncio, os, signal, subprocess, sys, flotilla, uvloop
+os.setsid()
+flotilla._work._SHUTDOWN_SECONDS = 0.2
+TRAPPING = "trap 'exit 255' TERM; kill -TERM 0"
+signals = []
+signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
+
+def system():
+    assert signals or os.system("kill -TERM 0") == 0
+
+def trapped():
+    assert signals or subprocess.call(TRAPPING, shell=True) == 0
+
+async def awaited():
+    assert signals or await (await asyncio.create_subprocess_shell(TRAPPING)).wait() == 0
+
+@flotilla.workflow
+async def render():
+    await flotilla.step(globals()[sys.argv[1]])()
+    return "done"
+
+async def main():
+    async with flotilla.Node([render], data="data", step_grace_period="10ms") as node:
+        await node.start(render, id="one")
+        while not signals:
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(1)
+    async with flotilla.Node([render], data="data") as node:
+        print(await node.get_run("one").result(timeout=20))
+
+uvloop.run(main())
+"""
+
+
+@pytest.mark.parametrize("function", ["system", "trapped", "awaited"])
+def test_a_step_whose_child_hides_the_groups_signal_runs_again_after_a_slow_shutdown(function, tmp_path):
+    ended = python(DRAINING, tmp_path, function)
+    assert ended.stdout == "done\n", ended.stderr
+
+
+def test_the_witness_of_signals_is_no_child_holds_no_file_and_ends_with_the_node(tmp_path):
+    program = """
+        import contextlib, os, pathlib, time, flotilla
+        os.setsid()
+        reader, writer = os.pipe2(0)
+
+        def others():
+            found = []
+            for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+                with contextlib.suppress(OSError):
+                    if os.getpgid(pid) == os.getpid() != pid and pathlib.Path(f"/proc/{pid}/cmdline").read_text():
+                        found.append(pid)
+            return found
+
+        @flotilla.workflow
+        async def render():
+            await flotilla.step(lambda: os.system("true") + os.system("true"), name="convert")()
+
+        with flotilla.BlockingNode([render], memory=True) as node:
+            node.start(render).result()
+            os.close(writer)
+            print(len(others()), os.read(reader, 1))
+            with contextlib.suppress(ChildProcessError):
+                print(os.waitpid(-1, os.WNOHANG))
+        while others():
+            time.sleep(0.01)
+    """
+    ended = python(program, tmp_path)
+    assert ended.stdout == "1 b''\n", ended.stderr
