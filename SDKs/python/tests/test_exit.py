@@ -1,8 +1,12 @@
 """The exit of an interpreter whose node is still open."""
 
+import math
+import re
+
 import pytest
 
-from support import python
+from flotilla._exit_hold import _UNITS
+from support import REPOSITORY, python
 
 # `first` runs until the exit has reached the node.
 PROGRAM = """
@@ -118,3 +122,9 @@ def test_the_exit_names_the_threads_that_are_daemons_only_because_a_step_started
         flotilla.BlockingNode([order], memory=True).start(order).result()
     """
     assert python(program, tmp_path).stderr.count("threads that steps have started (mail)") == 1
+
+
+def test_the_exit_knows_every_unit_that_the_library_accepts_in_a_grace_period():
+    source = next((REPOSITORY / "Sources").rglob("DurationText.swift")).read_text()
+    units = re.findall(r'\("(\w+)", ([\d_ *]+)\)', source)
+    assert {unit: math.prod(map(int, product.split("*"))) / 1000 for unit, product in units} == _UNITS
