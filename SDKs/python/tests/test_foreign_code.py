@@ -158,3 +158,28 @@ async def test_a_handler_of_the_run_logger_starts_its_task_on_the_programs_loop(
     monkeypatch.setattr(flotilla.logger.logger, "handlers", [Shipping()])
     await result_of(talking)
     assert seen == [(asyncio.get_running_loop(), "talking", "talking", "talking")]
+
+
+async def test_a_task_of_a_plain_loggers_handler_stays_in_the_run_because_histories_have_its_steps(monkeypatch):
+    tasks, saved, logger = [], [], logging.getLogger("shop")
+
+    @flotilla.step
+    async def save(line: str) -> None:
+        saved.append(line)
+
+    async def ship(record):
+        await save(record.msg)
+
+    class Recording(logging.Handler):
+        def emit(self, record):
+            tasks.append(asyncio.create_task(ship(record)))
+
+    @flotilla.workflow
+    async def talking():
+        logger.warning("hello")
+        await echo(1)
+        await echo(2)
+
+    monkeypatch.setattr(logger, "handlers", [Recording()])
+    await result_of(talking)
+    assert saved == ["hello"]
