@@ -13,6 +13,7 @@ from . import _namesakes
 from ._codec import Codec, has_same_json
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode, warn
+from ._equal_values import retyped
 from .errors import TaskFailure, Unencodable
 
 E = TypeVar("E", bound=type[Exception])
@@ -154,7 +155,7 @@ def _warn_of_private(problem: BaseException, kept: dict[str, object]) -> None:
 def _rebuilt(problem: BaseException, fields: dict[str, object]) -> BaseException | None:
     """Copies a dataclass, if its constructor gives back its fields. `__post_init__` or a subclass may not."""
     with contextlib.suppress(Exception):
-        Codec(type(problem)).encode(problem)
+        Codec(type(problem), type(problem).__qualname__).encode(problem)
         rebuilt: BaseException = decoder(type(problem))(parse(encode(fields)))
         if encode(_attributes(rebuilt)) == encode(fields):
             return rebuilt
@@ -183,12 +184,15 @@ def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
     """Yields the attributes that need their annotations, and that those restore. An annotation may be wrong."""
     hints = _hints(kind)
     for name, item in attributes.items():
+        if name == "args" and isinstance(item, list) and name not in hints:
+            # Bytes are restored, and an argument that repeats an attribute is read from there.
+            repeated = set(map(id, attributes.values()))
+            item = [each for each in item if type(each) is not bytes and id(each) not in repeated]
         payload = encode(item)
         with contextlib.suppress(Exception):
-            # The arguments usually repeat the other attributes.
-            if (name == "args" and len(attributes) > 1) or repr(parse(payload)) == repr(item):
+            if repr(plain := parse(payload)) == repr(item) and not any(retyped(item, plain)):
                 continue
-            codec = Codec(hints[name], must_decode=True)
+            codec = Codec(hints[name], f"{kind.__qualname__}.{name}", must_decode=True)
             if codec.encode(item) == payload and type(codec.decode(parse(payload))) is type(item):
                 yield name
                 continue
@@ -253,12 +257,18 @@ def _escaped(item: object) -> object:
     return item
 
 
-def _message(argument: object) -> object:
-    """An error of `requests`, for example, has only the exception that it wraps."""
+def _argument(item: object, place: str) -> object:
+    """Returns what is recorded of a positional argument."""
+    if isinstance(item, str) or _size(item) <= _VALUE_BYTES_MAX:
+        return _escaped(item)
     with contextlib.suppress(Exception):
-        if isinstance(argument, BaseException) and _size(argument) > _VALUE_BYTES_MAX:
-            return str(argument)
-    return argument
+        # An error of `requests`, for example, has only the exception that it wraps.
+        if isinstance(item, BaseException):
+            text = _escaped(str(item))
+            warn(f"{place} comes back as its message: an exception is not JSON")
+            return text
+    warn(f"{place} comes back as None: it is too large or not JSON")
+    return None
 
 
 def _cut(item: object) -> object:
@@ -277,12 +287,10 @@ def _shortened(problem: BaseException, name: str, item: object) -> object:
 
 def _encodable(problem: BaseException, attributes: dict[str, object]) -> dict[str, object]:
     """Drops what has no JSON form, and then cuts or drops the largest attributes until the rest fits."""
+    owner = type(problem).__qualname__
     attributes = {name: _escaped(item) for name, item in attributes.items()}
     if isinstance(args := attributes.get("args"), tuple):
-        items = (_escaped(_message(each)) for each in args)
-        attributes["args"] = [
-            each if isinstance(each, str) or _size(each) <= _VALUE_BYTES_MAX else None for each in items
-        ]
+        attributes["args"] = [_argument(each, f"{owner}.args[{index}]") for index, each in enumerate(args)]
     sizes = {name: _size(item) + len(name) + 8 for name, item in attributes.items()}
     dropped: list[str] = []
     while sum(sizes.values()) > _VALUE_BYTES_MAX:
@@ -290,11 +298,13 @@ def _encodable(problem: BaseException, attributes: dict[str, object]) -> dict[st
         attributes[largest] = _shortened(problem, largest, attributes[largest])
         if (size := _size(attributes[largest]) + len(largest) + 8) < sizes[largest]:
             sizes[largest] = size
+            warn(f"{owner}.{largest} is cut to {_CUT_MESSAGE_MAX} characters: it is too large")
             continue
         dropped.append(largest)
         del sizes[largest]
         if largest != _ADDED:
-            warn(f"{type(problem).__qualname__}.{largest} comes back as None: it is too large or not JSON")
+            result = "empty" if largest == "args" else "as None"
+            warn(f"{owner}.{largest} comes back {result}: it is too large or not JSON")
     return {name: attributes[name] for name in sizes} | ({_DROPPED: dropped} if dropped else {})
 
 

@@ -472,3 +472,60 @@ async def test_an_error_that_is_frozen_as_by_attrs_is_restored():
             return error.args[0]
 
     assert await asyncio.wait_for(result_of(job), 20) == 7
+
+
+@flotilla.error
+class Bare(Exception):
+    pass
+
+
+@flotilla.error
+class Detailed(Exception):
+    def __init__(self, details: dict, *others):
+        super().__init__(details, *others)
+        self.details = details
+
+
+@flotilla.error
+@dataclass
+class Itemized(Exception):
+    details: dict
+
+
+class Markup(str):
+    pass
+
+
+def with_attributes(error, **attributes):
+    for name, item in attributes.items():
+        setattr(error, name, item)
+    return error
+
+
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [
+        (Bare("rows", list(range(20_000))), "Bare.args[1] comes back as None"),
+        (Bare(float("nan")), "Bare.args[0] comes back as None"),
+        (Bare({"a": object()}), "Bare.args[0] comes back as None"),
+        (Bare(ValueError("inner")), "Bare.args[0] comes back as its message"),
+        (Bare("x" * 70_000), "Bare.args is cut"),
+        (Bare([1] * 20_000, [2] * 20_000), "Bare.args comes back empty"),
+        (with_attributes(Bare(), html=Markup()), "Bare.html comes back as plain JSON"),
+        (Detailed({}, Decimal(1)), "Detailed.args comes back as plain JSON"),
+        (Detailed({"a": Decimal(1)}), "at a: Decimal becomes str"),
+        (Itemized({"a": Decimal(1)}), "at details.a: Decimal becomes str"),
+        (with_attributes(Unreadable("x" * 25_000), rows=[1] * 20_000), "Unreadable.rows comes back as None"),
+    ],
+    ids=lambda each: each if isinstance(each, str) else "",
+)
+async def test_whatever_an_error_loses_is_logged(error, text, caplog):
+    flotilla._encoding.warn.cache_clear()
+    await caught(lambda: error)
+    assert text in caplog.text
+
+
+async def test_an_argument_of_bytes_comes_back_without_a_warning(caplog):
+    flotilla._encoding.warn.cache_clear()
+    assert [each.args for each in await caught(lambda: Bare(b"abc"))] == [(b"abc",)] * 2
+    assert "comes back" not in caplog.text
