@@ -164,6 +164,8 @@ class Host(Connection):
 
     def did_begin_stop(self) -> None:
         self.threads.decline_waiting()
+        for work in list(self.works.values()):
+            work.did_begin_stop()
         self.exit_hold.did_begin_stop()
 
     def did_close(self) -> None:

@@ -187,7 +187,12 @@ class Work:
             else:
                 self.fail(problem)
 
-        self.host.loop.call_later(seconds, decide)
+        self.host.loop.call_later(0 if self.host.is_stopping else seconds, decide)
+
+    def did_begin_stop(self) -> None:
+        """Hands over work whose failure is held back, because closing would wait for it."""
+        if self._is_interrupted:
+            self.decline(has_started=True)
 
     def run(self) -> None:
         """Runs the function on a thread of the pool."""

@@ -2,6 +2,7 @@
 
 import math
 import re
+import time
 
 import pytest
 
@@ -128,3 +129,38 @@ def test_the_exit_knows_every_unit_that_the_library_accepts_in_a_grace_period():
     source = next((REPOSITORY / "Sources").rglob("DurationText.swift")).read_text()
     units = re.findall(r'\("(\w+)", ([\d_ *]+)\)', source)
     assert {unit: math.prod(map(int, product.split("*"))) / 1000 for unit, product in units} == _UNITS
+
+
+@pytest.mark.parametrize("moment", ["flotilla.current_step().is_closing", "host.is_stopping"])
+def test_a_step_that_raises_during_the_exit_does_not_delay_it_and_runs_again(moment, tmp_path):
+    program = f"""
+        import atexit, sys, threading, time, flotilla
+        started = threading.Event()
+
+        @flotilla.step
+        def charge() -> None:
+            if sys.argv[1] == "raise":
+                started.set()
+                while not {moment}:
+                    time.sleep(0.01)
+                raise ValueError
+
+        @flotilla.workflow
+        async def order() -> None:
+            await charge()
+
+        def start():
+            node.start(order, id="one")
+            started.wait()
+
+        node = flotilla.BlockingNode([order], data="data", step_grace_period="1h").open()
+        host = node.aio._host
+        if sys.argv[1] == "raise":
+            atexit.register(start) if {moment == "host.is_stopping"} else start()
+        else:
+            print(node.get_run("one").result())
+    """
+    began = time.monotonic()
+    python(program, tmp_path, "raise")
+    assert time.monotonic() - began < 20
+    assert python(program, tmp_path, "return").stdout == "None\n"
