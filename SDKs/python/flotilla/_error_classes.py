@@ -28,6 +28,7 @@ _CAUSES_MAX = 20
 # Members of a recorded value. No attribute can have these names.
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
 _ANCESTORS, _MARK, _AMBIGUOUS, _TEXT, _BYTES = "$ancestors", "$mark", "$ambiguous", "$text", "$bytes"
+_SUBSTITUTE = "$substitute"
 _KEPT_TEXT = "_flotilla_text"
 
 _by_name: dict[str, type[Exception]] = {}
@@ -52,9 +53,7 @@ def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[
         if (known.__module__, known.__qualname__) != (kind.__module__, kind.__qualname__):
             raise ValueError(f"{known!r} is already registered as {label!r}; pass another name")
         _by_name[label], _names[kind] = kind, label
-        try:
-            kind.__new__(kind)
-        except Exception:
+        if not _can_restore(kind) and _substitute_class(kind) is None:
             warn(f"{kind.__qualname__} cannot be restored, so workflows get StepFailed; raise a class of your own")
         return kind
 
@@ -68,6 +67,32 @@ def name_of(kind: type[BaseException]) -> str:
 
 def _base(problem: BaseException) -> type[BaseException] | None:
     return next((kind for kind in type(problem).__mro__ if kind in _names), None)
+
+
+def _can_restore(kind: type[BaseException]) -> bool:
+    try:
+        kind.__new__(kind)
+    except Exception:
+        return False
+    return True
+
+
+def _substitute_class(kind: type[BaseException]) -> type[BaseException] | None:
+    return next((each for each in kind.__mro__ if issubclass(each, tuple(_names)) and _can_restore(each)), None)
+
+
+def _restorable(problem: BaseException) -> BaseException:
+    """Copies an exception that cannot be restored, such as pydantic's, into the nearest ancestor that can."""
+    kind = _substitute_class(type(problem))
+    if kind is None or kind is type(problem):
+        return problem
+    warn(f"{type(problem).__qualname__} cannot be restored, and comes back as {kind.__qualname__}")
+    substitute = kind.__new__(kind)
+    vars(substitute).update(vars(problem))
+    with contextlib.suppress(Exception):
+        _set_attributes(substitute, {name: item for name, item in _attributes(problem).items() if name != "args"})
+        object.__setattr__(substitute, "args", problem.args or (str(problem),))
+    return substitute
 
 
 def is_registered(problem: BaseException) -> bool:
@@ -86,7 +111,8 @@ def causes(link: BaseException | None) -> Iterator[BaseException]:
 
 def value_of(problem: BaseException, *other_causes: BaseException) -> dict[str, object] | None:
     """Returns what restores a registered exception, or the registered one that it was raised from."""
-    for link in *causes(problem), *other_causes:
+    for raised in *causes(problem), *other_causes:
+        link = _restorable(raised)
         if (base := _base(link)) is not None:
             value = _members(link)
             if base is not type(link) or link is not problem:
@@ -94,8 +120,10 @@ def value_of(problem: BaseException, *other_causes: BaseException) -> dict[str, 
             # A step may import the class, and a replay does not.
             if between := [name_of(each) for each in type(link).__mro__[1:] if base in each.__mro__[1:]]:
                 value[_ANCESTORS] = between
-            if link is not problem:
+            if raised is not problem:
                 value[_WRAPPED] = name_of(type(link))
+            elif link is not raised:
+                value[_SUBSTITUTE] = name_of(type(link))
             if isinstance(link, Exception) and (mark := _namesakes.mark(type(link))) is not None:
                 value[_MARK] = mark
                 if _class_of(name_of(type(link)), value) is not type(link):
@@ -334,7 +362,7 @@ def _class_of(name: str, marks: dict[str, Any]) -> type[Exception] | None:
     if _BASE not in marks:
         kind = _by_name.get(name)
     elif (kind := _by_name.get(marks[_BASE])) is not None:
-        names = [marks.get(_WRAPPED, name), *marks.get(_ANCESTORS, [])]
+        names = [marks.get(_WRAPPED) or marks.get(_SUBSTITUTE, name), *marks.get(_ANCESTORS, [])]
         found = [_subclass(kind, each, marks.get(_PLACE, [])) for each in names]
         kind = next((each for each in found if each is not kind), kind)
     return None if kind is None else _namesakes.choose(kind, marks.get(_MARK))

@@ -14,7 +14,7 @@ import pytest
 from django.core.exceptions import ValidationError
 
 import flotilla
-from support import node_with, result_of
+from support import node_with, python, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -529,3 +529,34 @@ async def test_an_argument_of_bytes_comes_back_without_a_warning(caplog):
     flotilla._encoding.warn.cache_clear()
     assert [each.args for each in await caught(lambda: Bare(b"abc"))] == [(b"abc",)] * 2
     assert "comes back" not in caplog.text
+
+
+@pytest.mark.parametrize("registered", ["[ValueError]", "[Exception]", "[ValueError, pydantic.ValidationError]"])
+def test_a_class_that_cannot_be_restored_comes_back_as_its_nearest_ancestor(registered, tmp_path):
+    program = f"""
+        import asyncio, flotilla.testing, pydantic
+        for kind in {registered}:
+            flotilla.error(kind)
+
+        @flotilla.step
+        def parse() -> int:
+            return pydantic.TypeAdapter(int).validate_python("x")
+
+        @flotilla.workflow(strict=True)
+        async def load() -> None:
+            try:
+                await parse()
+            except ValueError as error:
+                assert "valid integer" in str(error)
+
+        with flotilla.BlockingNode([load], memory=True) as node:
+            run = node.start(load)
+            run.result(timeout=20)
+            asyncio.run(flotilla.testing.replay([load], run.history()))
+        # The first execution of such an earlier record got StepFailed.
+        earlier = dict(type="ValidationError", value={{"args": [], "$base": kind.__name__}})
+        assert flotilla._error_classes.restore(earlier)[0] is None
+    """
+    ended = python(program, tmp_path)
+    assert ended.returncode == 0, ended.stderr
+    assert "ValidationError cannot be restored, and comes back as ValueError" in ended.stderr
