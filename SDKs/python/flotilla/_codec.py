@@ -1,6 +1,7 @@
 """Encodes a value for a declared type, and refuses it if that type would decode it to another value."""
 
 import contextlib
+import enum
 import itertools
 import types
 import typing
@@ -15,14 +16,15 @@ from uuid import UUID
 from . import _converters, _pydantic
 from ._decoding import convert, decoder, is_record, parse
 from ._encoding import encode, encoder, members_of, warn
+from ._equal_values import SCALARS, are_same_builtins, retyped
 from .errors import Unencodable
 
-_SCALARS = frozenset([str, int, float, bool, types.NoneType])
-_PLAIN = _SCALARS | {dict, list}
+_PLAIN = SCALARS | {dict, list}
 _SEQUENCES = (list, tuple, deque, range, Set)
 _BYTES = (bytes, bytearray)
 _TEXTS = (date, time, UUID, Decimal, PurePath, bytes)
 _UNION_REMEDY = "give each class of the union a field such as kind: Literal['...'], or wrap each member in a dataclass"
+_ENUM_REMEDY = "give the enums different values"
 
 
 class _Change(NamedTuple):
@@ -32,6 +34,8 @@ class _Change(NamedTuple):
     is_declared: bool = False
     #: The class of a value and the one that replaces it, until the enclosing field has judged them.
     classes: tuple[type, type] | None = None
+    #: Only a class changes, so the JSON loses nothing.
+    is_equal: bool = False
 
 
 class Codec:
@@ -61,7 +65,11 @@ class Codec:
         #: Whether a value can change although `==` finds no difference.
         self._is_subtle = bool(self._rivals) or any(map(_escapes_equality, parts))
         self._has_null_keys = any(map(_has_null_keys, parts))
-        self._skips_scalars = not self._is_subtle and not must_decode and not any(part in _BYTES for part in parts)
+        self._has_bytes = any(part in _BYTES for part in parts)
+        self._skips_scalars = not self._is_subtle and not must_decode and not self._has_bytes
+        literals = [list(map(type, get_args(part))) for part in parts if get_origin(part) is typing.Literal]
+        #: The classes of enums' members that only a `Literal` names compete too.
+        self._choices = [*self.unions, list(itertools.chain(*literals))]
         self._has_models = any(_pydantic.owns(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
             warn(f"{what} {hazard}")
@@ -90,9 +98,11 @@ class Codec:
             payload = encoder(True, is_internal)(value)
             change = self._change(value, payload)
             # An alias may be for writing only. Readers in other languages still expect it.
-            if change is not None and self._change(value, by_name := encoder(False, is_internal)(value)) is None:
-                both = by_name if is_internal else encode(_pydantic.merged(parse(payload), parse(by_name)))
-                payload, change = both if self._change(value, both) is None else by_name, None
+            if not _is_exact(change):
+                by_name = encoder(False, is_internal)(value)
+                if _is_exact(remaining := self._change(value, by_name)):
+                    both = by_name if is_internal else encode(_pydantic.merged(parse(payload), parse(by_name)))
+                    payload, change = both if _is_exact(self._change(value, both)) else by_name, remaining
         if change is None:
             return payload, not self._discards
         place = f" at {change.path.lstrip('.')}" if change.path else ""
@@ -101,11 +111,11 @@ class Codec:
         if change.text and not self._has_warned:
             self._has_warned = True
             warn(f"{self._what} comes back changed{place}: {change.text}")
-        return payload, b"{" not in payload
+        return payload, change.is_equal or b"{" not in payload
 
     def _is_safe(self, value: object) -> bool:
         # A float would round a larger integer.
-        is_scalar = abs(value) <= 2**53 if type(value) is int else type(value) in _SCALARS
+        is_scalar = abs(value) <= 2**53 if type(value) is int else type(value) in SCALARS
         return self is ANY or (is_scalar and self._skips_scalars)
 
     def _change(self, value: object, payload: bytes) -> _Change | None:
@@ -116,11 +126,28 @@ class Codec:
                 return _Change("", f"it does not decode: {error}")
             # Its reader reports that. A run pauses, and continues once the annotation is fixed.
             return _Change("", "", True)
+        if not self._has_bytes and are_same_builtins(value, back):
+            return None
+        is_equal = False
         with contextlib.suppress(Exception):
-            if not self._is_subtle and back == value:
-                return None
-        changes = _judged(self._changes(value, back, "", set()), self.hint)
-        return min(changes, key=lambda change: (change.is_declared, not change.text), default=None)
+            is_equal = not self._is_subtle and bool(back == value)
+        changes = [] if is_equal else list(_judged(self._changes(value, back, "", set()), self.hint))
+        changes += self._changes_of_class(value, back, is_equal=not changes)
+        return min(changes, key=lambda change: (change.is_declared, not change.text)) if changes else None
+
+    def _changes_of_class(self, value: object, back: object, is_equal: bool) -> Iterator[_Change]:
+        """Code that only compares such a value works, so it is refused only if it takes on another meaning."""
+        for path, item, new in retyped(value, back):
+            kind, other = generic_of(type(item)), generic_of(type(new))
+            are_rivals = any(kind in classes and other in classes for classes in self._choices)
+            is_asked_for = not are_rivals and (kind in _PLAIN or kind in (tuple, set, bytes))
+            if is_asked_for or kind is other or not _is_equal(item, new):
+                continue
+            text = f"{kind.__qualname__} becomes {other.__qualname__}"
+            if are_rivals and isinstance(item, enum.Enum) and isinstance(new, enum.Enum):
+                yield _Change(path, f"{text}; {_ENUM_REMEDY}", item.name == new.name, is_equal=is_equal)
+            else:
+                yield _Change(path, f"{text}; annotate it with only its own type", True, is_equal=is_equal)
 
     def _changes(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
         kind, other = type(value), type(back)
@@ -189,7 +216,7 @@ class Codec:
         if len(value) != len(back):
             yield _Change(path, f"its {len(value)} items become {len(back)}")
         for index, (item, new) in enumerate(zip(value, back, strict=False)):
-            if type(item) not in _SCALARS or type(item) is not type(new) or item != new:
+            if type(item) not in SCALARS or type(item) is not type(new) or item != new:
                 yield from self._changes(item, new, f"{path}[{index}]", seen)
 
     def _replacement(self, kind: type, other: type, path: str) -> _Change:
@@ -204,6 +231,10 @@ class Codec:
         if kind in _PLAIN and other not in _PLAIN:
             return _Change(path, "", True)
         return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN, (kind, other))
+
+
+def _is_exact(change: _Change | None) -> bool:
+    return change is None or change.is_equal
 
 
 def _judged(changes: Iterable[_Change], owner: Any, name: str = "") -> Iterator[_Change]:
@@ -375,6 +406,15 @@ def _ambiguities(union: object) -> Iterator[str]:
         is_text = str in (one, other) and (issubclass(one, _TEXTS) or issubclass(other, _TEXTS))
         if is_text or (fields and fields == fields_of(other)):
             yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_UNION_REMEDY}"
+        elif _written_members(one) & _written_members(other):
+            yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_ENUM_REMEDY}"
+
+
+def _written_members(kind: type) -> set[bytes]:
+    with contextlib.suppress(Unencodable):
+        if issubclass(kind, enum.Enum):
+            return set(map(encode, kind))
+    return set()
 
 
 #: For values without a declared type.

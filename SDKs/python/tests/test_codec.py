@@ -4,6 +4,7 @@ import asyncio
 import collections
 import dataclasses
 import enum
+import itertools
 import os
 import random
 from collections import UserDict
@@ -362,9 +363,89 @@ def test_an_object_of_a_database_session_is_refused_with_the_advice_to_pass_its_
         Codec(Any).encode({"customer": Customer()})
 
 
+Charge = enum.IntEnum("Charge", "CAPTURED PENDING")
+Refund = enum.IntEnum("Refund", "ISSUED PENDING")
+Size = enum.StrEnum("Size", {"SMALL": "s"})
+Side = enum.StrEnum("Side", {"SOUTH": "s"})
+
+
+class Markup(str):
+    pass
+
+
+class Entry(pydantic.BaseModel):
+    status: Charge | Refund
+
+
+class Labelled(Outgoing):
+    label: Any
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Charge | Refund, Refund.ISSUED),
+        (Size | Side, Side.SOUTH),
+        (Literal[Size.SMALL, Side.SOUTH], Side.SOUTH),
+        (dict[Size | Side, int], {Side.SOUTH: 1}),
+        (frozenset[Size | Side], frozenset([Side.SOUTH])),
+        (tuple[Any, Page[Size | Side]], (Markup(), Page([Side.SOUTH]))),
+        (Entry, Entry(status=Refund.ISSUED)),
+    ],
+)
+def test_a_member_of_a_union_that_would_become_another_enums_member_is_refused(hint, value):
+    with pytest.raises(flotilla.Unencodable, match=r"Refund becomes Charge|Side becomes Size"):
+        Codec(hint).encode(value)
+
+
+def test_declaring_a_union_of_enums_that_share_a_value_logs_a_warning(caplog):
+    Codec(Size | Plan, "a choice")
+    assert not caplog.text
+    Codec(Size | Side, "a choice")
+    assert "Size and Side look alike" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "text"),
+    [
+        (Any, Size.SMALL, "Size becomes str"),
+        (str, Markup("<b>"), "Markup becomes str"),
+        (dict, {"a": [Size.SMALL]}, "at a[0]: Size becomes str"),
+        (dict, {Size.SMALL: 1}, "at <key>: Size becomes str"),
+        (int | Charge, Charge.CAPTURED, "Charge becomes int"),
+        (Charge | Refund, Refund.PENDING, "Refund becomes Charge"),
+        (Charge, Refund.ISSUED, "Refund becomes Charge"),
+        (list[float] | list[int], [1], "int becomes float"),
+        (dict[str, int], collections.Counter(a=1), "Counter becomes dict"),
+        (set[int] | frozenset[int], frozenset([1]), "frozenset becomes set"),
+        (tuple[int], Left(1), "Left becomes tuple"),
+        (list[bytes], [bytearray(1)], "bytearray becomes bytes"),
+        (Approved, Approved(Markup()), "at by: Markup becomes str"),
+        (Labelled, Labelled(cents=5, label=Size.SMALL), "at label: Size becomes str"),
+    ],
+)
+def test_an_equal_value_of_another_class_is_logged_and_its_json_stays_exact(hint, value, text, caplog):
+    codec = Codec(hint, f"a {hint}")
+    payload, is_exact = codec.check(value)
+    assert (codec.decode(parse(payload)), is_exact) == (value, True)
+    assert text in caplog.text
+
+
+def test_a_plain_value_that_takes_its_annotated_class_is_not_logged(caplog):
+    hint = tuple[float, Size, frozenset[int], Left, collections.Counter[str], int | str]
+    Codec(hint, "a row").encode((1, "s", {1}, (1,), {"a": 1}, 1))
+    assert not caplog.text
+
+
 INTEGERS = st.integers(-(2**63), 2**63 - 1)
 KEYS = [(str, st.text()), (int, INTEGERS), (UUID, st.uuids()), (date, st.dates()), (Plan, st.just(Plan.FREE))]
+KEYS += [(kind, st.sampled_from(kind)) for kind in (Charge, Refund, Size, Side)]
+# Their values are equal across classes.
+TWINS = [(kind, st.just(kind(1))) for kind in (bool, int, float, Decimal, Charge, Refund)]
+TWINS += [(kind, st.just(kind("s"))) for kind in (str, Size, Side)]
+KEYS += [(a | b, one | other) for (a, one), (b, other) in itertools.pairwise(TWINS)]
 LEAVES = [
+    *TWINS,
     *KEYS,
     (bool, st.booleans()),
     (float, st.floats()),
@@ -392,7 +473,18 @@ def composites(kinds):
         lambda hints: NamedTuple("Row", hints.items()),
     ]
     keys, leaves = st.sampled_from(KEYS), st.sampled_from(LEAVES)
+    mappings = st.sampled_from([dict, collections.OrderedDict, collections.Counter, collections.defaultdict])
+
+    def mapping(declared, actual):
+        value = actual()
+        value["a"] = 1
+        return declared, st.just(value)
+
     return st.one_of(
+        st.builds(mapping, mappings, mappings).map(lambda item: (item[0] | dict, item[1])),
+        st.sampled_from([Markup, str, str | Markup]).map(lambda hint: (hint, st.builds(Markup, st.text()))),
+        st.just((Page, st.builds(Page, st.lists(st.sampled_from([True, 1, 1.0, Charge.CAPTURED, Size.SMALL]))))),
+        keys.map(lambda item: (set[item[0]] | frozenset[item[0]], st.frozensets(item[1], max_size=3))),
         kinds.map(lambda item: (list[item[0]], st.lists(item[1], max_size=3))),
         keys.map(lambda item: (frozenset[item[0]], st.frozensets(item[1], max_size=3))),
         st.builds(lambda a, b: (dict[a[0], b[0]], st.dictionaries(a[1], b[1], max_size=3)), keys, kinds),
@@ -404,7 +496,16 @@ def composites(kinds):
     )
 
 
-def test_a_generated_value_of_a_generated_type_comes_back_equal_or_is_refused():
+def with_classes(value):
+    """Returns a form whose `==` also compares classes, at any depth."""
+    if dataclasses.is_dataclass(value) or isinstance(value, pydantic.BaseModel):
+        return type(value), with_classes(vars(value))
+    if isinstance(value, dict | list | tuple):
+        return type(value), tuple(map(with_classes, value.items() if isinstance(value, dict) else value))
+    return type(value), frozenset(map(with_classes, value)) if isinstance(value, set | frozenset) else value
+
+
+def test_a_generated_value_of_a_generated_type_keeps_its_classes_or_is_refused_or_logged(caplog):
     seed = int(os.environ.get("FLOTILLA_SEED") or random.randrange(2**32))
     print(f"FLOTILLA_SEED={seed}")
     outcomes = collections.Counter()
@@ -413,7 +514,9 @@ def test_a_generated_value_of_a_generated_type_comes_back_equal_or_is_refused():
     @hypothesis.settings(max_examples=400, database=None, deadline=None, suppress_health_check=hypothesis.HealthCheck)
     @hypothesis.given(st.recursive(st.sampled_from(LEAVES), composites, max_leaves=6), st.data())
     def check(kind, data):
-        codec, value = Codec(kind[0]), data.draw(kind[1])
+        codec, value = Codec(kind[0], "a value"), data.draw(kind[1])
+        flotilla._encoding.warn.cache_clear()
+        caplog.clear()
         try:
             back = convert(codec.decode, parse(codec.encode(value, is_internal=True)))
         except (flotilla.Unencodable, ValueError):
@@ -421,6 +524,7 @@ def test_a_generated_value_of_a_generated_type_comes_back_equal_or_is_refused():
         else:
             outcomes["equal"] += 1
             assert back == value
+            assert (with_classes(back) != with_classes(value)) == ("comes back changed" in caplog.text)
 
     check()
     assert outcomes["equal"] > 3 * outcomes["refused"]

@@ -1,0 +1,56 @@
+"""Finds what `==` overlooks: equal values of different classes, such as an `IntEnum` and its number."""
+
+import dataclasses
+import functools
+import marshal
+import types
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Set
+from typing import Any
+
+from . import _converters
+
+SCALARS = frozenset([str, int, float, bool, types.NoneType])
+
+
+def are_same_builtins(value: Any, back: Any) -> bool:
+    """A shortcut at the speed of C: marshal refuses subclasses. It does not tell `bytes` from `bytearray`."""
+    try:
+        # Later versions also write which objects are shared.
+        return type(value) in (dict, list, tuple) and marshal.dumps(value, 2) == marshal.dumps(back, 2)
+    except ValueError:
+        return False
+
+
+def retyped(value: Any, back: Any) -> Iterator[tuple[str, Any, Any]]:
+    """Yields the path and both forms of each part that decoding gives another class."""
+    if type(value) is not type(back):
+        yield "", value, back
+    for form, pairs in _parts(value, back):
+        for place, item, new in pairs:
+            if type(item) is not type(new) or type(item) not in SCALARS:
+                for path, one, other in retyped(item, new):
+                    yield form.format(place) + path, one, other
+
+
+def _parts(value: Any, back: Any) -> Iterator[tuple[str, Iterable[tuple[object, Any, Any]]]]:
+    """Yields the format of a path, with the places and the parts that correspond."""
+    kind: type = type(value)
+    if names := _field_names(kind):
+        # The fields of a class with a converter may form a cycle.
+        if not _converters.find(kind):
+            yield ".{}", [(name, getattr(value, name, None), getattr(back, name, None)) for name in names]
+    elif isinstance(value, (list, tuple, deque)) and isinstance(back, (list, tuple, deque)):
+        yield "[{}]", zip(range(len(value)), value, back, strict=False)
+    elif isinstance(value, (Mapping, Set)) and isinstance(back, (Mapping, Set)) and not _converters.find(kind):
+        keys = {key: key for key in back}
+        yield ".<key>", [(None, key, keys[key]) for key in value if key in keys]
+        if isinstance(value, Mapping) and isinstance(back, Mapping):
+            yield ".{}", [(key, item, back[key]) for key, item in value.items() if key in keys]
+
+
+@functools.lru_cache(maxsize=1_024)
+def _field_names(kind: Any) -> list[str]:
+    if hasattr(kind, "model_validate_json"):
+        return [*kind.model_fields, "model_extra"]
+    return [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else []
