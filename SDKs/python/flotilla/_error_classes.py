@@ -78,7 +78,8 @@ def _can_restore(kind: type[BaseException]) -> bool:
 
 
 def _substitute_class(kind: type[BaseException]) -> type[BaseException] | None:
-    return next((each for each in kind.__mro__ if issubclass(each, tuple(_names)) and _can_restore(each)), None)
+    covered: list[Any] = [each for each in kind.__mro__ if issubclass(each, tuple(_names))]
+    return next(filter(_can_restore, covered), None)
 
 
 def _restorable(problem: BaseException) -> BaseException:
@@ -270,6 +271,16 @@ def _attributes(problem: BaseException) -> dict[str, object]:
     names = (name for name in _slots(type(problem)) if _is_exposed(problem, name))
     slots = {name: item for name in names if (item := getattr(problem, name, None)) is not None}
     return slots | _public(problem) | {"args": problem.args}
+
+
+def snapshot(problem: BaseException | None) -> dict[str, bytes]:
+    """Returns the JSON of a registered exception's attributes, to notice when a handler changes them."""
+    written = {}
+    if problem is not None and is_registered(problem):
+        for name, item in (_attributes(problem) | _public(problem)).items():
+            with contextlib.suppress(Unencodable):
+                written[name] = encode(item)
+    return written
 
 
 def _size(item: object) -> int:

@@ -413,7 +413,7 @@ class Execution(WorkflowLoop):
         stack = _failures.stack(bug or problem) if needs_stack else None
         if _failures.is_expiry(problem):
             problem = TimedOut("a timeout has expired")
-        flags = frames.UNCHANGED if is_unchanged else 0
+        flags = frames.UNCHANGED if is_unchanged and not _failures.needs_new_record(problem) else 0
         self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem, stack, bug is not None))
 
     def branch_ended(self, branch: Branch) -> None:

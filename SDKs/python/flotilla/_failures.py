@@ -12,7 +12,7 @@ from typing import Any
 
 from . import _error_classes as _classes
 from ._decoding import DecodingError, parse
-from ._encoding import encode
+from ._encoding import encode, warn
 from .errors import Failure, FlotillaError, RunCancelled, WorkflowCodeError
 
 BRANCH_CANCELLED = "branchCancelled"
@@ -20,6 +20,7 @@ _MESSAGE_MAX = 16_000
 _STACK_MAX = 2_000
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
+_SNAPSHOT = "_flotilla_snapshot"
 _REPORTED = "_flotilla_reported"
 _CODE = "$code"
 _BUGS = (NameError, AttributeError, ImportError, TypeError, WorkflowCodeError)
@@ -54,9 +55,14 @@ def describe(problem: BaseException, stack: str | None = None, is_bug: bool = Fa
         members["code"] = BRANCH_CANCELLED
     elif isinstance(problem, FlotillaError) and not _classes.is_registered(problem):
         members["code"] = problem.code
-    elif (value := _classes.value_of(problem)) is not None:
+    elif (value := _classes.value_of(problem, *_causes_of_calls(problem))) is not None:
         members["value"] = value
     return encode(members)
+
+
+def _causes_of_calls(problem: BaseException) -> list[BaseException]:
+    calls = (link for link in _classes.causes(problem) if isinstance(link, FlotillaError))
+    return [cause for call in calls if isinstance(cause := getattr(call, "cause", None), BaseException)]
 
 
 def describe_work(problem: BaseException) -> bytes:
@@ -170,6 +176,22 @@ def chain(problem: BaseException) -> Iterator[BaseException]:
 def set_origin(problem: BaseException, call: int) -> None:
     """Notes the call that raised an exception, which tells an operator's retry what to redo."""
     vars(problem)[_ORIGIN] = call
+    vars(problem)[_SNAPSHOT] = _classes.snapshot(_carried(problem))
+
+
+def _carried(problem: BaseException) -> BaseException | None:
+    return problem.cause if isinstance(problem, FlotillaError) and type(problem) in _by_code.values() else problem
+
+
+def needs_new_record(problem: BaseException) -> bool:
+    """Whether a handler has changed a call's failure, so that the recorded one cannot stand for it."""
+    carried = _carried(problem)
+    if _classes.snapshot(carried) == vars(problem).get(_SNAPSHOT):
+        return False
+    if carried is not problem:
+        # The engine would drop a value beside a code.
+        warn(f"a change to the cause of a {type(problem).__name__} is not recorded; raise the cause itself")
+    return carried is problem
 
 
 def is_expiry(problem: BaseException) -> bool:

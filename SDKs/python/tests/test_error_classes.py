@@ -560,3 +560,51 @@ def test_a_class_that_cannot_be_restored_comes_back_as_its_nearest_ancestor(regi
     ended = python(program, tmp_path)
     assert ended.returncode == 0, ended.stderr
     assert "ValidationError cannot be restored, and comes back as ValueError" in ended.stderr
+
+
+@pytest.mark.parametrize("handling", ["bare", "from", "changed"])
+@pytest.mark.parametrize("source", ["step", "retried", "child", "object", "map"])
+async def test_a_parent_and_a_client_get_the_error_that_a_workflow_passes_on(source, handling, caplog):
+    flotilla._encoding.warn.cache_clear()
+    account, errors = flotilla.Object("account", 0), []
+
+    def refuse(_: object = None) -> None:
+        raise Refused(1)
+
+    method = account.method(refuse)
+
+    @flotilla.workflow
+    async def inner() -> None:
+        refuse()
+
+    sources = {
+        "step": flotilla.step(refuse),
+        "retried": flotilla.step(refuse, retry=flotilla.Retry(attempts=1)),
+        "child": lambda: flotilla.child(inner),
+        "object": lambda: flotilla.call(method, "ann"),
+        "map": lambda: flotilla.map(sources["step"], [1]),
+    }
+
+    @flotilla.workflow
+    async def middle() -> None:
+        try:
+            (await sources[source]()).get()
+        except Exception as error:
+            if handling == "from":
+                raise RuntimeError from error
+            if handling == "changed":
+                getattr(error, "cause", error).code = 2
+            raise
+
+    @flotilla.workflow
+    async def parent() -> None:
+        errors.extend(await asyncio.gather(flotilla.child(middle), return_exceptions=True))
+
+    async with node_with(account, inner, middle, parent) as node:
+        await (await node.start(parent)).result()
+        run = await node.start(middle)
+        errors += await asyncio.gather(run.result(), return_exceptions=True)
+        await flotilla.testing.replay([middle], await run.history())
+    is_kept = handling == "changed" and source in ("step", "map")
+    assert [each.cause for each in errors] == [Refused(2 if is_kept else 1)] * 2
+    assert ("is not recorded; raise" in caplog.text) == (handling == "changed" and not is_kept)
