@@ -189,7 +189,7 @@ async def condition(
 
     With `returns`, it waits for a value other than None instead, and records and returns that value.
     """
-    execution, codec = required("condition"), Codec(returns)
+    execution, codec = required("condition"), Codec(returns, f"the value of condition '{name}'")
     if inspect.iscoroutinefunction(predicate):
         raise TypeError("the predicate of a condition cannot be async")
     context = contextvars.copy_context()

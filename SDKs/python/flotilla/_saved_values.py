@@ -4,6 +4,7 @@ import functools
 from typing import Any, get_args
 
 from ._codec import ANY, Codec, fields_of
+from ._decoding import name_of
 from ._encoding import encode, members_of, warn
 
 
@@ -20,6 +21,11 @@ def codec_of(value: object) -> Codec:
         return ANY
 
 
+@functools.lru_cache(maxsize=256)
+def _codec(hint: Any) -> Codec:
+    return Codec(hint, f"a value of type {name_of(hint)}")
+
+
 class _Undeclared(Codec):
     """Only warns of a change, because the reader may want just the JSON."""
 
@@ -28,10 +34,10 @@ class _Undeclared(Codec):
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         codec, payload = codec_of(value), encode(value)
-        if codec is not ANY and codec.hint not in _reported:
+        if codec is not ANY and (codec.hint, False) not in _reported:
             change = codec._change(value, payload)
-            if change is not None and not change.is_declared:
-                _reported.add(codec.hint)
+            if change is not None and change.text and (codec.hint, change.is_declared) not in _reported:
+                _reported.add((codec.hint, change.is_declared))
                 place = change.path.lstrip(".") or "its top"
                 warn(f"if it is read as {codec.hint}, a value would not come back equal at {place}: {change.text}")
         return payload, True
@@ -46,7 +52,7 @@ def doubt_about(value: object, hint: object) -> str | None:
     return None
 
 
-_reported: set[object] = set()
-_codec = functools.lru_cache(maxsize=256)(Codec)
+#: Types, and whether their change was declared, so that a mild change does not hide a grave one.
+_reported: set[tuple[object, bool]] = set()
 #: For progress, and for what is sent by name.
 UNDECLARED = _Undeclared(Any)

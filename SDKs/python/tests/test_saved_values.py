@@ -2,6 +2,7 @@
 
 import contextlib
 from dataclasses import dataclass
+from decimal import Decimal
 
 import pydantic
 import pytest
@@ -116,3 +117,25 @@ async def test_a_model_that_is_sent_by_name_keeps_its_json_and_logs_what_its_cla
     async with node_with(refunding) as node:
         assert await (await node.start("refunding", Refund(cents=500))).result() == {"amountCents": 500}
     assert "would not come back equal at cents" in caplog.text
+
+
+@pytest.mark.parametrize("place", ["checkpoint", "progress", "condition"])
+async def test_a_field_that_loses_its_type_is_logged(place, caplog):
+    @dataclass
+    class Totals:
+        amounts: dict
+
+    value = Totals({place: Decimal(1)})
+    places = {
+        "checkpoint": lambda: flotilla.checkpoint("totals", value),
+        "progress": flotilla.step(lambda: flotilla.current_step().heartbeat(value), name="work"),
+        "condition": lambda: flotilla.condition(lambda: value, returns=Totals),
+    }
+
+    @flotilla.workflow
+    async def saving() -> None:
+        await places[place]()
+
+    async with node_with(saving) as node:
+        await (await node.start(saving)).result()
+    assert f"at amounts.{place}: Decimal becomes str" in caplog.text
