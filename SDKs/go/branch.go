@@ -268,20 +268,16 @@ func (e *execution) exit(s *scope, output []byte, err error) {
 	}
 	if err != nil {
 		r := e.session.report(err, true)
-		if s.number == 0 && e.endsAsCancelled(err) {
-			r = errorReport{Code: ErrCancelled, Message: r.Message}
-		}
-		// Version 0.2.0 had another name for a pointer to a registered type. Its history must still replay.
-		if s.number == 0 && annexOf(r.Value).IsPointer {
-			if name, ok := e.session.failedRuns.Load(e.identity().RunID); ok {
-				r.Type = name.(string)
+		if f.Scope, f.Flags = e.origin(err); s.number == 0 {
+			r, f.Flags = e.ending(err, r, f.Flags)
+			if call := e.originOfCause(err); call != 0 {
+				f.Scope, f.Flags = call, 0
 			}
 		}
 		if r.IsBug = isBug(err); r.IsBug || e.isReplaying.Load() {
 			r.Stack = stackOf(err)
 		}
 		f.Kind, f.Payload = wire.Throw, r.bytes()
-		f.Scope, f.Flags = e.origin(err)
 	}
 	e.write(f)
 }

@@ -18,9 +18,13 @@ func (w *work) report(err error, isAborted bool) (r errorReport) {
 	r = w.session.report(err, isAborted)
 	if r.Code.isOfCallee() && errors.As(err, new(*Error)) {
 		r.Code, r.Type = "", codePrefix+string(r.Code)
-		if recorded, _ := recordChain(err, recordedError{Type: r.Type}); recorded.Type != "" {
+		if recorded, _ := recordChain(err, append(foreignCauses(err), recordedError{Type: r.Type})...); recorded.Type != "" {
 			r.Type, r.Value = recorded.Type, recorded.Value
 		}
+	} else if (r.Code == "" || r.Code == ErrCompensationFailed) && errors.As(err, new(*Error)) {
+		// A query's handler may return a failure that its workflow has got.
+		cause, _ := w.session.causeOf(err)
+		r = r.withCause(cause)
 	}
 	return r
 }

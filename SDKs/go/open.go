@@ -182,8 +182,8 @@ func init() {
 		return open(ctx, config.(Config), hello, definitions.([]Definition))
 	}
 	hook.DescribeError = func(err error) []byte { return report(err, false).bytes() }
-	hook.NoteFailedRun = func(replayer any, runID, failureType string) {
-		replayer.(*Client).session.failedRuns.Store(runID, failureType)
+	hook.NoteFailedRun = func(replayer any, runID, failureType, message string) {
+		replayer.(*Client).session.failedRuns.Store(runID, Failure{Type: failureType, Message: message})
 	}
 }
 

@@ -482,10 +482,21 @@ func restore(failure *Failure) (chain []error, problem error) {
 	if failure == nil {
 		return nil, nil
 	}
-	records := []recordedError{{Type: failure.Type}}
-	if cause := failure.Cause; cause != nil {
-		records = append([]recordedError{{cause.Type, cause.Value}}, annexOf(cause.Value).Causes...)
+	return restoreChain(failure.records())
+}
+
+func (f *Failure) records() []recordedError {
+	if f.Cause == nil {
+		return []recordedError{{Type: f.Type}}
 	}
+	return recordedError(*f.Cause).withInner()
+}
+
+func (r recordedError) withInner() []recordedError {
+	return append([]recordedError{r}, annexOf(r.Value).Causes...)
+}
+
+func restoreChain(records []recordedError) (chain []error, problem error) {
 	for i := len(records) - 1; i >= 0; i-- {
 		restored, problem := records[i].restore(chain)
 		if problem != nil {

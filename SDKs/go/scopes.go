@@ -42,6 +42,8 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 	if _, err = b.wait(c); c.reply.Kind == wire.Rethrow {
 		err = thrown
 		b.execution.noteOrigin(err, c.number)
+	} else {
+		keepSagaCause(w, err, thrown)
 	}
 	return value, err
 }

@@ -42,7 +42,7 @@ type session struct {
 	held, waits sync.Map
 	// running counts executions and work.
 	running sync.WaitGroup
-	// failedRuns holds the failure types of the failed histories that a replayer was given, by run ID.
+	// failedRuns holds the Failure of each failed history that a replayer was given, by run ID.
 	failedRuns sync.Map
 	// warnings holds the keys of warnOnce.
 	warnings sync.Map

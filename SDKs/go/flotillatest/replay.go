@@ -34,11 +34,11 @@ func replay(replayer *flotilla.Client, history []byte) error {
 	var recorded struct {
 		Workflow struct {
 			Run, Status string
-			Failure     struct{ Type string }
+			Failure     struct{ Type, Message string }
 		}
 	}
 	if json.Unmarshal(history, &recorded) == nil && recorded.Workflow.Status == "failed" {
-		hook.NoteFailedRun(replayer, recorded.Workflow.Run, recorded.Workflow.Failure.Type)
+		hook.NoteFailedRun(replayer, recorded.Workflow.Run, recorded.Workflow.Failure.Type, recorded.Workflow.Failure.Message)
 	}
 	var verdict struct{ Mismatch *string }
 	if err := replayer.Request(context.Background(), "POST", "/host/replay", json.RawMessage(history), &verdict); err != nil {

@@ -9,5 +9,5 @@ var (
 	// DescribeError returns an error as the library takes it.
 	DescribeError func(error) []byte
 	// NoteFailedRun tells a replayer, which is a *flotilla.Client, that the history of a run ends with a failure.
-	NoteFailedRun func(replayer any, runID, failureType string)
+	NoteFailedRun func(replayer any, runID, failureType, message string)
 )
