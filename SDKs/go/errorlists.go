@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"reflect"
 	"sort"
+	"strings"
 )
 
-// listedError is an element of a slice or a map of errors, in a field of a registered error.
+// listedError is an element of a slice or a map of errors that a registered error holds.
 type listedError struct {
 	Key string `json:"key,omitempty"`
 	// Message is nil for a nil error.
@@ -22,13 +23,37 @@ func (f errorField) isList() bool {
 	return isContainer && t.Elem() == typeOf[error]() && f.Tag.Get("json") != "-"
 }
 
+// errorLists returns the fields of an error that are lists of errors. A map of errors is its own list, without a name.
+func errorLists(v reflect.Value) (lists []errorField) {
+	fields := exportedFields(v)
+	if v = reflect.Indirect(v); v.Kind() == reflect.Map {
+		fields = []errorField{{reflect.StructField{Type: v.Type()}, v}}
+	}
+	for _, field := range fields {
+		if field.isList() {
+			lists = append(lists, field)
+		}
+	}
+	return lists
+}
+
+// shortened finds the lists whose copies lack elements.
+func shortened(lists, copies []errorField) (found []difference) {
+	for _, list := range lists {
+		for _, back := range copies {
+			if back.Name == list.Name && back.value.Len() < list.value.Len() {
+				path := strings.TrimSuffix("."+list.Name, ".")
+				found = append(found, difference{retyped, path, "only its first errors fit into the record"})
+			}
+		}
+	}
+	return found
+}
+
 // listsOf records as many elements as fit. Nested lists get less room, which ends a cycle.
 func listsOf(fields []errorField, room int) map[string][]listedError {
 	lists := map[string][]listedError{}
 	for _, field := range fields {
-		if !field.isList() {
-			continue
-		}
 		var keys []reflect.Value
 		if field.Type.Kind() == reflect.Map {
 			keys = field.value.MapKeys()
@@ -88,8 +113,8 @@ func (l listedError) restore() (restored, problem error) {
 
 // fillErrorLists sets the lists that decoding has left empty.
 func fillErrorLists(restored reflect.Value, lists map[string][]listedError) error {
-	for _, field := range exportedFields(restored) {
-		if !field.isList() || !field.value.CanSet() || field.value.Len() > 0 {
+	for _, field := range errorLists(restored) {
+		if !field.value.CanSet() || field.value.Len() > 0 {
 			continue
 		}
 		for _, element := range lists[field.Name] {

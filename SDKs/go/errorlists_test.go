@@ -3,6 +3,7 @@ package flotilla_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	. "flotilla.example/flotilla"
@@ -29,4 +30,49 @@ func TestARegisteredErrorSurvivesInsideAnErrorWithoutUnwrap(t *testing.T) {
 			return found, nil
 		}))
 	}
+}
+
+type (
+	formErrors  map[string]error
+	batchErrors struct{ All []error }
+	exitStatus  int
+)
+
+func (formErrors) Error() string  { return "invalid form" }
+func (batchErrors) Error() string { return "invalid batch" }
+func (exitStatus) Error() string  { return "exit status" }
+
+func init() {
+	RegisterError[formErrors]("formErrors")
+	RegisterError[batchErrors]("batchErrors")
+	RegisterError[exitStatus]("exitStatus")
+}
+
+func failWith(t *testing.T, thrown error) (logged string, err error) {
+	log := new(journal)
+	_, err = runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) { return none, Do(w, "check", failing(thrown)) })
+	return log.String(), err
+}
+
+func TestARegisteredMapOfErrorsKeepsItsEntries(t *testing.T) {
+	logged, err := failWith(t, formErrors{"item": errSoldOut, "name": errors.New("empty"), "age": nil})
+	var found formErrors
+	if !errors.As(err, &found) || len(found) != 3 {
+		t.Fatalf("got %#v", found)
+	}
+	equal(t, found["item"], errSoldOut)
+	equal(t, found["name"].Error(), "empty")
+	equal(t, strings.Contains(logged, "come back"), false)
+}
+
+func TestErrorsThatARecordLeavesOutAreLogged(t *testing.T) {
+	long := errors.New(strings.Repeat("a", 100))
+	many := make([]error, 1_000)
+	for i := range many {
+		many[i] = long
+	}
+	logged, _ := failWith(t, batchErrors{many})
+	equal(t, strings.Count(logged, "at .All: only its first errors"), 1)
+	logged, _ = failWith(t, uberList{exitStatus(1), errSoldOut})
+	equal(t, strings.Count(logged, "without 'SoldOut'"), 1)
 }

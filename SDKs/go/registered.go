@@ -200,6 +200,10 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 		inner = append(inner, recordedError{entries[i].name, value})
 	}
 	outer = recordedError{entries[0].name, entries[0].record(links[0], append(inner, more...), causeSizeMax)}
+	if len(inner) > 0 && len(annexOf(outer.Value).Causes) == 0 {
+		warnings = append(warnings, "the error '"+outer.Type+"' is recorded without '"+inner[0].Type+
+			"' of the same chain, because its JSON is not an object; make it a struct")
+	}
 	for i, recorded := range append([]recordedError{outer}, inner...) {
 		sizeMax := causeSizeMax
 		if i > 0 {
@@ -269,9 +273,11 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 		}
 	}
 	a, b := reflect.Indirect(reflect.ValueOf(err)), reflect.Indirect(reflect.ValueOf(restored))
-	if a.Kind() != reflect.Struct {
+	lists := errorLists(a)
+	if a.Kind() != reflect.Struct && len(lists) == 0 {
 		check("", a, b)
 	}
+	found = append(found, shortened(lists, errorLists(b))...)
 	for _, field := range exportedFields(a) {
 		isFlattened := field.Anonymous && pointee(field.Type).Kind() == reflect.Struct
 		if isFlattened || field.Type == typeOf[error]() || field.isList() || isLeftOut(a.Type(), field.StructField) {
@@ -316,7 +322,7 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		extra.Messages = messagesOf(wrapped, sizeMax/8)
 		extra.IsPointer = reflect.TypeOf(err) == reflect.PointerTo(r.declared)
 		extra.Timeouts = timeoutsOf(wrapped)
-		extra.Lists = listsOf(fields, sizeMax/4)
+		extra.Lists = listsOf(errorLists(reflect.ValueOf(err)), sizeMax/4)
 		if whole, _ := encode(faithful(reflect.ValueOf(err)), "an error"); !fits(whole) && fits([]byte("[]")) {
 			// The elements of a list of errors do not decode. The type still matches.
 			return []byte("[]")
