@@ -104,9 +104,9 @@ func encodeState[S any](s *session, state S) (data json.RawMessage, err error) {
 	var d difference
 	if converterOf(typeOf[S]()) != nil {
 		data, d, err = encodeAndCompare(s, state, subject)
-	} else if data, d, err = encodeAndCompare(nil, &state, subject); err == nil {
+	} else {
 		// The pointer is not the user's, so it may point to nil.
-		s.warnOfEmptyLiteral(state, subject)
+		data, d, err = encodeOnBehalf(s, &state, state, subject)
 	}
 	if d = requireDecodable[S](data, d); d.severity >= unreadable {
 		return nil, d.refusal(subject)

@@ -118,6 +118,11 @@ func encodeResult[T any](s *session, name string, value T) ([]byte, error) {
 
 // encodeAndCompare is the one path of every value that is read back. It logs to s, unless that is nil.
 func encodeAndCompare[T any](s *session, value T, subject string) ([]byte, difference, error) {
+	return encodeOnBehalf(s, value, value, subject)
+}
+
+// encodeOnBehalf is encodeAndCompare for a value that may be the SDK's pointer to the one that the user has given.
+func encodeOnBehalf[T any](s *session, value T, given any, subject string) ([]byte, difference, error) {
 	t, dynamic := typeOf[T](), any(value)
 	if t == typeOf[any]() && dynamic != nil && converterOf(reflect.TypeOf(dynamic)) != nil {
 		t = reflect.TypeOf(dynamic)
@@ -128,24 +133,29 @@ func encodeAndCompare[T any](s *session, value T, subject string) ([]byte, diffe
 	}
 	data, err := encode(dynamic, subject)
 	if err == nil {
-		s.warnOfEmptyLiteral(dynamic, subject)
+		s.warnOfEmptyLiteral(given, subject)
 	}
 	if err != nil || shapeOf(t).isPlain && !hasReplacement(data) {
 		return data, difference{}, err
 	}
 	copied := value
 	original := reflect.ValueOf(&copied).Elem()
-	d := comparison{}.roundTrip(original, data)
+	c := comparison{altered: map[string]bool{}}
+	d := c.roundTrip(original, data)
 	if d.severity > retyped {
 		// encoding/json calls a method with a pointer receiver, such as big.Int's, only through a pointer.
 		if other, err := encode(&copied, subject); err == nil {
-			found := comparison{}.roundTrip(original, other)
+			c = comparison{altered: map[string]bool{}}
+			found := c.roundTrip(original, other)
 			if found.severity <= retyped {
+				s.warnOfAltered(c, subject)
 				return other, difference{}, nil
 			} else if d.severity == undecodable && found.severity > undecodable {
 				d = difference{unreadable, found.path, found.text}
 			}
 		}
+	} else {
+		s.warnOfAltered(c, subject)
 	}
 	return data, d, nil
 }
@@ -253,6 +263,8 @@ type comparison struct {
 	checksText bool
 	// isInAny says that no reader has declared the type of the value.
 	isInAny bool
+	// altered collects the parts that a type's own methods change, unless it is nil.
+	altered map[string]bool
 }
 
 var lost = difference{changed, "", "its JSON lacks it or changes it; check the tags, the embedded fields and the " +
@@ -399,6 +411,7 @@ func (c comparison) custom(a, b reflect.Value) difference {
 	if !bytes.Equal(one, other) && !reflect.DeepEqual(a.Interface(), b.Interface()) && !isShuffled(a, one, other) {
 		return lost
 	}
+	c.noteAltered(a, b)
 	return c.besideEmbedded(a, b)
 }
 

@@ -1,0 +1,60 @@
+package flotilla
+
+import "reflect"
+
+// alteredDepthMax ends the cycles that a type's own methods may keep out of its JSON.
+const alteredDepthMax = 6
+
+// findAltered returns the path of a part that differs between a value and its copy, although their JSON is the same.
+// Unexported fields may be caches, so of those only booleans count, which is how optional values mark their presence.
+func findAltered(a, b reflect.Value, depth int) (path string, found bool) {
+	if depth > alteredDepthMax {
+		return "", false
+	}
+	switch a.Kind() {
+	case reflect.Struct:
+		for i := 0; i < a.NumField(); i++ {
+			field := a.Type().Field(i)
+			if (isEncoded(field) || field.Type.Kind() == reflect.Bool) && !isLeftOut(a.Type(), field) {
+				if path, found := findAltered(a.Field(i), b.Field(i), depth+1); found {
+					return "." + field.Name + path, true
+				}
+			}
+		}
+		return "", false
+	case reflect.Pointer, reflect.Interface:
+		if a.IsNil() || b.IsNil() || a.Elem().Type() != b.Elem().Type() {
+			return "", !a.IsNil() || !b.IsNil()
+		}
+		return findAltered(a.Elem(), b.Elem(), depth+1)
+	case reflect.Slice, reflect.Map:
+		// Their elements may have another order or form, as those of a set or a net.IP have.
+		return "", (a.Len() == 0) != (b.Len() == 0)
+	case reflect.Array, reflect.Func, reflect.Chan, reflect.UnsafePointer:
+		return "", false
+	case reflect.Bool:
+		return "", a.Bool() != b.Bool()
+	}
+	return "", a.CanInterface() && a.Interface() != b.Interface()
+}
+
+// noteAltered only collects a warning, since the methods may change a value on purpose.
+func (c comparison) noteAltered(a, b reflect.Value) {
+	if c.altered == nil || c.isInAny || exactTypes[a.Type()] {
+		return
+	}
+	if path, found := findAltered(a, b, 0); found {
+		c.altered[a.Type().String()+path] = true
+	}
+}
+
+func (s *session) warnOfAltered(c comparison, subject string) {
+	type key string
+	if s == nil {
+		return
+	}
+	for part := range c.altered {
+		text := "the type's own methods change " + part + "; make its JSON tell such values apart, as a pointer with omitempty does"
+		s.warnOnce(key(part), difference{text: text}.describe(subject))
+	}
+}

@@ -1,0 +1,53 @@
+package flotilla_test
+
+import (
+	"encoding/json"
+	"math/big"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	. "flotilla.example/flotilla"
+)
+
+type presence struct {
+	Set bool
+	V   *string
+}
+
+func (p presence) MarshalJSON() ([]byte, error) { return json.Marshal(p.V) }
+func (p *presence) UnmarshalJSON(data []byte) error {
+	p.Set = true
+	return json.Unmarshal(data, &p.V)
+}
+
+type privatePresence struct{ set bool }
+
+func (privatePresence) MarshalJSON() ([]byte, error)  { return []byte("null"), nil }
+func (p *privatePresence) UnmarshalJSON([]byte) error { p.set = true; return nil }
+
+func TestAFieldThatATypesOwnMethodsChangeIsLoggedOnce(t *testing.T) {
+	type patch struct{ Email presence }
+	equal(t, strings.Count(logOfResult(t, patch{}), "presence.Set"), 1)
+	equal(t, strings.Count(logOfResult(t, privatePresence{}), "privatePresence.set"), 1)
+
+	log, apply := new(journal), NewWorkflow("apply", 1, func(*Context, patch) (None, error) { return none, nil })
+	must(t, second(apply.Run(limited(t), openNode(t, Config{Log: log.log}, apply), "run", patch{})))
+	equal(t, strings.Count(log.String(), "presence.Set"), 1)
+
+	log, user := new(journal), NewObject("user", 1, patch{presence{Set: true}})
+	unset := NewMethod(user, "unset", func(p *patch, _ None) (None, error) { p.Email.Set = false; return none, nil })
+	must(t, second(unset.Call(limited(t), openNode(t, Config{Log: log.log}, user), "k", none)))
+	equal(t, strings.Count(log.String(), "presence.Set"), 1)
+}
+
+func TestMethodsThatKeepTheirValueAreNotLogged(t *testing.T) {
+	type stamp struct{ time.Time }
+	equal(t, strings.Contains(logOfResult(t, struct {
+		Email   presence
+		Amount  big.Int
+		Address netip.Addr
+		At      stamp
+	}{presence{Set: true}, *big.NewInt(-5), netip.IPv6Unspecified(), stamp{time.Now()}}), "come back"), false)
+}
