@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"time"
 )
 
 // literals are the types that hold JSON text. Their zero values are no JSON, so encoding/json fills them in.
@@ -51,6 +52,12 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 	if !v.IsValid() || !shapeOf(v.Type()).hasLiteral {
 		return d
 	}
+	if v.Type() == typeOf[time.Time]() {
+		if v.CanInterface() && hasZoneRules(v.Interface().(time.Time)) {
+			d = difference{retyped, "", "a time.Time keeps its offset and loses its location; use UTC, and call In where you read it"}
+		}
+		return d
+	}
 	if text, ok := literals[v.Type()]; ok && v.Len() == 0 {
 		return difference{retyped, "", text + "; use omitempty or a nil pointer"}
 	} else if ok && v.Kind() == reflect.Slice && isRewritten(v.Bytes()) {
@@ -83,6 +90,9 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 		}
 	case reflect.Struct:
 		for i := 0; i < v.NumField(); i++ {
+			if !shapeOf(v.Field(i).Type()).hasLiteral {
+				continue
+			}
 			field := v.Type().Field(i)
 			isOmitted := strings.Contains(field.Tag.Get("json"), ",omit") && v.Field(i).Kind() != reflect.Struct && isEmpty(v.Field(i))
 			if isOmitted || !isEncoded(field) || isLeftOut(v.Type(), field) {
@@ -94,6 +104,15 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 		}
 	}
 	return d
+}
+
+// hasZoneRules reports whether a time has a named location that is more than a fixed offset.
+func hasZoneRules(t time.Time) bool {
+	if location := t.Location(); location == time.UTC || location == time.Local {
+		return false
+	}
+	start, end := t.ZoneBounds()
+	return !start.IsZero() || !end.IsZero()
 }
 
 // isRewritten reports whether JSON has whitespace, or escapes that the recorded form may spell differently.

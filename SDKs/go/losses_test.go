@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+	_ "time/tzdata"
 
 	. "flotilla.example/flotilla"
 )
@@ -40,4 +42,14 @@ func TestARecordedErrorWhoseNameIsNotRegisteredIsLogged(t *testing.T) {
 		return Do(w, "charge", func(context.Context) error { return old }) != nil, nil
 	})))
 	equal(t, strings.Count(log.String(), "'Renamed' is not registered"), 1)
+}
+
+func TestATimeThatLosesTheRulesOfItsLocationIsLoggedOnce(t *testing.T) {
+	type meeting struct{ At []*time.Time }
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	must(t, err)
+	for location, count := range map[*time.Location]int{berlin: 1, time.UTC: 0, time.Local: 0, time.FixedZone("CET", 3600): 0} {
+		at := time.Now().In(location)
+		equal(t, strings.Count(logOfResult(t, meeting{[]*time.Time{&at}}), "at .At[0]: a time.Time"), count)
+	}
 }

@@ -18,7 +18,7 @@ type shape struct {
 	hasAny   bool
 	// hasDecoder says that decoding runs a method, which may fill in defaults.
 	hasDecoder bool
-	// hasLiteral says that the type has a json.RawMessage, a json.Number or a pointer to what may be null.
+	// hasLiteral says that the type has a json.RawMessage, a json.Number, a time.Time or a pointer to what may be null.
 	hasLiteral bool
 	// hazard names a part of the type that is refused when it has a value.
 	hazard string
@@ -52,7 +52,7 @@ func shapeOf(t reflect.Type) *shape {
 }
 
 func (s *shape) inspect(t reflect.Type, seen map[reflect.Type]bool) {
-	s.hasLiteral = s.hasLiteral || literals[t] != "" || mayPointToNull(t)
+	s.hasLiteral = s.hasLiteral || literals[t] != "" || mayPointToNull(t) || t == typeOf[time.Time]()
 	if seen[t] || exactTypes[t] {
 		return
 	}
