@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	. "flotilla.example/flotilla"
@@ -52,4 +53,13 @@ func TestAnUnregisteredFailureOfACalleeMatchesBothCodes(t *testing.T) {
 		_, err := Step(w, "wait", run.Result)
 		return errors.Is(err, ErrStepFailed) && errors.Is(err, ErrFailed), nil
 	}))
+}
+
+func TestARegisteredTypeThatTheRejectionOfAnAwakeableDropsIsLogged(t *testing.T) {
+	log := new(journal)
+	node := openNode(t, Config{Log: log.log})
+	for _, reason := range []error{errSoldOut, errors.New("plain"), Declined{}, Declined{}} {
+		_ = node.Reject(limited(t), "token", reason)
+	}
+	equal(t, strings.Count(log.String(), "Reject sends only"), 1)
 }

@@ -161,6 +161,11 @@ func (c *Client) Reject(ctx context.Context, token string, reason error) error {
 		return newError(ErrInvalidInput, "Reject needs a reason")
 	}
 	r := report(reason, false)
+	if kept, _ := restore(&Failure{Type: r.Type}); len(r.Value) > 0 && len(kept) == 0 {
+		warning := "Reject sends only the name and the message of '" + r.Type + "', so errors.As will not find it; " +
+			"reject with a registered sentinel, or resolve with a value"
+		c.session.warnOnce(warning, warning)
+	}
 	return c.command(ctx, "POST", path("awakeables", token), object{"reject": object{"type": r.Type, "message": r.Message}})
 }
 
