@@ -31,6 +31,9 @@ final class Errors {
     static final Json BRANCH_CANCELLED = Json.object("code", "branchCancelled", "message", "the branch was cancelled");
     /** What a client call gets for the failure of what it has called. */
     private static final List<ErrorCode> CALLEE_CODES = List.of(ErrorCode.FAILED, ErrorCode.REJECTED, ErrorCode.TERMINATED);
+    /** What a workflow gets for its own exceptions, and a query's handler may throw again. */
+    private static final List<ErrorCode> WRAPPER_CODES = List.of(ErrorCode.STEP_FAILED, ErrorCode.COMPENSATION_FAILED);
+    private static final String TASK_FAILURE = "TaskFailure";
     private static final int TEXT_MAX = 16_000;
     /** The engine drops a value of more than 64 KiB, and with it the class. */
     private static final int VALUE_MAX = 60_000;
@@ -63,21 +66,36 @@ final class Errors {
 
     /** Describes a callee's failure as the work's own, because the library keeps only the message beside a code. */
     Json ofWork(Throwable error) {
-        if (error instanceof FlotillaException own && CALLEE_CODES.contains(own.code())) {
+        if (error instanceof FlotillaException own
+                && (CALLEE_CODES.contains(own.code()) || WRAPPER_CODES.contains(own.code()) && own.getCause() != null)) {
             String name = recordedName(own.code());
             return withValue(Json.object("type", name, "message", message(error)), name, error);
         }
         return describe(error);
     }
 
+    /** Describes the outermost registered exception of a chain if the library's copy differs, and else returns null. */
+    Json changedCause(Throwable error, Json ofLibrary) {
+        Json now = describeRegistered(error);
+        return now == null || now.equals(describeRegistered(restore(ofLibrary))) ? null : now;
+    }
+
+    private Json describeRegistered(Throwable error) {
+        return chain(error).stream().filter(link -> typeOf(link) != null).findFirst().map(this::describe)
+                .filter(description -> !description.get("value").isNull()).orElse(null);
+    }
+
     private static String recordedName(ErrorCode code) {
         return "WorkflowError." + code.wireName();
     }
 
-    /** Adds the outermost registered exception of the chain. */
+    /** Adds the outermost registered exception of the chain, or the failure of a task. */
     private Json withValue(Json description, String name, Throwable error) {
         for (Throwable link : chain(error)) {
             ExceptionType<?> type = typeOf(link);
+            if (type == null && link instanceof TaskFailure task) {
+                return description.with("value", Json.object("$base", TASK_FAILURE, "type", task.type(), "message", message(task)));
+            }
             if (type == null) continue;
             try {
                 Json value = value(type, link, link != error);
@@ -261,9 +279,14 @@ final class Errors {
     /** Returns the name under which a step's exception was recorded if this code lacks it, and otherwise null. */
     String unknownType(Json error) {
         Json cause = error.get("failure").get("cause");
+        String name = baseName(cause);
+        boolean isKnown = byName.containsKey(name) || "WorkflowError".equals(name) || TASK_FAILURE.equals(name);
+        return cause.get("value").isNull() || isKnown ? null : name;
+    }
+
+    private static String baseName(Json cause) {
         Json base = cause.get("value").get("$base");
-        String name = (base.isNull() ? cause.get("type") : base).asText();
-        return cause.get("value").isNull() || byName.containsKey(name) || "WorkflowError".equals(name) ? null : name;
+        return (base.isNull() ? cause.get("type") : base).asText();
     }
 
     /** Returns the recorded members of a step's exception and those of its copy, or null if there is nothing to compare. */
@@ -295,7 +318,7 @@ final class Errors {
     private static RuntimeException ownCause(Json error) {
         Json failure = error.get("failure");
         Json value = failure.get("cause").get("value");
-        if ("TaskFailure".equals(failure.get("cause").get("type").asText()) && !value.get("type").isNull()) {
+        if (TASK_FAILURE.equals(baseName(failure.get("cause"))) && !value.get("type").isNull()) {
             return new TaskFailure(value.get("type").asText(), value.get("message").asText());
         }
         if (!ErrorCode.STEP_FAILED.wireName().equals(error.get("code").asText())) return null;
@@ -307,7 +330,7 @@ final class Errors {
     private RuntimeException cause(Json cause) {
         Json value = cause.get("value");
         boolean isMarked = !value.get("$base").isNull();
-        ExceptionType<?> type = byName.get((isMarked ? value.get("$base") : cause.get("type")).asText());
+        ExceptionType<?> type = byName.get(baseName(cause));
         if (type == null) return null;
         try {
             Json data = value;

@@ -49,8 +49,8 @@ final class Execution {
     final Map<String, Function<byte[], byte[]>> queries = new HashMap<>();
     /** Each open condition returns the frame that ends it, or null. */
     final Map<Integer, Supplier<Frame>> conditions = new LinkedHashMap<>();
-    /** The call that each exception came from. */
-    final Map<Throwable, Integer> origins = new IdentityHashMap<>(2);
+    /** The reply that each exception came from. */
+    final Map<Throwable, Frame> origins = new IdentityHashMap<>(2);
     /** The exceptions that were decoded from records, and so were not thrown by workflow code. */
     final Set<Throwable> restored = Collections.newSetFromMap(new IdentityHashMap<>(2));
     /** The exceptions of the branches that nobody has joined yet. */

@@ -1,11 +1,13 @@
 package flotilla;
 
 import java.util.ArrayDeque;
+import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /** A thread of a workflow function. It runs only while it has its execution's baton. */
 final class Fiber implements Runnable {
@@ -13,6 +15,8 @@ final class Fiber implements Runnable {
     private static final long STACK_NEEDED = 192 << 10;
     private static final int FRAMES_MAX = 50_000;
     private static final int UNWINDS_MAX = 1_000;
+    /** Missing from histories in which COMPENSATION_FAILED had the library's copy of its cause. */
+    private static final String SAGA_CAUSE_PATCH = "flotilla.saga-cause";
     private static final ThreadLocal<Fiber> CURRENT = new ThreadLocal<>();
 
     final Execution execution;
@@ -196,14 +200,21 @@ final class Fiber implements Runnable {
     Throwable error(Frame reply, Outcome<?> thrown) {
         Throwable error = reply.kind == Wire.RETHROW && thrown != null && thrown.error() != null
                 ? thrown.error()
-                : restore(reply);
-        if (!(error instanceof Errors.BranchCancelled)) execution.origins.put(error, reply.call);
+                : restore(withSagaCause(Json.wrap(reply.payload), thrown));
+        if (!(error instanceof Errors.BranchCancelled)) execution.origins.put(error, reply);
         return error;
     }
 
-    private Throwable restore(Frame reply) {
-        Throwable error =
-                recorded("an exception", () -> execution.host.errors.restoreExactly(Json.wrap(reply.payload)));
+    /** Gives COMPENSATION_FAILED its cause as the saga's code has thrown it. */
+    private Json withSagaCause(Json error, Outcome<?> thrown) {
+        if (thrown == null || !ErrorCode.COMPENSATION_FAILED.wireName().equals(error.get("code").asText())) return error;
+        Json cause = execution.host.errors.changedCause(thrown.error(), error);
+        if (cause == null || !patched(SAGA_CAUSE_PATCH)) return error;
+        return error.with("failure", error.get("failure").with("cause", cause));
+    }
+
+    private Throwable restore(Json json) {
+        Throwable error = recorded("an exception", () -> execution.host.errors.restoreExactly(json));
         if (!(error instanceof Errors.BranchCancelled)) execution.restored.addAll(Errors.chain(error));
         return error;
     }
@@ -335,7 +346,7 @@ final class Fiber implements Runnable {
     private boolean endsAsCancelled(Throwable error) {
         // Version 0.2.0 failed a run whose cancellation was wrapped. Its history must still replay.
         return execution.hasHeard && Errors.chain(error).stream().anyMatch(RunCancelledException.class::isInstance)
-                && !execution.host.failedRuns.contains(execution.facts.get("runId").asText());
+                && !execution.host.failedRuns.containsKey(execution.facts.get("runId").asText());
     }
 
     private boolean isBug(Throwable error) {
@@ -346,13 +357,43 @@ final class Fiber implements Runnable {
 
     private Frame thrown(Throwable error, boolean isFinal) {
         boolean isBug = isBug(error);
-        Json json =
-                execution.host.errors.thrown(error, isFinal && endsAsCancelled(error), execution.isReplaying || isBug);
-        var frame = new Frame(Wire.THROW).payload((isBug ? json.with("isBug", true) : json).bytes());
-        for (Throwable cause : Errors.chain(error)) {
-            Integer origin = execution.origins.get(cause);
-            if (origin != null) return frame.scope(origin).flags(cause == error ? Wire.FLAG_UNCHANGED : 0);
+        boolean isCancellation = isFinal && endsAsCancelled(error);
+        Json json = execution.host.errors.thrown(error, isCancellation, execution.isReplaying || isBug);
+        Frame origin = Errors.chain(error).stream().map(execution.origins::get).filter(Objects::nonNull).findFirst()
+                .orElse(null);
+        boolean isUnchanged = execution.origins.containsKey(error);
+        // An inner scope throws the exception itself, so the library's copy of it may be stale.
+        if (isCancellation) {
+            isUnchanged &= error instanceof RunCancelledException;
+        } else if (isFinal) {
+            Json cause = isUnchanged ? execution.host.errors.changedCause(error, Json.wrap(origin.payload)) : null;
+            Json revised = cause == null || !(error instanceof FlotillaException) ? json
+                    : json.with("code", null).with("type", cause.get("type")).with("value", cause.get("value"));
+            Frame source = originOfCause(error);
+            if ((cause != null || source != null) && mayEndWith(revised)) {
+                json = revised;
+                origin = source == null ? origin : source;
+                isUnchanged = false;
+            }
         }
-        return frame;
+        var frame = new Frame(Wire.THROW).payload((isBug ? json.with("isBug", true) : json).bytes());
+        return origin == null ? frame : frame.scope(origin.call).flags(isUnchanged ? Wire.FLAG_UNCHANGED : 0);
+    }
+
+    /** Returns the failure from which the code has taken a cause, to throw that without it, or null. */
+    private Frame originOfCause(Throwable error) {
+        Throwable taken = Errors.chain(error).stream().filter(execution.restored::contains).findFirst().orElse(null);
+        if (taken == null) return null;
+        for (var origin : execution.origins.entrySet()) {
+            if (execution.restored.contains(origin.getKey()) && origin.getKey().getCause() == taken) return origin.getValue();
+        }
+        return null;
+    }
+
+    /** Version 0.2.0 ended a run with the exception as it was before its change. Its history must still replay. */
+    private boolean mayEndWith(Json description) {
+        Json recorded = execution.host.failedRuns.get(execution.facts.get("runId").asText());
+        return recorded == null || Stream.of("type", "message")
+                .allMatch(name -> Objects.equals(recorded.get(name).asText(), description.get(name).asText()));
     }
 }

@@ -34,8 +34,8 @@ final class Host implements Link.Listener {
     final Set<Request> waits = ConcurrentHashMap.newKeySet();
     /** Whether workflows only replay histories, and so must not log. */
     final boolean isReplayer;
-    /** The run IDs of the failed histories that a replayer was given. */
-    final Set<String> failedRuns = ConcurrentHashMap.newKeySet();
+    /** The failure of each failed history that a replayer was given, by run ID. */
+    final Map<String, Json> failedRuns = new ConcurrentHashMap<>();
     /** The options of the latest READY frame. */
     volatile Json facts = Json.NULL;
 

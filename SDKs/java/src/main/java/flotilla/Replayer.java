@@ -28,7 +28,9 @@ public final class Replayer implements AutoCloseable {
     /** Replays a history from {@link Run#history}, and returns how the code differs from it, if it does. */
     public Optional<String> mismatch(Json history) {
         Json run = history.get("workflow");
-        if ("failed".equals(run.get("status").asText())) host.failedRuns.add(String.valueOf(run.get("run").asText()));
+        if ("failed".equals(run.get("status").asText())) {
+            host.failedRuns.put(String.valueOf(run.get("run").asText()), run.get("failure"));
+        }
         return Request.await(new Request(host, "POST", "/host/replay").body(history)
                 .send(json -> Optional.ofNullable(json.get("mismatch").asText())));
     }
