@@ -49,6 +49,15 @@ final class JdkValues {
                 "the format of its JSON changes a " + value.getClass().getSimpleName() + "; add a converter");
     }
 
+    /** Judges a value that equals its copy. A buffer that was not flipped looks like one whose header was read. */
+    static Difference ofEqual(Object value, Object back) {
+        if (value instanceof ByteBuffer one && back instanceof ByteBuffer other && one.position() > other.position()) {
+            return new Difference(Severity.IGNORED, "",
+                    "JSON lacks the bytes before its position; call flip() after writing, or slice() to drop them");
+        }
+        return Difference.NONE;
+    }
+
     /** Whether two values may differ, although neither their JSON nor {@code equals} shows that. */
     static boolean hidesState(Object value, Object back) {
         return value instanceof Future || value instanceof Random

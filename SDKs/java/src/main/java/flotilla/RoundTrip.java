@@ -210,7 +210,7 @@ final class RoundTrip {
                 return compare(one.get(), other.get(), seen);
             }
             boolean isSame = definesEquals(type) ? a.equals(b) : a instanceof Throwable || text(a).equals(text(b));
-            return isSame && !JdkValues.hidesState(a, b) ? Difference.NONE : JdkValues.ofUnequal(a, b);
+            return isSame && !JdkValues.hidesState(a, b) ? JdkValues.ofEqual(a, b) : JdkValues.ofUnequal(a, b);
         }
         return type == b.getClass() ? fields(a, b, seen) : replacement(a, b);
     }

@@ -294,4 +294,14 @@ class LoggedChangeTest {
         var errors = new Errors(new Values(new JacksonCodec()), java.util.List.of());
         assertEquals("Renamed", errors.unknownType(Json.object("failure", Json.object("cause", cause))));
     }
+
+    @Test
+    void aBufferThatWasNotFlippedIsLogged() {
+        try (var lines = new Fixtures.Lines()) {
+            outputOf(w -> w.step("flipped", Buffer.class, step -> new Buffer(java.nio.ByteBuffer.allocate(8).putInt(7).flip())));
+            assertTrue(lines.all.stream().noneMatch(line -> line.contains("flip()")));
+            outputOf(w -> w.step("full", Buffer.class, step -> new Buffer(java.nio.ByteBuffer.allocate(4).putInt(7))));
+            assertContains("at .bytes: JSON lacks the bytes before its position", lines.all.toString());
+        }
+    }
 }
