@@ -269,8 +269,14 @@ final class RoundTrip {
     }
 
     private static Difference replacement(Object a, Object b) {
-        String text = a.getClass().getSimpleName() + " becomes " + b.getClass().getSimpleName() + "; " + NAME_THE_CLASS;
+        String text = nameOf(a) + " becomes " + nameOf(b) + "; " + NAME_THE_CLASS;
         return new Difference(isPlainJson(b) ? Severity.DECLARED : Severity.CHANGED, "", text);
+    }
+
+    /** An anonymous class, such as that of an enum constant with a body, has no simple name. */
+    private static String nameOf(Object value) {
+        Class<?> type = value instanceof Enum<?> constant ? constant.getDeclaringClass() : value.getClass();
+        return type.isAnonymousClass() ? type.getName() : type.getSimpleName();
     }
 
     private static Difference scalars(Object a, Object b) {

@@ -304,4 +304,14 @@ class LoggedChangeTest {
             assertContains("at .bytes: JSON lacks the bytes before its position", lines.all.toString());
         }
     }
+
+    private enum Tariff { FLAT {} }
+
+    @Test
+    void theWarningForAnEnumConstantWithABodyNamesItsEnum() {
+        try (var lines = new Fixtures.Lines()) {
+            outputOf(w -> w.step("read", Amount.class, step -> new Amount(Tariff.FLAT)));
+            assertContains("Tariff becomes String", lines.all.toString());
+        }
+    }
 }
