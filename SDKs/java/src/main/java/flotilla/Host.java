@@ -2,6 +2,7 @@ package flotilla;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -32,6 +33,8 @@ final class Host implements Link.Listener {
     final Map<Work, String> held = new ConcurrentHashMap<>();
     /** The open long polls. */
     final Set<Request> waits = ConcurrentHashMap.newKeySet();
+    /** The latest signal in flight, by its thread and its run. */
+    final Map<List<Object>, CompletableFuture<Void>> signals = new ConcurrentHashMap<>();
     /** Whether workflows only replay histories, and so must not log. */
     final boolean isReplayer;
     /** The failure of each failed history that a replayer was given, by run ID. */

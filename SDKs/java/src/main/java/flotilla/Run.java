@@ -1,6 +1,7 @@
 package flotilla;
 
 import java.time.Instant;
+import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
@@ -56,7 +57,17 @@ public final class Run<O> {
      * for it before you send one that must arrive later.
      */
     public <T> CompletableFuture<Void> signal(Signal<T> signal, T value) {
-        return signal(signal, value, Json.EMPTY);
+        // Queueing it behind the last one would cost a commit for each, and lose the queue when the client closes.
+        List<Object> sender = List.of(Thread.currentThread(), id);
+        CompletableFuture<Void> last = host.signals.get(sender);
+        if (last != null && !last.isDone()) {
+            host.values.warnOnce("the signal '" + signal.name + "' may overtake one that its thread is still sending to"
+                    + " the same run; if their order matters, join each before you send the next");
+        }
+        CompletableFuture<Void> sent = signal(signal, value, Json.EMPTY);
+        host.signals.put(sender, sent);
+        sent.whenComplete((none, error) -> host.signals.remove(sender, sent));
+        return sent;
     }
 
     /** Sends a signal that you can safely send again. A sender numbers its signals to a run from 1. */

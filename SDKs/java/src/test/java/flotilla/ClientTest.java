@@ -254,4 +254,16 @@ class ClientTest {
         get(run.signal(WORD, "go "));
         nested.forEach(future -> assertEquals("go ok", get(future)));
     }
+
+    @Test
+    void signalsOfOneThreadThatMayOvertakeEachOtherAreLoggedOnce() {
+        Workflow<Void, String> idle = Fixtures.workflow("idle", w -> w.receive(Signal.of("end", String.class)));
+        try (var lines = new Fixtures.Lines(); Node node = Fixtures.node(idle).open()) {
+            Run<String> run = Fixtures.start(node, idle);
+            for (int i = 0; i < 20; i++) get(run.signal(Fixtures.WORD, "joined"));
+            assertEquals(0, lines.all.stream().filter(line -> line.contains("overtake")).count());
+            for (int i = 0; i < 200; i++) run.signal(Fixtures.WORD, "hurried");
+            assertEquals(1, lines.all.stream().filter(line -> line.contains("overtake")).count());
+        }
+    }
 }
