@@ -72,6 +72,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case misplaced
         /// The history does not show whether the run has had this patch's old side. The occurrence is 1 if it is taken.
         case doubtful
+        /// Code without this taken patch has started a step, which may be the patch's old side.
+        case unpatched
     }
 
     package var kind: Kind

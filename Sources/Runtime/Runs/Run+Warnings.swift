@@ -20,7 +20,7 @@ extension Run {
             status == .running ? traps?.deaths.count { $0.place == lastPlace && $0.node == DeathReport.worker } ?? 0 : 0
         let suspicion =
             lost < RunTraps.suspiciousDeaths
-            ? [] : ["the run has lost \(lost) workers without progress; each worker starts one such suspect a minute"]
+            ? [] : ["the run has lost \(lost) workers without progress; each worker tries one such suspect at a time"]
         let all =
             suspicion
             + unreceivedMessages.map { box, count in
@@ -81,7 +81,7 @@ extension ReplayMarker {
         case .retried, .redone, .written, .reserved, .settled, .contested, .dropped, .passed, .inDoubt, .awaited,
             .inexact,
             .stale,
-            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected:
+            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched:
             nil
         }
     }

@@ -45,6 +45,7 @@ extension RunExecution {
         guard let later else {
             try checkRetried(call, madeAt: position)
             markBypassedCalls()
+            if call.isEffect { markMissingPatches(until: position) }
             return markIfAccepted(call, madeAt: position)
         }
         // A loop over a set makes its keyed steps in any order.
@@ -55,6 +56,7 @@ extension RunExecution {
         if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
             try pause(passing: patch, at: call)
         }
+        if call.isEffect { try checkRestoredPatches(before: call, madeAt: position) }
         if call.isEffect, !call.key.hasKey, !isStrict, !mutated(.ignoresPatchMarkers),
             let marker = state.withLock({ $0.unclaimed.patch(soonAfter: position) })
         {

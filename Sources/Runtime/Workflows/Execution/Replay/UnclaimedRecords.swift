@@ -382,6 +382,11 @@ struct UnclaimedRecords {
         return firstEffect(after: position) == nil ? nil : patch.key
     }
 
+    /// The user's taken patches before a position that the code has not asked for.
+    func missingPatches(until position: Int64) -> [RecordKey] {
+        patches.filter { $0.value <= position && recentPatches.contains($0.key) }.keys.sorted()
+    }
+
     /// Returns a patch that may contain a record. Code that has claimed a patch's first step has only dropped `patched`.
     func patch(around record: RecordKey, at time: Int64) -> StepKey? {
         Self.earliest(

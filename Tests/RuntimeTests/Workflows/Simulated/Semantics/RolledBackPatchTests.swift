@@ -59,4 +59,28 @@ import Testing
         }
         #expect(world.effects == ["new"])
     }
+
+    @Test("a patch that is deployed again does not run its side after the rolled-back code has run the other")
+    func deployedAgain() async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let isNew = hasPatch ? try await context.patched("gateway") : false
+                _ = try await context.receive(Semantics.proceed)
+                try await world.step(isNew ? "new charge" : "old charge", context)
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            for hasPatch in [false, true] {
+                try await deploy(code(hasPatch: hasPatch), simulation)
+                try await simulation.signal("run", Semantics.proceed, 1, from: ("test", hasPatch ? 2 : 1))
+                await simulation.advance(by: .seconds(3))
+            }
+            try #require(try await pauseReason(simulation).contains("without the patch 'gateway'"))
+            try await deploy(code(hasPatch: false), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["old charge"])
+    }
 }
