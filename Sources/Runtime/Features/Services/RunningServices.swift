@@ -84,7 +84,10 @@ struct RunningServices: RunningFeature {
         await keeper.close(until: deadline) { try await renew($0, at: $1) }
     }
 
-    func tick() { manager.tick() }
+    func tick() {
+        manager.tick()
+        if core.removal.value != nil, !isIdle { keeper.changes.ring() }
+    }
 
     func managementDidChange(_ change: ManagementChange) {
         if change.hasServices || change.isStructural { keeper.changes.ring() }
@@ -92,13 +95,13 @@ struct RunningServices: RunningFeature {
     }
 
     func addMetrics(to page: inout MetricsPage) async {
-        let (state, observation) = await fleetServices()
+        let (state, observation) = await knownServices()
         manager.addMetrics(to: &page)
         ServiceFigures(state, observation, running: keeper.runningCount).add(to: &page)
     }
 
     func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {
-        let (state, observation) = await fleetServices()
+        let (state, observation) = await knownServices()
         for service in ServiceStatus.all(of: state, observation) {
             facts.serviceProblems[service.name] = service.problem
         }
@@ -106,7 +109,12 @@ struct RunningServices: RunningFeature {
 }
 
 extension RunningServices: ServiceOperations {
-    func fleetServices() async -> (state: ManagementState, observation: ServiceObservation) {
+    func fleetServices() async throws -> (state: ManagementState, observation: ServiceObservation) {
+        try router.directory.checkMembership()
+        return await knownServices()
+    }
+
+    private func knownServices() async -> (state: ManagementState, observation: ServiceObservation) {
         let state = router.directory.state
         let seen = await core.observe(state)
         var observation = ServiceObservation(now: seen.now, failureTimeout: failureTimeout)

@@ -28,7 +28,8 @@ package enum ServiceAction: String, CaseIterable, Sendable {
 
 package protocol ServiceOperations: Sendable {
     /// What the fleet keeps, as this node has heard, and who is there.
-    func fleetServices() async -> (state: ManagementState, observation: ServiceObservation)
+    /// - Throws: if this node was removed, because it hears nothing any more.
+    func fleetServices() async throws -> (state: ManagementState, observation: ServiceObservation)
     /// - Returns: the blueprint as it is kept, with its revision; that is 0 where it had no services, and is gone.
     func applyBlueprint(_ file: BlueprintFile) async throws -> Blueprint
     func steerService(_ name: String, _ action: ServiceAction, reason: String) async throws

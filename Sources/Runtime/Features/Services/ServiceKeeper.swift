@@ -125,7 +125,8 @@ final class ServiceKeeper: Sendable {
     /// Begins with what is new here, and ends what is to.
     private func follow() {
         let services = services
-        let wanted = services.instances(on: core.node)
+        // The replica of a node that was removed during a partition never shows that.
+        let wanted = core.removal.value == nil ? services.instances(on: core.node) : []
         let ending = state.withLock { state in
             var ending: [Kept] = []
             for instance in wanted {
