@@ -147,7 +147,10 @@ final class StreamClient: Sendable {
     }
 
     private func perform(_ request: StreamBatch, _ handle: (Event) throws -> Void) async throws {
-        let response = try await transport.exchange(request)
+        let sentAt = loop.now
+        var response = try await transport.exchange(request)
+        // Its runs may have moved while this process was frozen. The nodes repeat the segments that still hold.
+        if sentAt.duration(to: loop.now) > StreamWorker.freezeTime { response = nil }
         for (address, bytes) in try state.withLock({ try take(response, to: request, &$0) }) {
             try handle(.message(NodeMessage(decoding: bytes), from: address))
         }

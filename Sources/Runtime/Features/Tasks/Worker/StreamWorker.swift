@@ -49,6 +49,8 @@ final class StreamWorker: Sendable {
 
     /// Leases survive an outage of all nodes, so running steps continue for this long without them.
     static let outageMax: Duration = .seconds(60)
+    /// After a pause of this length, the nodes may have given the worker up.
+    static let freezeTime = OwnerTasks.silenceMax - .seconds(2)
     /// How long a closing worker waits for the nodes to acknowledge its last messages.
     private static let farewellTime: Duration = .seconds(3)
     private static let pollTicks = Int(NodeTasks.pollWait / StreamPipe.tickInterval)
@@ -174,7 +176,7 @@ final class StreamWorker: Sendable {
     private func noticeFreeze() {
         let now = code.loop.now
         let gap = state.withLock { exchange(&$0.awakeAt, with: now) }?.duration(to: now) ?? .zero
-        guard gap > OwnerTasks.silenceMax - .seconds(2) else { return }
+        guard gap > Self.freezeTime else { return }
         code.logger.warning("this worker was frozen, so its runs may have moved", ["for": "\(gap)"])
         for execution in state.withLock({ $0.leases.executions }) { execution.hold(for: .seconds(5)) }
     }
