@@ -57,7 +57,8 @@ package final class HTTPFront: Sendable {
         do {
             let server = try await HTTPServer.start(on: address, loop: loop, limits: limits, tls: tls) { request in
                 let phase = state.withLock { state in
-                    if request.path == "/health/ready" { state.lastProbe = loop.now }
+                    // A client's probe is no sign of a load balancer.
+                    if request.path == "/health/ready", request.query("client") == nil { state.lastProbe = loop.now }
                     return state.phase
                 }
                 if let refusal = refusal(of: request, in: phase, name) { return refusal }

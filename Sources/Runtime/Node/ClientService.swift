@@ -90,6 +90,8 @@ final class ClientService: Sendable {
         } catch let problem as Problem {
             // Another node may know more of tokens, and clients go on to one that has not stopped.
             return .failure(WorkflowError(problem.status == 503 ? .stopped : .rejected, problem.detail))
+        } catch let error as WorkflowError where error.code == .unavailable {
+            return Result { try node.router.checkIsolation() }.flatMap { .failure(error) }
         } catch {
             return .failure(error)
         }
@@ -109,7 +111,8 @@ final class ClientService: Sendable {
                 try request.validate()
                 return (request, request.subject)
             } by: {
-                try await $0.perform(on: node).encodedForClients
+                try node.router.checkIsolation()
+                return try await $0.perform(on: node).encodedForClients
             }
         }
         if name == ClientResult.name, let route = resultRoute {
@@ -117,6 +120,7 @@ final class ClientService: Sendable {
                 let request = try ClientResult(decoding: call.body)
                 return (request, request.id)
             } by: {
+                try node.router.checkIsolation()
                 let outcome = try await node.router.outcome(of: $0.id, timeout: min($0.wait, WorkflowRouter.waitMax))
                 return ClientOutcome(outcome: outcome).encoded
             }
@@ -129,7 +133,8 @@ final class ClientService: Sendable {
             let request = try type.init(named: name, decoding: call.body)
             return (request, request.subject)
         } by: { (request: any WorkflowRequest) in
-            try node.directory.checkMembership()
+            // A refusal would fail the others, and the quorum may return in time.
+            try request.isRepeatable ? node.router.checkIsolation() : node.directory.checkMembership()
             return try await request.encodedReply(on: node)
         }
     }

@@ -196,6 +196,7 @@ final class NodeServices: Sendable {
                 group.addTask { await security.follow(on: self.core.loop, logger: self.logger) }
             }
             if let clientService { group.addTask { await clientService.run(self, self.access.control) } }
+            group.addTask { await self.router.watchIsolation() }
             group.addTask { await self.access.follow(self) }
         }
     }

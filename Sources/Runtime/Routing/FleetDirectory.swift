@@ -14,6 +14,8 @@ package final class FleetDirectory: Sendable {
     private let versions = Lock<[ByteText: [UInt32: Set<NodeID>]]>([:])
     private let problem = Lock<String?>(nil)
     private let departure = Lock<MonotonicTime?>(nil)
+    /// See `WorkflowRouter.watchIsolation`.
+    let isCutOff = Lock(false)
     /// See `NodeIdentity.cluster`.
     package let cluster = Lock<UInt64>(0)
 

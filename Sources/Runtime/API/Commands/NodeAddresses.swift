@@ -15,8 +15,12 @@ package final class NodeAddresses: Sendable {
     /// The long requests to one address.
     private struct Requests {
         var silentSince = ContinuousClock.now
+        /// A caller has given up since the last probe.
+        var wasAbandoned = false
         var hangs: [ObjectIdentifier: Promise<Void>] = [:]
     }
+
+    private enum Health { case ready, unready, hung, down }
 
     private static let probeTimeout: Duration = .milliseconds(1_500)
     private static let silenceMax: Duration = .seconds(2)
@@ -72,6 +76,7 @@ package final class NodeAddresses: Sendable {
             }
             return await group.next() ?? nil
         }
+        if Task.isCancelled { state.withLock { $0.nodes[index].wasAbandoned = true } }
         guard let outcome else {
             throw OutgoingError(.timedOut, "\(all[index]) does not respond", mayHaveArrived: true)
         }
@@ -84,9 +89,18 @@ package final class NodeAddresses: Sendable {
     package func watch(by sender: CurlSender) async {
         while all.count > 1, (try? await Task.sleep(for: Self.silenceMax)) != nil {
             for index in all.indices {
-                let node = state.withLock { $0.nodes[index] }
-                guard !node.hangs.isEmpty, node.silentSince.duration(to: .now) > Self.silenceMax else { continue }
-                if await probe(index, by: sender) == .timedOut { await probeAll(by: sender) }
+                let (node, wasAbandoned) = state.withLock {
+                    ($0.nodes[index], exchange(&$0.nodes[index].wasAbandoned, with: false))
+                }
+                guard wasAbandoned || !node.hangs.isEmpty && node.silentSince.duration(to: .now) > Self.silenceMax
+                else { continue }
+                let place = place
+                switch await probe(index, "/health/ready?client=1", by: sender) {
+                case .hung: await probeAll(by: sender)
+                // Its open requests may still succeed.
+                case .unready where place % all.count == index: leave(place)
+                case .ready, .unready, .down: break
+                }
             }
         }
     }
@@ -95,9 +109,9 @@ package final class NodeAddresses: Sendable {
     package func probeAll(by sender: CurlSender) async {
         guard all.count > 1, !state.withLock({ exchange(&$0.isProbing, with: true) }) else { return }
         defer { state.withLock { $0.isProbing = false } }
-        let failures = await concurrently(Array(all.indices)) { await self.probe($0, by: sender) }
-        guard failures.contains(nil), !Task.isCancelled else { return }
-        let hung = all.indices.filter { failures[$0] == .timedOut }
+        let findings = await concurrently(Array(all.indices)) { await self.probe($0, "/health/live", by: sender) }
+        guard findings.contains(.ready) || findings.contains(.unready), !Task.isCancelled else { return }
+        let hung = all.indices.filter { findings[$0] == .hung }
         let (place, hangs) = state.withLock { state in
             state.skipped = (Set(hung), .now + Self.skipTime)
             return (state.place, hung.flatMap { state.nodes[$0].hangs.values })
@@ -106,11 +120,11 @@ package final class NodeAddresses: Sendable {
         for hang in hangs { hang.fulfill(()) }
     }
 
-    /// - Returns: nil for any answer.
-    private func probe(_ index: Int, by sender: CurlSender) async -> OutgoingError.Code? {
-        var request = OutgoingRequest(all[index] + "/health/live")
+    private func probe(_ index: Int, _ path: String, by sender: CurlSender) async -> Health {
+        var request = OutgoingRequest(all[index] + path)
         (request.method, request.timeout) = ("GET", Self.probeTimeout)
-        do { _ = try await sender.send(request) } catch { return error.code }
-        return nil
+        do { return try await sender.send(request).status == 503 ? .unready : .ready } catch {
+            return error.code == .timedOut ? .hung : .down
+        }
     }
 }
