@@ -44,7 +44,7 @@ enum NodeCommands {
         Terminal.writeLine("Removed node \(id).")
         guard isLive else { return warnOfLostQuorum(client) }
         guard try await !wait("until node \(id) has handed its votes over", until: { !votes(id, client) })
-        else { return }
+        else { return Terminal.writeLine("It refuses all work now, so stop its process.") }
         Terminal.writeLine("It still votes. Keep it running while 'flotilla status' lists it under VOTERS.", to: .error)
     }
 
