@@ -8,7 +8,7 @@ from typing import Any, Generic, TypeVar, get_args, get_origin, overload
 
 from ._annotations import Annotation
 from ._codec import Codec
-from ._decoding import Decoder, DecodingError, convert, decoder, parse
+from ._decoding import Decoder, convert, decoder, parse
 from ._encoding import encode, members_of, warn
 from ._saved_values import UNDECLARED
 from ._workflows import Input
@@ -17,10 +17,6 @@ from .errors import InvalidInput, Unencodable
 S = TypeVar("S")
 In = TypeVar("In")
 Out = TypeVar("Out")
-
-# Stands for the initial state. The engine records a key's state even if its first call fails, and a state that does not
-# decode would pause the key for good. Records contain this text, so it must not change.
-_NO_STATE = "flotilla: no state yet, because the initial state did not decode"
 
 
 @dataclass
@@ -67,21 +63,9 @@ class Object(Generic[S]):
                 self._initial_payload = self._check(self._initial)[0]
         except Unencodable as error:
             warn(f"before its first call, {error}")
-        try:
-            self._decode_initial()
-        except DecodingError:
-            return _NO_STATE
         return parse(self._initial_payload)
 
-    def _decode_initial(self) -> Any:
-        try:
-            return convert(self._decode, parse(self._initial_payload))
-        except DecodingError as error:
-            raise DecodingError(f"the initial state of object {self.name} does not decode: {error}") from None
-
     def _decode(self, state: Any) -> Any:
-        if state == _NO_STATE:
-            return self._decode_initial()
         for codec in self._codecs[:-1]:
             with contextlib.suppress(ValueError):
                 return convert(codec.decode, state)
@@ -121,8 +105,7 @@ class Object(Generic[S]):
     def _invoke(self, name: str, payload: bytes) -> bytes:
         if not name:
             # The engine compares this with the recorded state.
-            recorded = parse(payload)
-            return payload if recorded == _NO_STATE else encode(convert(self._decode, recorded))
+            return encode(convert(self._decode, parse(payload)))
         method, given = self._methods[name], parse(payload)
         state = State(convert(self._decode, given["state"]))
         output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))

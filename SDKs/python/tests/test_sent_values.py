@@ -154,7 +154,7 @@ async def test_calls_fail_while_the_initial_state_does_not_decode_and_work_once_
     items, name = declare({"name": 1})
     async with flotilla.Node([items], data=tmp_path) as node:
         for _ in range(2):
-            with pytest.raises(flotilla.FlotillaError, match=r"initial state of object items .*name: expected str"):
+            with pytest.raises(flotilla.FlotillaError, match=r"initial state of object 'items' .*name: expected str"):
                 await asyncio.wait_for(node.call(name, "ann"), 10)
     items, name = declare(Item("kettle"))
     async with flotilla.Node([items], data=tmp_path) as node:

@@ -21,45 +21,79 @@ struct ObjectBody<State: Codable & Sendable> {
     func serve(_ input: [UInt8]) async throws -> Never {
         var recorded = try execution.recorded.steps[.objectState].map { try execution.readable($0.value) }
         if recorded != nil { execution.claim(RecordKey(.step, .objectState)) }
-        var json = try recorded ?? firstState(in: input)
-        var state = try decodeRecorded(json)
-        var kept = try await checkState(json)
+        let stored = try recorded ?? JSONText(verbatim: input).members["state"]?.bytes
+        var json = try stored ?? encodeValue(object.initial, "the initial state of object '\(object.name)'")
+        let storedState = try stored.map(decodeRecorded)
+        var kept = try await checkState(json, isInitial: stored == nil)
+        var state = try storedState ?? decodeRecorded(json)
         // The engine answers this query itself once a state is recorded.
         execution.setQuery(ObjectNames.stateQuery) { [json] _ in json }
         var callsLeft = object.callsPerExecution
         while callsLeft > 0 {
             var (replies, replyBytes) = ([WorkflowOperation.CommitCalls.Reply](), 0)
+            var lacksMethod = false
             repeat {
                 let request = try await context.receive(ObjectCall.update)
                 callsLeft -= 1
-                guard execution.recorded.messages?.messages[request.message]?.reply == nil else {
-                    execution.claim(RecordKey(.reply, request.message))
-                    continue
-                }
-                guard !execution.isDryRun else { continue }
+                guard needsReply(request.message) else { continue }
+                lacksMethod = lacksMethod || object.methods[request.input.method] == nil
+                if lacksMethod, isReferable { break }
                 let answer = try await perform(request.input, on: &state, &json, &kept)
                 let reply = try execution.environment.codec.encode(answer)
                 replies.append(.init(message: request.message, value: reply))
                 replyBytes += reply.count
             } while callsLeft > 0 && replyBytes < Self.batchBytesMax && hasWaitingCall
-            guard !replies.isEmpty else { continue }
-            let changed = json == recorded ? nil : try execution.environment.codec.encode(json)
-            _ = try await execution.propose(.commitCalls(execution.address, state: changed, replies: replies))
-            recorded = json
+            if !replies.isEmpty {
+                let changed = json == recorded ? nil : try execution.environment.codec.encode(json)
+                _ = try await execution.propose(.commitCalls(execution.address, state: changed, replies: replies))
+                recorded = json
+            }
+            if lacksMethod, isReferable { throw execution.mismatch("object '\(object.name)' lacks a called method") }
+            if lacksMethod { leaveWorker() }
         }
         try await execution.continueAsNew(Self.input(with: json), version: nil, keeping: [])
     }
 
+    private var isReferable: Bool { execution.remoteOwner?.refersObject == true }
+
+    /// Another worker may have better code, and a busy object would never get there.
+    private func leaveWorker() { if execution.remoteOwner != nil { execution.drain() } }
+
+    /// Claims the reply of a call that has one.
+    private func needsReply(_ call: StepKey) -> Bool {
+        guard execution.recorded.messages?.messages[call]?.reply != nil else { return !execution.isDryRun }
+        execution.claim(RecordKey(.reply, call))
+        return false
+    }
+
+    /// Fails each call and records no state, so the key works as soon as a deploy corrects the initial state.
+    private func refuseCalls(with error: WorkflowError) async throws -> Never {
+        execution.setQuery(ObjectNames.stateQuery) { _ in throw error }
+        let answer = try JSONCoding.encode(ObjectCall.Answer(failure: WorkflowFailure(error)))
+        for _ in 0..<object.callsPerExecution {
+            let call = try await context.receive(ObjectCall.update).message
+            guard needsReply(call) else { continue }
+            let reply = try execution.environment.codec.encode(answer)
+            _ = try await execution.propose(
+                .commitCalls(execution.address, state: nil, replies: [.init(message: call, value: reply)]))
+            leaveWorker()
+        }
+        try await execution.continueAsNew(Array("{}".utf8), version: nil, keeping: [])
+    }
+
     /// Pauses the object if this code cannot read its state, or if a member of it seems renamed.
     /// - Returns: nil if this code's type has all members, or if an operator has accepted their loss.
-    private func checkState(_ json: [UInt8]) async throws -> KeptMembers? {
+    private func checkState(_ json: [UInt8], isInitial: Bool) async throws -> KeptMembers? {
         let (recorded, subject) = (try JSONText(verbatim: json), "the state of object '\(object.name)'")
         let decoded: JSONText
         do {
             decoded = try await execution.withoutDeliveries { try await reencode(recorded) }
         } catch {
             try Task.checkCancellation()
-            throw execution.mismatch("\(subject) does not decode: \(WorkflowFailure(error).message.cut(1_000))")
+            let problem = "does not decode: \(WorkflowFailure(error).message.cut(1_000))"
+            guard isInitial, !isReferable else { throw execution.mismatch("\(subject) \(problem)") }
+            try await refuseCalls(
+                with: WorkflowError(.undecodableInput, "the initial state of object '\(object.name)' \(problem)"))
         }
         guard let lost = LostMembers(recorded: recorded.bytes, decoded: decoded.bytes) else { return nil }
         guard let (from, to) = lost.renamed else {
@@ -143,11 +177,6 @@ struct ObjectBody<State: Codable & Sendable> {
             throw WorkflowError(.unknownMethod, "object '\(object.name)' has no method '\(name)'")
         }
         return method
-    }
-
-    private func firstState(in input: [UInt8]) throws -> [UInt8] {
-        try JSONText(verbatim: input).members["state"]?.bytes
-            ?? encodeValue(object.initial, "the initial state of object '\(object.name)'")
     }
 
     private static func input(with state: [UInt8]) -> [UInt8] { Array(#"{"state":"#.utf8) + state + Array("}".utf8) }

@@ -253,7 +253,13 @@ package struct KeeperMatcher: Sendable {
         }
         let last = lastWorkers[Habit(queue: waiting.offer.queue, kind: kind)]
         let known = fitting.first { $0.value.id == last && $0.value.running <= least.value.running }
-        let (question, worker) = known ?? least
+        var (question, worker) = known ?? least
+        if waiting.offer.isReferral == true {
+            // Without builds, the same choice would bring an object to the same code each time.
+            var hash = StableHash()
+            hash.add("\(lastPlace)")
+            (question, worker) = fitting[Int(hash.value % UInt64(fitting.count))]
+        }
         withdraw(question, from: waiting.offer.queue)
         note(worker, kind)
         let reason: Reason =

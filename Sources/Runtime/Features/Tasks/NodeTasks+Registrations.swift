@@ -89,6 +89,11 @@ extension NodeTasks {
         guard isCurrent || wanted.allSatisfy(isRegistered) else { return nil }
         if let reason = wanted.lazy.compactMap(conflict).first { return .refusal(reason) }
         kept.hear(of: worker)
+        if worker.build == nil, let pinned = wanted.first(where: { $0.offers.contains(where: \.isPinned) }) {
+            logger.warning(
+                "a worker without a build gets no runs while others pin its workflow; give it a build",
+                ["worker": worker.name.printable, "workflow": pinned.name])
+        }
         do {
             if isCurrent { try await register(wanted) }
         } catch let error as NodeError where error.code == .refused {

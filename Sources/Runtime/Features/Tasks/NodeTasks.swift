@@ -21,6 +21,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     let peers: WorkerPeers
     /// The executions that wait for a workflow worker or have one, by a random number.
     let dispatched = Lock<[UInt64: LentBody]>([:])
+    /// The runs whose next execution is a referral; see `LentBody.isReferral`.
+    let referrals = Lock<Set<RunKey>>([])
     /// The registrations that this node's engines follow.
     let registrations = Lock<[ByteText: WorkflowRegistration]>([:])
     /// Since when this node keeps each queue of workflow workers.
@@ -172,6 +174,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             // As it is by now. What workers have comes first: a queue with a limit gives out nothing before it knows that.
             let names = Set(queues.map(\.key))
             let offers = owned.offers.filter { names.contains($0.queue) }
+                .sorted { ($0.isGiven == true ? 0 : $0.number) < ($1.isGiven == true ? 0 : $1.number) }
             for start in stride(from: 0, through: max(0, offers.count - 1), by: Self.offersMax) {
                 let part = Array(offers[start..<min(offers.count, start + Self.offersMax)])
                 await offer(OfferTasks(node: node, offers: part, isAll: start == 0), to: keeper)
@@ -243,6 +246,16 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     /// Tasks for a worker, as soon as there are any.
     /// - Returns: none where `wait` is over.
     package func tasks(for worker: TaskWorker, wait: Duration) async throws -> [TaskWork] {
+        try router.checkIsolation()
+        do {
+            return try await router.unlessIsolated { try await self.poll(for: worker, wait: wait) }
+        } catch let error as WorkflowError {
+            abandonPolls(of: worker)
+            throw error
+        }
+    }
+
+    func poll(for worker: TaskWorker, wait: Duration) async throws -> [TaskWork] {
         let end = loop.now.advanced(by: wait)
         while true {
             let (keeper, askedAt) = (keeper(of: worker.queue), loop.now)
@@ -262,6 +275,11 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     package func workerGoesOn(
         _ worker: TaskWorker, _ beats: [(token: TaskToken, progress: [UInt8]?)]
     ) async throws -> [TaskToken] {
+        try await router.unlessIsolated { await self.deliver(beats, of: worker) }
+    }
+
+    private func deliver(_ beats: [(token: TaskToken, progress: [UInt8]?)], of worker: TaskWorker) async -> [TaskToken]
+    {
         await withTaskGroup(of: [TaskToken].self) { group in
             // A keeper that is lost keeps no owner waiting.
             group.addTask {
@@ -298,6 +316,10 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     /// - Throws: `WorkflowError` with `conflict` where the task is not this worker's any more; `unavailable` where it is not
     ///   known whether it is on record: the same may be told again.
     package func finishTask(_ token: TaskToken, _ outcome: TaskOutcome?) async throws {
+        try await router.unlessIsolated { try await self.deliver(outcome, of: token) }
+    }
+
+    private func deliver(_ outcome: TaskOutcome?, of token: TaskToken) async throws {
         let end = loop.now.advanced(by: Self.patience)
         while loop.now < end {
             let request = FinishTask(digest: token.digest, outcome: outcome)
@@ -308,7 +330,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             }
             guard try await isAssigned(token) else {
                 throw WorkflowError(
-                    .conflict, "this attempt is obsolete: the task was given to another worker, or its run has ended")
+                    .conflict, "this attempt is obsolete: the task has a result or another worker, or its run has ended"
+                )
             }
             try await loop.sleep(for: .milliseconds(100))
         }

@@ -31,6 +31,8 @@ package struct TaskOffer: Codable, Hashable, Sendable {
     package var lostWorker: String?
     /// A worker has it: it waits no more, and counts where the queue has a limit.
     package var isGiven: Bool?
+    /// See `LentBody.isReferral`.
+    var isReferral: Bool?
     package var timeouts: TaskTimeouts?
     /// `RetryPolicy.heartbeatTimeout`: the longest time between a worker's reports of progress.
     package var progressTimeout: Duration?

@@ -139,7 +139,8 @@ package enum WorkerRunCommand {
         var (worker, code) = (try worker(options, tasks: []), code)
         worker.labels[TaskWorker.buildLabel] = options.string("build")
         if worker.build == nil, let pinned = code.profile(worker).pinned?.first {
-            throw options.fail("the workflow \(pinned) is pinned, so its worker needs --build")
+            throw options.fail(
+                "the workflow \(pinned) is pinned, so its worker needs a build, such as a Git commit (--build)")
         }
         code.gracePeriod = try duration(options, "grace-period") ?? code.gracePeriod
         let window = try duration(options, "reconnect-window") ?? WorkerWatches.returnTime

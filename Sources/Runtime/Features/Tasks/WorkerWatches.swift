@@ -54,6 +54,7 @@ extension NodeTasks {
         _ interruption: Promise<HTTPOrigin.Interruption?>
     ) async throws {
         let key = WorkerWatches.Key(worker: worker, queue: queue)
+        try router.checkIsolation()
         watches.begin(key, at: loop.now)
         let cancelTimer = loop.promise(interruption, fulfilledAt: loop.now.advanced(by: wait), with: nil).cancel
         let end = try? await interruption.wait()
@@ -118,7 +119,7 @@ extension NodeTasks {
         await withDiscardingTaskGroup { group in
             for await var worker in abandonedPolls.stream {
                 worker.slots = 0
-                group.addTask { [worker] in _ = try? await self.tasks(for: worker, wait: .zero) }
+                group.addTask { [worker] in _ = try? await self.poll(for: worker, wait: .zero) }
             }
         }
     }

@@ -41,9 +41,11 @@ package struct WorkflowRegistration: Hashable, Sendable {
 
     /// The build that gets the new runs of a pinned version, so that older builds run out of work. Nil if any worker may.
     package func currentBuild(of version: UInt32) -> String? {
-        let own = offers.filter { $0.version == version }
-        guard own.contains(where: \.isPinned) else { return nil }
-        return builds.last { build in own.contains { $0.build == build } }
+        offers.contains { $0.version == version && $0.isPinned } ? newestBuild(of: version) : nil
+    }
+
+    package func newestBuild(of version: UInt32) -> String? {
+        builds.last { build in offers.contains { $0.version == version && $0.build == build } }
     }
 
     /// The reason why workers of another queue are refused.

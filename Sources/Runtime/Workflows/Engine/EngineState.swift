@@ -93,7 +93,8 @@ package struct EngineState {
 
     /// Whether a run that may have ended other processes has to wait for its trial.
     package mutating func holdBack(_ assignment: Assignment, _ traps: RunTraps?, _ now: MonotonicTime) -> Bool {
-        guard let traps, traps.deaths.count >= RunTraps.suspiciousDeaths,
+        // Workers keep their suspects apart themselves.
+        guard let traps, traps.deaths.count >= RunTraps.suspiciousDeaths, traps.deaths.last?.node != DeathReport.worker,
             running[assignment.key].map({ $0.epoch < assignment.epoch }) ?? true, !resting.contains(assignment),
             inbox[assignment.key] != assignment.epoch
         else { return false }

@@ -79,6 +79,9 @@ package protocol OwnerProxy: Sendable {
     /// - Parameter completion: called once: on the loop, or by the code that stops the execution.
     func propose(_ operation: Operation, completion: @escaping @Sendable (Result<Answer, any Error>) -> Void)
 
+    /// Whether an object that stops for a mismatch goes to another worker instead of being paused.
+    var refersObject: Bool { get }
+
     var hasOpenProposal: Bool { get }
 
     /// Calls `body` on the loop with `Run.excerpt(about:)`, unless the execution has stopped.

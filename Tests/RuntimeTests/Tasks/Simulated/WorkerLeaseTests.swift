@@ -248,6 +248,52 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("suspects with short steps follow each other without waiting for a poll to end")
+    func manySuspects() async throws {
+        let isSlow = Lock(true)
+        let code = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await work("pack", isSlow.withLock { $0 } ? .seconds(100) : .milliseconds(20), context)
+            try await work("ship", .seconds(100), context)
+            return 0
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [code], loss: 0, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                for id in 1...30 { _ = try await simulation.submit(code, id: "\(id)", input: 0) }
+                for round in 1...2 {
+                    try await simulation.wait(until: "all run", within: .seconds(30)) { running == 30 }
+                    await simulation.advance(by: .seconds(4))
+                    isSlow.withLock { $0 = round == 1 }
+                    workers.kill("w")
+                    await simulation.advance(by: .seconds(20))
+                }
+                #expect(running == 30)
+            }
+        }
+    }
+
+    @Test("a worker that was frozen does not begin the run that it was sent meanwhile")
+    func frozenWorker() async throws {
+        for delay in 0..<8 {
+            ledger.withLock { $0 = [:] }
+            try await withStockFleet(nodes: 1) { simulation in
+                try await workers.run(["w"], [slow], loss: 0, in: simulation) {
+                    await simulation.advance(by: .seconds(2) + .milliseconds(130 * delay))
+                    let process = try #require(simulation.world.process(of: NodeID(99)))
+                    _ = try await simulation.submit(slow, id: "a", input: 1)
+                    await simulation.advance(by: .milliseconds(delay))
+                    process.pause()
+                    await simulation.advance(by: .seconds(20))
+                    _ = try await simulation.ask { try await $0.control("a", .terminate) }
+                    let before = ledger.withLock { $0 }
+                    process.resume()
+                    await simulation.advance(by: .seconds(10))
+                    #expect(ledger.withLock { $0 } == before && running == 0)
+                }
+            }
+        }
+    }
+
     @Test("an expired lease is not adopted: the step runs again under a higher token, and its first execution stops")
     func expiry() async throws {
         try await withRun(of: 100) { (simulation, owner) throws in

@@ -97,4 +97,28 @@ import Testing
             #expect(start.duration(to: simulation.world.now) < .seconds(1))
         }
     }
+
+    @Test("a node that is removed or cut off sends its task workers away", arguments: 1...3, [false, true])
+    func isolation(number: Int, isRemoved: Bool) async throws {
+        try await withStockFleet { simulation in
+            let worker = TaskWorker(id: "w", queue: "default", tasks: ["a"], slots: 1)
+            try await simulation.startGraph(Self.graph)
+            let token = try await simulation.take("a").token
+            let node = try await simulation.node(number).forWorkers
+            async let poll: Void? = try? {
+                for _ in 1...5 { _ = try await node.tasks(for: worker, wait: .seconds(30)) }
+            }()
+            if isRemoved {
+                try await simulation.node(number % 3 + 1).removeNode(NodeID(UInt64(number)))
+            } else {
+                simulation.partition([number], from: (1...3).filter { $0 != number })
+            }
+            let start = simulation.world.now
+            #expect(await poll == nil)
+            await #expect(throws: WorkflowError.self) { try await node.finishTask(token, .json("1")) }
+            #expect(start.duration(to: simulation.world.now) < .seconds(6))
+            await #expect(throws: WorkflowError.self) { try await node.workerGoesOn(worker, [(token, nil)]) }
+            simulation.heal()
+        }
+    }
 }

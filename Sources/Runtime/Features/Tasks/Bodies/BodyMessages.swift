@@ -57,6 +57,8 @@ struct BodyTerms: Codable, Sendable {
     var isDraining: Bool?
     /// How many changes follow, from the time when the run waited for a worker. Nil from older nodes.
     var backlog: Int?
+    /// See `LentBody.isReferral`. Nil from older nodes, which refer nothing.
+    var isReferral: Bool?
     var wantsSpans: Bool
     /// The build that the run is pinned to.
     var build: String?

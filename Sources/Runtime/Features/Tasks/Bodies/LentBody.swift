@@ -42,6 +42,10 @@ final class LentBody: RemoteExecution {
     private let link: Link
     private let calls: BodyCalls
     private let isQuery: Bool
+    /// The last worker's code could not serve the run, so the newest build gets it. That result is final.
+    private let isReferral: Bool
+    /// Nil also after an adoption.
+    private let workerBuild = Lock<String?>(nil)
     private let phase: Lock<Phase>
     private let end = Promise<BodyEnd>()
     private let changeCount = Lock(0)
@@ -51,7 +55,7 @@ final class LentBody: RemoteExecution {
         _ tasks: NodeTasks
     ) {
         (self.run, self.key, self.queue, self.environment, self.tasks) = (run, key, queue, environment, tasks)
-        isQuery = terms.query != nil
+        (isQuery, isReferral) = (terms.query != nil, terms.isReferral == true)
         phase = Lock(run.lease.map { .streaming($0, worker: run.worker ?? "") } ?? .new)
         link = Link(on: environment.loop, lineBytesMax: 4 * Command.sizeLimit)
         calls = BodyCalls(run: run, key: key, environment: environment, owned: tasks.owned, link: link, end: end)
@@ -124,6 +128,29 @@ final class LentBody: RemoteExecution {
 
     private var isOutdatedObject: Bool { tasks.newerType(ofObject: run, key, in: environment) != nil }
 
+    // MARK: Referrals
+
+    private var registration: WorkflowRegistration? { tasks.registration(of: run.type.name) }
+    private var pinnedBuild: String? { run.build ?? registration?.currentBuild(of: run.type.version) }
+    private var newestBuild: String? { registration?.newestBuild(of: run.type.version) }
+
+    var hasAnswered: Bool { if case .answered? = end.value { true } else { false } }
+
+    var hasNewerBuild: Bool {
+        guard !isReferral, pinnedBuild == nil, let newestBuild else { return false }
+        return workerBuild.withLock { $0 != newestBuild }
+    }
+
+    /// Only newer code may wait for a message that is left, and nothing else would wake the run.
+    private func referUnreadMessages() async throws {
+        guard hasNewerBuild,
+            try await environment.withMachine({ [key] in $0.state.runs[key]?.messages?.waitingCount ?? 0 }) > 0
+        else { return }
+        tasks.refer(key)
+        // As a missed change, it starts the next execution.
+        changeCount.withLock { $0 += 1 }
+    }
+
     // MARK: The end
 
     func serve(_ execution: RunExecution) async -> Int64?? {
@@ -132,7 +159,9 @@ final class LentBody: RemoteExecution {
             case .rests(let until, _, let isDisturbed):
                 _ = try await execution.propose(.lendRun(execution.address, to: nil))
                 if isDisturbed { execution.notePrematureEviction() }
+                try await referUnreadMessages()
                 return .some(until)
+            case .mismatch where hasNewerBuild || !isReferral && run.isObjectWithRecordedState(key): tasks.refer(key)
             case .mismatch(let reason):
                 execution.note(mismatch: reason.cut(WorkflowLimits.reasonBytesMax - 16))
                 return nil
@@ -208,8 +237,8 @@ final class LentBody: RemoteExecution {
         if deaths?.count ?? 0 >= RunTraps.suspiciousDeaths { offer.needs.resources = [Self.trial: 1] }
         if run.semantics == .v2 { offer.needs.labels = [Self.semanticsLabel.name: Self.semanticsLabel.value] }
         if run.hasFingerprints { offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value }
-        offer.needs.labels[TaskWorker.buildLabel] =
-            run.build ?? tasks.registration(of: run.type.name)?.currentBuild(of: run.type.version)
+        offer.needs.labels[TaskWorker.buildLabel] = pinnedBuild ?? (isReferral ? newestBuild : nil)
+        if isReferral { offer.isReferral = true }
         if run.isObjectWithRecordedState(key) { offer.priority = Self.objectPriority }
         if isQuery { offer.priority = TaskOffer.priorities.upperBound }
         return offer
@@ -247,6 +276,7 @@ final class LentBody: RemoteExecution {
             if let execution { _ = try await execution.propose(.lendRun(execution.address, to: name)) }
         }
         defer { leaveQueue(given.number, execution) }
+        workerBuild.withLock { $0 = given.worker.build }
         guard let lease else { return try await servePolls(of: given.worker, execution) }
         if let execution {
             let build = given.worker.pins(run.type) ? given.worker.build : nil
@@ -295,7 +325,7 @@ final class LentBody: RemoteExecution {
         // Its last poll may still wait, and would be given this run again.
         var lost = worker
         lost.slots = 0
-        _ = try? await tasks.tasks(for: lost, wait: .zero)
+        _ = try? await tasks.poll(for: lost, wait: .zero)
         finish(.lost)
     }
 

@@ -16,12 +16,14 @@ struct WaitingRuns: Codable, Sendable {
 extension NodeTasks: WorkflowDispatcher {
     /// A function that only waits gives up its slot on a worker sooner than its memory on a node.
     private static let restsAfterMax: Duration = .seconds(1)
+    private static let referralsMax = 10_000
     private static let queryAttemptsMax = 10
 
     package func dispatch(
         _ run: Run, _ key: RunKey, to queue: String, wakeCount: Int, in environment: EngineEnvironment
     ) -> any RemoteExecution {
         var terms = BodyTerms(run, key, environment)
+        terms.isReferral = referrals.withLock { $0.remove(key) != nil } && run.lease == nil
         terms.restsAfter = environment.limits.restsAfter.map { pause in
             min(max(pause, RunExecution.evictionDelays.lowerBound), Self.restsAfterMax) * (1 << min(wakeCount, 14))
         }
@@ -43,11 +45,22 @@ extension NodeTasks: WorkflowDispatcher {
         var terms = BodyTerms(run, key, environment)
         (terms.query, terms.queryInput) = (query, LinkBytes(input))
         for _ in 1...Self.queryAttemptsMax {
-            if let answer = try await LentBody(run, key, terms, queue: queue, environment, self).answer() {
-                return answer
+            let body = LentBody(run, key, terms, queue: queue, environment, self)
+            do {
+                if let answer = try await body.answer() { return answer }
+            } catch  where body.hasAnswered && body.hasNewerBuild {
+                terms.isReferral = true
             }
         }
         throw WorkflowError(.unavailable, "the workers of queue '\(queue)' have declined the query; try again")
+    }
+
+    func refer(_ key: RunKey) {
+        referrals.withLock { keys in
+            // The entry of a run that has gone to another owner stays. A run that loses its own is referred again.
+            if keys.count >= Self.referralsMax { keys = [] }
+            keys.insert(key)
+        }
     }
 
     func newerType(ofObject run: Run, _ key: RunKey, in environment: EngineEnvironment) -> WorkflowType? {

@@ -11,6 +11,8 @@ import FlotillaWorkflows
 extension NodeTasks {
     /// A poll is also the worker's sign of life to the keeper of its queue.
     static let pollWait: Duration = .seconds(2)
+    /// A worker with a suspect can take the next one at any moment, and only a new poll says so.
+    private static let trialPollWait: Duration = .milliseconds(100)
     /// Other workers get their share of a backlog between two polls.
     private static let slotsPerPoll = 250
     /// Carries the segments of any number of workers between a gateway and another node.
@@ -24,7 +26,9 @@ extension NodeTasks {
         try router.directory.checkMembership()
         let cluster = router.directory.cluster.withLock { $0 }
         guard request.cluster == 0 || request.cluster == cluster else {
-            throw WorkflowError(.unavailable, "this node belongs to another fleet than the worker's runs")
+            throw WorkflowError(
+                .unavailable,
+                "this node belongs to another fleet than the worker's runs; the worker gives them up after 60 s")
         }
         watches.touch(request.key, at: loop.now)
         let nodes = router.directory.read { $0.nodes.keys.sorted() }
@@ -132,7 +136,7 @@ extension NodeTasks {
             }
             if isFullOfCallers { worker.priorityMin = LentBody.objectPriority }
             worker.slots = min(slots, Self.slotsPerPoll)
-            let work = try await tasks(for: worker, wait: Self.pollWait)
+            let work = try await poll(for: worker, wait: takesTrial ? Self.pollWait : Self.trialPollWait)
             return .polled(number: number, leases: work.compactMap { TaskToken($0.token)?.lease })
         case (.leave, _):
             _ = try await ask(ForgetWorker(key: request.key, hasClosed: true), keeperOf: queue)

@@ -33,6 +33,9 @@ final class BodyOwner: OwnerProxy, SpanSink {
     }
 
     private let state = Lock(State())
+    let refersObject: Bool
+
+    init(refersObject: Bool = false) { self.refersObject = refersObject }
 
     /// Whether the function waits for an object or a task.
     var hasRemoteCall: Bool { state.withLock { $0.remoteCalls > 0 } }

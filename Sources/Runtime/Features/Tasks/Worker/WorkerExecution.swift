@@ -5,7 +5,7 @@ import FlotillaWorkflows
 
 /// One execution or query on a worker. It continues under each owner that adopts it.
 final class WorkerExecution: Sendable {
-    let owner = BodyOwner()
+    let owner: BodyOwner
     let workflowID: String
     /// Starts a grace period of this length, because the worker is closing.
     let release = Promise<Duration>()
@@ -18,6 +18,7 @@ final class WorkerExecution: Sendable {
         guard let definition = code.definitions[lent.run.type] else {
             throw WorkflowError(.unknownWorkflow, "this worker does not have \(lent.run.type)")
         }
+        owner = BodyOwner(refersObject: terms.isReferral == false && terms.query == nil)
         let environment = code.environment(terms, owner)
         workflowID = lent.key.workflowID.text
         guard let query = terms.query else {
