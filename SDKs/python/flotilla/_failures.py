@@ -20,6 +20,7 @@ _MESSAGE_MAX = 16_000
 _STACK_MAX = 2_000
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
+_CAUSE_OF = "_flotilla_cause_of"
 _SNAPSHOT = "_flotilla_snapshot"
 _REPORTED = "_flotilla_reported"
 _CODE = "$code"
@@ -176,7 +177,9 @@ def chain(problem: BaseException) -> Iterator[BaseException]:
 def set_origin(problem: BaseException, call: int) -> None:
     """Notes the call that raised an exception, which tells an operator's retry what to redo."""
     vars(problem)[_ORIGIN] = call
-    vars(problem)[_SNAPSHOT] = _classes.snapshot(_carried(problem))
+    if (carried := _carried(problem)) is not None and carried is not problem:
+        vars(carried)[_CAUSE_OF] = call
+    vars(problem)[_SNAPSHOT] = _classes.snapshot(carried)
 
 
 def _carried(problem: BaseException) -> BaseException | None:
@@ -239,6 +242,8 @@ def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:
         link = decisive(link)
         if call := vars(link).get(_ORIGIN):
             return call, link is problem
+        if call := vars(link).get(_CAUSE_OF):
+            return call, False
         if is_expiry(link):
             return last_expired, False
         link = link.__cause__ or link.__context__

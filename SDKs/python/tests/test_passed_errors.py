@@ -1,0 +1,114 @@
+"""Errors that workflow code wraps, unwraps or passes on."""
+
+import asyncio
+from dataclasses import dataclass
+
+import pytest
+
+import flotilla
+from support import echo, node_with, result_of, until_waiting
+
+pytestmark = pytest.mark.flotilla
+
+ONCE = flotilla.Retry(attempts=1)
+
+
+@flotilla.error
+@dataclass
+class SoldOut(Exception):
+    item: str
+
+
+@flotilla.step(retry=ONCE)
+async def reserve() -> None:
+    raise SoldOut("tea")
+
+
+@flotilla.step(retry=ONCE)
+async def refund() -> None:
+    raise OSError("the bank is closed")
+
+
+async def directly(body):
+    await body()
+
+
+async def in_saga(body):
+    async with flotilla.compensating() as saga:
+        saga.undo(echo, 1)
+        await body()
+
+
+async def in_map(body):
+    (await flotilla.map(lambda _: body(), [1])).get()
+
+
+async def in_tolerant_map(body):
+    await flotilla.map(lambda _: body(), [1], tolerates=1)
+
+
+async def in_group(body):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(in_saga(body))
+
+
+async def in_shield(body):
+    await flotilla.shield(body())
+
+
+async def failure_of(call):
+    try:
+        await call
+    except flotilla.StepFailed as error:
+        return error
+
+
+@pytest.mark.parametrize("scope", [directly, in_map, in_shield])
+async def test_a_retry_redoes_the_step_whose_cause_the_workflow_has_raised(scope):
+    problems = [SoldOut("tea")]
+
+    @flotilla.step(retry=ONCE)
+    async def pick() -> None:
+        if problems:
+            raise problems.pop()
+
+    async def body():
+        if error := await failure_of(pick()):
+            await echo("sorry")
+            raise error.cause
+
+    @flotilla.workflow
+    async def order() -> None:
+        await scope(body)
+
+    async with node_with(order) as node:
+        run = await node.start(order)
+        with pytest.raises(flotilla.RunFailed) as raised:
+            await run.result()
+        assert (raised.value.failure.type, raised.value.cause) == ("SoldOut", SoldOut("tea"))
+        await run.retry()
+        await run.result()
+
+
+@pytest.mark.parametrize("how", ["unchanged", "changed", "wrapped", "new"])
+async def test_a_failed_compensation_has_the_error_of_its_block_as_its_cause(how):
+    seen = []
+
+    @flotilla.workflow
+    async def order() -> None:
+        try:
+            async with flotilla.compensating() as saga:
+                saga.undo(refund)
+                error = await failure_of(reserve())
+                if how == "wrapped":
+                    raise RuntimeError("gave up") from error
+                if how == "changed":
+                    error.cause.item = "milk"
+                raise {"unchanged": error, "changed": error.cause, "new": SoldOut("milk")}[how]
+        except flotilla.CompensationFailed as failed:
+            seen.append(failed.cause)
+            raise
+
+    with pytest.raises(flotilla.RunFailed) as raised:
+        await result_of(order)
+    assert [*seen, raised.value.cause] == [SoldOut("milk" if how in ("changed", "new") else "tea")] * 2
