@@ -111,8 +111,9 @@ def causes(link: BaseException | None) -> Iterator[BaseException]:
 
 
 def value_of(problem: BaseException, *other_causes: BaseException) -> dict[str, object] | None:
-    """Returns what restores a registered exception, or the registered one that it was raised from."""
-    for raised in *causes(problem), *other_causes:
+    """Returns what restores a registered exception, or the registered one that it was raised from, or a task's."""
+    links = [*causes(problem), *other_causes]
+    for raised in links:
         link = _restorable(raised)
         if (base := _base(link)) is not None:
             value = _members(link)
@@ -130,6 +131,10 @@ def value_of(problem: BaseException, *other_causes: BaseException) -> dict[str, 
                 if _class_of(name_of(type(link)), value) is not type(link):
                     value[_AMBIGUOUS] = True
             return value | _lost_text(link, value)
+    for link in links:
+        if type(link) is TaskFailure:
+            value = {"type": _cut(_escaped(str(link.type))), "message": _cut(_escaped(str(link.message)))}
+            return value if link is problem else value | {_WRAPPED: "TaskFailure"}
     return None
 
 
@@ -390,7 +395,7 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     marks = value if isinstance(value, dict) else {}
     kind = _class_of(name, marks)
     if kind is None:
-        is_task = name == "TaskFailure" and marks.keys() >= {"type", "message"}
+        is_task = marks.get(_WRAPPED, name) == "TaskFailure" and marks.keys() >= {"type", "message"}
         return (TaskFailure(marks["type"], marks["message"]) if is_task else None), True
     try:
         # The parameters of __init__ often differ from `args`.

@@ -112,3 +112,19 @@ async def test_a_failed_compensation_has_the_error_of_its_block_as_its_cause(how
     with pytest.raises(flotilla.RunFailed) as raised:
         await result_of(order)
     assert [*seen, raised.value.cause] == [SoldOut("milk" if how in ("changed", "new") else "tea")] * 2
+
+
+@pytest.mark.parametrize("how", ["unchanged", "wrapped", "cause", "wrapped cause"])
+async def test_a_run_keeps_the_failure_of_its_task(how):
+    @flotilla.workflow
+    async def order() -> None:
+        error = await failure_of(flotilla.task("look", queue="empty", queue_timeout=0.01, retry=ONCE))
+        error = error.cause if "cause" in how else error
+        if "wrapped" in how:
+            raise RuntimeError("gave up") from error
+        raise error
+
+    with pytest.raises(flotilla.RunFailed) as raised:
+        await result_of(order)
+    assert isinstance(raised.value.cause, flotilla.TaskFailure)
+    assert raised.value.cause.type == "QueueTimeout"
