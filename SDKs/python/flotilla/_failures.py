@@ -67,7 +67,7 @@ def _causes_of_calls(problem: BaseException) -> list[BaseException]:
 
 
 def describe_work(problem: BaseException) -> bytes:
-    """Like `describe`, but keeps the `cause` of a client's call that has failed in a step."""
+    """Like `describe`, but keeps the `cause` of a failed call that a step or a query handler passes on."""
     call = next((link for link in _classes.causes(problem) if isinstance(link, FlotillaError)), None)
     if call is None or call.cause is None or (value := _classes.value_of(problem, call.cause)) is None:
         return describe(problem)
@@ -80,6 +80,10 @@ def describe_work(problem: BaseException) -> bytes:
 
 def exception(members: dict[str, Any]) -> BaseException:
     """Returns the exception for an error of the library, without its `cause` if that does not decode."""
+    match members:
+        case {"code": "rejected", "failure": {"cause": {"value": dict(value)}}} if _CODE in value:
+            # A query handler has passed this error on.
+            members = members | {"isOwn": True}
     try:
         return recorded(members)
     except DecodingError:

@@ -104,7 +104,9 @@ class Host(Connection):
                 self._abort(work, bool(flags & frames.TIMED_OUT))
         elif kind == frames.QUERY:
             if target is not None:
-                target.run(lambda: self._handle_now(call, lambda: target.queries[name.decode()](payload)))
+                target.run(
+                    lambda: self._handle_now(call, lambda: target.queries[name.decode()](payload), is_query=True)
+                )
             else:
                 self.send(frames.pack(frames.FAILED, call, payload=_GONE))
         elif kind == frames.INVOKE:
@@ -134,7 +136,7 @@ class Host(Connection):
         if self.observe is not None:
             self.observe(execution)
 
-    def _handle_now(self, call: int, handler: Callable[[], bytes]) -> None:
+    def _handle_now(self, call: int, handler: Callable[[], bytes], is_query: bool = False) -> None:
         """Answers with a query handler or an object's method, which are short."""
         try:
             frame = frames.pack(frames.DONE, call, payload=handler())
@@ -144,7 +146,8 @@ class Host(Connection):
             if not isinstance(problem, FlotillaError):
                 _failures.make_printable(problem)
                 log.info("a query handler or an object's method has raised an exception", exc_info=problem)
-            frame = frames.pack(frames.FAILED, call, payload=_failures.describe(problem))
+            describe = _failures.describe_work if is_query else _failures.describe
+            frame = frames.pack(frames.FAILED, call, payload=describe(problem))
         self.send(frame)
 
     def has_execution(self, number: int) -> bool:

@@ -128,3 +128,20 @@ async def test_a_run_keeps_the_failure_of_its_task(how):
         await result_of(order)
     assert isinstance(raised.value.cause, flotilla.TaskFailure)
     assert raised.value.cause.type == "QueueTimeout"
+
+
+async def test_a_query_that_raises_the_failure_of_a_step_keeps_its_cause():
+    @flotilla.workflow
+    async def order() -> None:
+        error = await failure_of(reserve())
+
+        def status():
+            raise error
+
+        flotilla.Query("status").answer(status)
+
+    async with node_with(order) as node:
+        await (run := await node.start(order)).result()
+        with pytest.raises(flotilla.StepFailed) as raised:
+            await run.query("status")
+        assert raised.value.cause == SoldOut("tea")
