@@ -140,8 +140,9 @@ class Host(Connection):
         """Answers with a query handler or an object's method, which are short."""
         try:
             frame = frames.pack(frames.DONE, call, payload=handler())
-        except (Exception, SystemExit, asyncio.CancelledError) as problem:
-            if _failures.is_interrupt(problem):
+        except BaseException as problem:
+            is_signal = not isinstance(problem, Exception) and _failures.is_from_signal_handler(problem)
+            if is_signal or _failures.is_interrupt(problem):
                 raise
             if not isinstance(problem, FlotillaError):
                 _failures.make_printable(problem)

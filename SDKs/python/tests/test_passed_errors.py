@@ -145,3 +145,15 @@ async def test_a_query_that_raises_the_failure_of_a_step_keeps_its_cause():
         with pytest.raises(flotilla.StepFailed) as raised:
             await run.query("status")
         assert raised.value.cause == SoldOut("tea")
+
+
+async def test_a_query_that_calls_pytest_fail_leaves_the_node_running():
+    @flotilla.workflow
+    async def order() -> None:
+        flotilla.Query("status").answer(lambda: pytest.fail("not expected"))
+
+    async with node_with(order) as node:
+        await (run := await node.start(order)).result()
+        with pytest.raises(flotilla.Rejected, match="not expected"):
+            await run.query("status")
+        await (await node.start(order)).result()
