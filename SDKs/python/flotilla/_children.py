@@ -5,11 +5,11 @@ from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
 
 from . import _encoding
 from . import _frames as frames
-from ._codec import ANY
 from ._decoding import Decoder, decoder, parse
 from ._encoding import Duration, duration, present
 from ._execution import required
 from ._objects import Method, identify_method, method_codec
+from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
 from ._steps import Retry
 from ._typing import JSON, TypeForm, Value
@@ -150,7 +150,7 @@ async def task(
         tenant=tenant,
         step=name,
     )
-    payload = await execution.call(frames.TASK, task, members, await encode_in_run(ANY, input)).reply()
+    payload = await execution.call(frames.TASK, task, members, await encode_in_run(UNDECLARED, input)).reply()
     result: Value = await execution.decode(decode, payload, f"the result of task '{task}'")
     return result
 
@@ -158,7 +158,7 @@ async def task(
 async def graph(graph: Mapping[str, Any], input: object = None, *, returns: TypeForm[Value] = JSON) -> Value:
     """Runs a graph of tasks, which is given as in the HTTP API, and returns its output."""
     execution, decode = required("graph"), decoder(returns)
-    given = await encode_in_run(ANY, input)
+    given = await encode_in_run(UNDECLARED, input)
     payload = await execution.call(frames.GRAPH, "", _encoding.options(graph=graph), given).reply()
     output: Value = await execution.decode(decode, payload, "the output of a graph")
     return output

@@ -99,12 +99,9 @@ async def _record(what: str, kind: int, name: str = "", payload: bytes = b"") ->
 
 async def checkpoint(key: str, value: object) -> None:
     """Records a value under a key. Clients can read all values of the key."""
-    await _record(
-        "checkpoint",
-        frames.CHECKPOINT,
-        key,
-        await encode_in_run(UNDECLARED if type(value) is dict else codec_of(value), value),
-    )
+    if type(value) is dict or (codec := codec_of(value)) is ANY:
+        codec = UNDECLARED
+    await _record("checkpoint", frames.CHECKPOINT, key, await encode_in_run(codec, value))
 
 
 @overload
@@ -127,7 +124,7 @@ async def latest(key: str, type: object = Any) -> Any:
 
 async def emit(value: object, stream: str = "progress") -> None:
     """Appends a value to one of the run's streams. A step that is repeated emits its values again."""
-    await _record("emit", frames.EMIT, stream, await encode_in_run(ANY, value))
+    await _record("emit", frames.EMIT, stream, await encode_in_run(UNDECLARED, value))
 
 
 class Stream(Generic[Value]):

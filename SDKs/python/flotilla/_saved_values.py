@@ -1,11 +1,14 @@
 """Values whose type only their reader declares, such as checkpoints. Both sides check what they can."""
 
+import contextlib
 import functools
+import operator
 from typing import Any, get_args
 
 from ._codec import ANY, Codec, fields_of
 from ._decoding import name_of
 from ._encoding import encode, members_of, warn
+from ._equal_values import SCALARS
 
 
 def codec_of(value: object) -> Codec:
@@ -26,16 +29,33 @@ def _codec(hint: Any) -> Codec:
     return Codec(hint, f"a value of type {name_of(hint)}")
 
 
+def _typed_parts(value: Any) -> list[tuple[Codec, object]]:
+    """Returns a value with its type, or else the records that a mixed container holds."""
+    if (codec := codec_of(value)) is not ANY:
+        return [(codec, value)]
+    items = value.values() if type(value) is dict else value if type(value) in (list, tuple) else ()
+    kinds = set(map(type, items)) - SCALARS - {dict, list}
+    records = [each for each in items if type(each) in kinds and members_of(each) is not None] if kinds else []
+    if records and type(value) is list:
+        # Its reader needs a union, whereas a dict or a tuple may have a type for each place.
+        with contextlib.suppress(TypeError, NameError):
+            union: Any = functools.reduce(operator.or_, dict.fromkeys(map(type, records)))
+            return [(_codec(list[union]), records)]
+    return [(codec, each) for each in records if (codec := codec_of(each)) is not ANY]
+
+
 class _Undeclared(Codec):
     """Only warns of a change, because the reader may want just the JSON."""
 
     def _is_safe(self, value: object) -> bool:
-        return codec_of(value) is ANY
+        return not _typed_parts(value)
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
-        codec, payload = codec_of(value), encode(value)
-        if codec is not ANY and (codec.hint, False) not in _reported:
-            change = codec._change(value, payload)
+        payload = encode(value)
+        for codec, part in _typed_parts(value):
+            if (codec.hint, False) in _reported:
+                continue
+            change = codec._change(part, payload if part is value else encode(part))
             if change is not None and change.text and (codec.hint, change.is_declared) not in _reported:
                 _reported.add((codec.hint, change.is_declared))
                 place = change.path.lstrip(".") or "its top"
@@ -54,5 +74,5 @@ def doubt_about(value: object, hint: object) -> str | None:
 
 #: Types, and whether their change was declared, so that a mild change does not hide a grave one.
 _reported: set[tuple[object, bool]] = set()
-#: For progress, and for what is sent by name.
+#: For progress, `emit`, tasks, and what is sent by name.
 UNDECLARED = _Undeclared(Any)

@@ -8,6 +8,7 @@ import pydantic
 import pytest
 
 import flotilla
+from flotilla import _encoding, _saved_values
 from flotilla._codec import Codec
 from support import node_with, until_paused
 
@@ -139,3 +140,31 @@ async def test_a_field_that_loses_its_type_is_logged(place, caplog):
     async with node_with(saving) as node:
         await (await node.start(saving)).result()
     assert f"at amounts.{place}: Decimal becomes str" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("how", "value"),
+    [
+        ("emit", Review(Denied("ann"))),
+        ("task", Price(1)),
+        ("emit", {"price": Price(1), "count": 2}),
+        ("checkpoint", (Price(1), 2)),
+        ("checkpoint", [None, Price(1)]),
+        ("checkpoint", [Approved("bob"), Denied("ann")]),
+    ],
+)
+async def test_a_record_that_is_sent_without_a_type_is_logged_if_it_would_change(how, value, caplog, monkeypatch):
+    monkeypatch.setattr(_saved_values, "_reported", set())
+    monkeypatch.setattr(_saved_values, "warn", _encoding.warn.__wrapped__)
+
+    @flotilla.workflow
+    async def sending() -> None:
+        if how == "task":
+            with contextlib.suppress(flotilla.StepFailed):
+                await flotilla.task("bill", value, queue_timeout=0.01, retry=flotilla.Retry(attempts=1))
+        else:
+            await (flotilla.emit(value) if how == "emit" else flotilla.checkpoint("value", value))
+
+    async with node_with(sending) as node:
+        await (await node.start(sending)).result()
+    assert "would not come back equal" in caplog.text
