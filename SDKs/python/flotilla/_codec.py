@@ -2,6 +2,7 @@
 
 import contextlib
 import enum
+import inspect
 import itertools
 import types
 import typing
@@ -363,7 +364,9 @@ def _escapes_equality(hint: object) -> bool:
         return True
     if _is_own_container(get_origin(hint) or hint) or hasattr(hint, "dtype"):
         return True
-    # A model's own `__eq__` may compare only an ID.
+    # A class's own `__eq__` may compare only an ID. The one that `dataclass` generates has no file.
+    if fields and (code := getattr(inspect.unwrap(hint.__eq__), "__code__", None)) and code.co_filename != "<string>":
+        return True
     return hasattr(hint, "model_validate_json") and not getattr(hint.__eq__, "__module__", "").startswith("pydantic")
 
 

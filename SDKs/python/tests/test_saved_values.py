@@ -168,3 +168,16 @@ async def test_a_record_that_is_sent_without_a_type_is_logged_if_it_would_change
     async with node_with(sending) as node:
         await (await node.start(sending)).result()
     assert "would not come back equal" in caplog.text
+
+
+def test_a_dataclass_that_compares_only_its_id_does_not_hide_a_changed_field(caplog):
+    @dataclass
+    class Invoice:
+        id: int
+        extras: dict
+
+        def __eq__(self, other):
+            return self.id == other.id
+
+    Codec(Invoice, "an invoice").encode(Invoice(1, {"tax": Decimal(2)}))
+    assert "extras.tax: Decimal becomes str" in caplog.text
