@@ -17,7 +17,7 @@ from ._execution import Execution, outcome_of, required, running
 from ._loop import Branch, Scope
 from ._records import patched
 from ._steps import Step
-from .errors import InvalidInput, Unencodable, WrongState
+from .errors import InvalidInput, RunCancelled, Unencodable, WrongState
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -25,6 +25,8 @@ R = TypeVar("R")
 
 # Histories from before this patch left a saga normally, although its tasks were cancelled during `asyncio.wait`.
 _MISSED_PATCH = "flotilla.compensate-after-wait"
+# Histories from before this patch counted a wrapped cancellation as the failure of a map's branch.
+_WRAPPED_PATCH = "flotilla.cancel-map-when-wrapped"
 
 
 class Compensation:
@@ -201,6 +203,16 @@ def _tolerance(count: int, tolerates: int | None, until: int | None) -> int:
     return max(0, min(count - until, count if tolerates is None else tolerates))
 
 
+async def _hidden_cancellation(execution: Execution, problem: Exception) -> RunCancelled | None:
+    """Returns the run's cancellation, if the engine would take a branch's wrapper of it for a failure."""
+    if not execution.has_heard or execution.is_over or isinstance(_failures.decisive(problem), RunCancelled):
+        return None
+    if execution.has_failed or execution.branch().cancelling() or is_shielded.get():
+        return None
+    cancellation = _failures.wrapped_cancellation(problem)
+    return cancellation if cancellation is not None and await patched(_WRAPPED_PATCH) else None
+
+
 async def map(
     function: Callable[[T], Awaitable[R]],
     items: Iterable[T],
@@ -233,6 +245,7 @@ async def map(
     branches: dict[int, Branch] = {}
     has_heard = call.branch.has_heard
     problems: list[Exception] = []
+    wrappers: list[Exception] = []
     unfinished = len(listed)
 
     async def run(item: T) -> R:
@@ -240,6 +253,9 @@ async def map(
         try:
             return await function(item)
         except Exception as problem:
+            if (cancellation := await _hidden_cancellation(execution, problem)) is not None:
+                wrappers.append(problem)
+                raise cancellation from None
             problems.append(problem)
             # The engine cancels the other branches as soon as it learns of this failure.
             if len(problems) == _tolerance(len(listed), tolerates, until) + 1 and unfinished > 1 and concurrency != 1:
@@ -254,7 +270,13 @@ async def map(
         branches[index] = execution.start_scope(number, call, run(listed[index]), context.copy(), has_heard)
 
     call.enter = enter
-    outcome = parse(await call.reply())
+    try:
+        outcome = parse(await call.reply())
+    except RunCancelled:
+        if wrappers:
+            # Code around the map may catch its own class.
+            raise wrappers[0] from wrappers[0].__cause__
+        raise
     results = list(enumerate(outcome["results"]))
     return MapResults(
         {index: branches[index].result() for index, result in results if result},

@@ -157,3 +157,48 @@ async def test_a_query_that_calls_pytest_fail_leaves_the_node_running():
         with pytest.raises(flotilla.Rejected, match="not expected"):
             await run.query("status")
         await (await node.start(order)).result()
+
+
+@pytest.mark.parametrize("scope", [in_saga, in_map, in_tolerant_map, in_group])
+async def test_a_wrapped_cancellation_that_leaves_a_scope_cancels_the_run(scope):
+    async def body():
+        try:
+            await asyncio.sleep(1000)
+        except flotilla.RunCancelled as error:
+            raise SoldOut("tea") from error
+
+    @flotilla.workflow
+    async def order() -> None:
+        await scope(body)
+
+    async with node_with(order) as node:
+        await until_waiting(run := await node.start(order))
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+
+
+@pytest.mark.parametrize("has_more_steps", [False, True])
+async def test_a_run_whose_map_has_tolerated_a_wrapped_cancellation_keeps_replaying(has_more_steps):
+    is_linked = False
+
+    async def body():
+        try:
+            await asyncio.sleep(1000)
+        except flotilla.RunCancelled as error:
+            # Without the link, this records what version 0.2.0 did.
+            raise SoldOut("tea") from (error if is_linked else None)
+
+    @flotilla.workflow
+    async def order() -> None:
+        await in_tolerant_map(body)
+        if has_more_steps:
+            await flotilla.shield(echo(1))
+
+    async with node_with(order) as node:
+        await until_waiting(run := await node.start(order))
+        await run.cancel()
+        await run.result()
+        history = await run.history()
+    is_linked = True
+    await flotilla.testing.replay([order], history)
