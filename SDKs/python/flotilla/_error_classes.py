@@ -9,7 +9,7 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
 
-from . import _namesakes
+from . import _django_errors, _namesakes
 from ._codec import Codec, has_same_json
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode, warn
@@ -275,7 +275,7 @@ def _attributes(problem: BaseException) -> dict[str, object]:
         return {field.name: getattr(problem, field.name, None) for field in dataclasses.fields(problem)}
     names = (name for name in _slots(type(problem)) if _is_exposed(problem, name))
     slots = {name: item for name in names if (item := getattr(problem, name, None)) is not None}
-    return slots | _public(problem) | {"args": problem.args}
+    return _django_errors.flattened(problem, slots | _public(problem) | {"args": problem.args})
 
 
 def snapshot(problem: BaseException | None) -> dict[str, bytes]:
@@ -421,6 +421,7 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
         )
         # The class may be frozen.
         object.__setattr__(blank, "args", args)
+        _django_errors.fill(blank, members.get(_django_errors.MEMBER))
         _set_attributes(blank, members)
     if dataclasses.is_dataclass(blank) and not blank.args:
         object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))

@@ -1,0 +1,48 @@
+"""Django's own values and errors."""
+
+from decimal import Decimal
+
+import pytest
+from django.core.exceptions import ValidationError
+from django.utils.functional import lazystr
+
+import flotilla
+from support import result_of
+
+pytestmark = pytest.mark.flotilla
+
+
+@flotilla.error
+class InvalidForm(ValidationError):
+    pass
+
+
+def facts(error):
+    if hasattr(error, "error_dict"):
+        return {field: list(map(facts, errors)) for field, errors in error.error_dict.items()}
+    return [str(error), error.messages, [each.code for each in error.error_list]]
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        InvalidForm("100% wrong"),
+        InvalidForm(lazystr("over %(limit)d"), "max", {"limit": 5}),
+        InvalidForm("over %(limit)d%%", "max", {"limit": Decimal(5)}),
+        InvalidForm(["one", ValidationError("two", "second")]),
+        InvalidForm({"email": ValidationError(lazystr("taken"), "unique", {"model": object()})}),
+    ],
+)
+async def test_a_registered_validation_error_keeps_its_messages_and_codes(error):
+    @flotilla.step
+    async def clean() -> None:
+        raise error
+
+    @flotilla.workflow
+    async def sign_up():
+        try:
+            await clean()
+        except InvalidForm as caught:
+            return facts(caught)
+
+    assert await result_of(sign_up) == facts(error)
