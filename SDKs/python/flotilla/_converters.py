@@ -45,6 +45,8 @@ def is_in(hint: object) -> bool:
 
 def refusal(kind: type) -> TypeError:
     """Returns the error for a class that has no JSON form."""
+    if any((base.__module__, base.__name__) == ("django.utils.functional", "Promise") for base in kind.__mro__):
+        return TypeError("it is one of Django's lazy values, such as a translation; convert it with str()")
     packages = {base.__module__.partition(".")[0] for base in kind.__mro__}
     if hasattr(kind, "_sa_class_manager") or "sqlalchemy" in packages or "django" in packages:
         return TypeError(f"{kind.__qualname__} belongs to a database session; pass its ID, and load it in the step")

@@ -7,6 +7,7 @@ from django.core.exceptions import ValidationError
 from django.utils.functional import lazystr
 
 import flotilla
+from flotilla._encoding import encode
 from support import result_of
 
 pytestmark = pytest.mark.flotilla
@@ -46,3 +47,8 @@ async def test_a_registered_validation_error_keeps_its_messages_and_codes(error)
             return facts(caught)
 
     assert await result_of(sign_up) == facts(error)
+
+
+def test_a_lazy_text_is_refused_with_the_advice_to_evaluate_it():
+    with pytest.raises(flotilla.Unencodable, match=r"at label: .*str\(\)"):
+        encode({"label": lazystr("Paid")})
