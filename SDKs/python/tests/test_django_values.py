@@ -14,7 +14,7 @@ pytestmark = pytest.mark.flotilla
 
 
 @flotilla.error
-class InvalidForm(ValidationError):
+class BadSignUp(ValidationError):
     pass
 
 
@@ -27,11 +27,11 @@ def facts(error):
 @pytest.mark.parametrize(
     "error",
     [
-        InvalidForm("100% wrong"),
-        InvalidForm(lazystr("over %(limit)d"), "max", {"limit": 5}),
-        InvalidForm("over %(limit)d%%", "max", {"limit": Decimal(5)}),
-        InvalidForm(["one", ValidationError("two", "second")]),
-        InvalidForm({"email": ValidationError(lazystr("taken"), "unique", {"model": object()})}),
+        BadSignUp("100% wrong"),
+        BadSignUp(lazystr("over %(limit)d"), "max", {"limit": 5}),
+        BadSignUp("over %(limit)d%%", "max", {"limit": Decimal(5)}),
+        BadSignUp(["one", ValidationError("two", "second")]),
+        BadSignUp({"email": ValidationError(lazystr("taken"), "unique", {"model": object()})}),
     ],
 )
 async def test_a_registered_validation_error_keeps_its_messages_and_codes(error):
@@ -43,7 +43,7 @@ async def test_a_registered_validation_error_keeps_its_messages_and_codes(error)
     async def sign_up():
         try:
             await clean()
-        except InvalidForm as caught:
+        except BadSignUp as caught:
             return facts(caught)
 
     assert await result_of(sign_up) == facts(error)

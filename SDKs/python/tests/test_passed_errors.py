@@ -15,13 +15,13 @@ ONCE = flotilla.Retry(attempts=1)
 
 @flotilla.error
 @dataclass
-class SoldOut(Exception):
+class NoneLeft(Exception):
     item: str
 
 
 @flotilla.step(retry=ONCE)
 async def reserve() -> None:
-    raise SoldOut("tea")
+    raise NoneLeft("tea")
 
 
 @flotilla.step(retry=ONCE)
@@ -65,7 +65,7 @@ async def failure_of(call):
 
 @pytest.mark.parametrize("scope", [directly, in_map, in_shield])
 async def test_a_retry_redoes_the_step_whose_cause_the_workflow_has_raised(scope):
-    problems = [SoldOut("tea")]
+    problems = [NoneLeft("tea")]
 
     @flotilla.step(retry=ONCE)
     async def pick() -> None:
@@ -85,7 +85,7 @@ async def test_a_retry_redoes_the_step_whose_cause_the_workflow_has_raised(scope
         run = await node.start(order)
         with pytest.raises(flotilla.RunFailed) as raised:
             await run.result()
-        assert (raised.value.failure.type, raised.value.cause) == ("SoldOut", SoldOut("tea"))
+        assert (raised.value.failure.type, raised.value.cause) == ("NoneLeft", NoneLeft("tea"))
         await run.retry()
         await run.result()
 
@@ -104,14 +104,14 @@ async def test_a_failed_compensation_has_the_error_of_its_block_as_its_cause(how
                     raise RuntimeError("gave up") from error
                 if how == "changed":
                     error.cause.item = "milk"
-                raise {"unchanged": error, "changed": error.cause, "new": SoldOut("milk")}[how]
+                raise {"unchanged": error, "changed": error.cause, "new": NoneLeft("milk")}[how]
         except flotilla.CompensationFailed as failed:
             seen.append(failed.cause)
             raise
 
     with pytest.raises(flotilla.RunFailed) as raised:
         await result_of(order)
-    assert [*seen, raised.value.cause] == [SoldOut("milk" if how in ("changed", "new") else "tea")] * 2
+    assert [*seen, raised.value.cause] == [NoneLeft("milk" if how in ("changed", "new") else "tea")] * 2
 
 
 @pytest.mark.parametrize("how", ["unchanged", "wrapped", "cause", "wrapped cause"])
@@ -144,7 +144,7 @@ async def test_a_query_that_raises_the_failure_of_a_step_keeps_its_cause():
         await (run := await node.start(order)).result()
         with pytest.raises(flotilla.StepFailed) as raised:
             await run.query("status")
-        assert raised.value.cause == SoldOut("tea")
+        assert raised.value.cause == NoneLeft("tea")
 
 
 async def test_a_query_that_calls_pytest_fail_leaves_the_node_running():
@@ -165,7 +165,7 @@ async def test_a_wrapped_cancellation_that_leaves_a_scope_cancels_the_run(scope)
         try:
             await asyncio.sleep(1000)
         except flotilla.RunCancelled as error:
-            raise SoldOut("tea") from error
+            raise NoneLeft("tea") from error
 
     @flotilla.workflow
     async def order() -> None:
@@ -187,7 +187,7 @@ async def test_a_run_whose_map_has_tolerated_a_wrapped_cancellation_keeps_replay
             await asyncio.sleep(1000)
         except flotilla.RunCancelled as error:
             # Without the link, this records what version 0.2.0 did.
-            raise SoldOut("tea") from (error if is_linked else None)
+            raise NoneLeft("tea") from (error if is_linked else None)
 
     @flotilla.workflow
     async def order() -> None:
