@@ -43,9 +43,19 @@ enum NodeCommands {
         _ = try client.send("DELETE", "/v1/nodes/\(id)")
         Terminal.writeLine("Removed node \(id).")
         guard isLive else { return warnOfLostQuorum(client) }
-        guard try await !wait("until node \(id) has handed its votes over", until: { !votes(id, client) })
-        else { return Terminal.writeLine("It refuses all work now, so stop its process.") }
-        Terminal.writeLine("It still votes. Keep it running while 'flotilla status' lists it under VOTERS.", to: .error)
+        var hasVotes: Bool?
+        _ = try await wait("until node \(id) has handed its votes over") {
+            hasVotes = votes(id, client)
+            return hasVotes != true
+        }
+        switch hasVotes {
+        case false?: Terminal.writeLine("It refuses all work now, so stop its process.")
+        case true?:
+            Terminal.writeLine(
+                "It still votes. Keep it running while 'flotilla status' lists it under VOTERS.", to: .error)
+        case nil:
+            Terminal.writeLine("Its votes could not be read. Check 'flotilla status' before you stop it.", to: .error)
+        }
     }
 
     private static func warnOfLostQuorum(_ client: APIClient) {
@@ -57,14 +67,11 @@ enum NodeCommands {
         Terminal.writeLine("\(cause) Keep this node's data until 'flotilla status' is clear.", to: .error)
     }
 
-    private static func votes(_ id: Int64, _ client: APIClient) -> Bool {
+    private static func votes(_ id: Int64, _ client: APIClient) -> Bool? {
         guard let status = try? client.get("/v1/status"),
             let clusters = status["node"] == .integer(id)
                 ? [] : (try? client.get("/v1/clusters"))?["clusters"]?.elements
-        else {
-            Terminal.writeLine("Its votes could not be read. Check 'flotilla status' before you stop it.", to: .error)
-            return false
-        }
+        else { return nil }
         if clusters.contains(where: { $0["voters"]?.elements.contains(.integer(id)) == true }) { return true }
         return status["groups"]?.elements.contains { group in
             // A removed node's own view of a group ends when the leader stops sending to it.
