@@ -49,6 +49,8 @@ package actor ClientConnection {
     /// Which address is next.
     private var attempts = 0
     private var backoff = Backoff()
+    /// The last node has refused a request. The next may do so too, so its hello does not end the backoff.
+    private var wasSentAway = false
     private var random = SystemRandomNumberGenerator()
     private var nextAttempt = MonotonicTime(nanoseconds: 0)
     private var lastHeard = MonotonicTime(nanoseconds: 0)
@@ -153,6 +155,7 @@ package actor ClientConnection {
             }
         case .disconnected, .closing, .stopped: break
         }
+        flush()
         arm()
     }
 
@@ -218,7 +221,7 @@ package actor ClientConnection {
             }
             phase = .ready(connection)
             lastProblem = "\(connection.remoteAddress) has not answered"
-            backoff = Backoff()
+            if !exchange(&wasSentAway, with: false) { backoff = Backoff() }
             flush()
         }
         for answer in frame.answers { take(answer, connection) }
@@ -233,6 +236,9 @@ package actor ClientConnection {
                 // Another node answers for the fleet as well.
                 lastProblem = failure.message
                 if item.isRepeatable { waiting.append(item) } else { expire(item) }
+                wasSentAway = true
+                // Closing would fail those requests, and a node without a quorum may still answer them.
+                if item.isRepeatable, sent.values.contains(where: { !$0.isRepeatable }) { return }
                 return close(connection)
             }
             finish(item, .failure(failure.error))

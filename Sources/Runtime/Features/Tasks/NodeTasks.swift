@@ -275,7 +275,13 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     package func workerGoesOn(
         _ worker: TaskWorker, _ beats: [(token: TaskToken, progress: [UInt8]?)]
     ) async throws -> [TaskToken] {
-        try await router.unlessIsolated { await self.deliver(beats, of: worker) }
+        do {
+            return try await router.unlessIsolated { await self.deliver(beats, of: worker) }
+        } catch {
+            // The quorum may return, and a task's heartbeat timeout keeps running.
+            for beat in beats { _ = owned.hear(beat.token.digest, progress: beat.progress) }
+            throw error
+        }
     }
 
     private func deliver(_ beats: [(token: TaskToken, progress: [UInt8]?)], of worker: TaskWorker) async -> [TaskToken]
