@@ -33,6 +33,7 @@ final class LentBody: RemoteExecution {
     static let objectPriority = TaskOffer.priorities.upperBound - 1
     /// A query waits so long for a worker.
     private static let queryPatience: Duration = .seconds(5)
+    private static let pollingTime: Duration = .seconds(10)
 
     let queue: String
     private let run: Run
@@ -141,14 +142,13 @@ final class LentBody: RemoteExecution {
         return workerBuild.withLock { $0 != newestBuild }
     }
 
-    /// Only newer code may wait for a message that is left, and nothing else would wake the run.
-    private func referUnreadMessages() async throws {
-        guard hasNewerBuild,
-            try await environment.withMachine({ [key] in $0.state.runs[key]?.messages?.waitingCount ?? 0 }) > 0
-        else { return }
-        tasks.refer(key)
-        // As a missed change, it starts the next execution.
-        changeCount.withLock { $0 += 1 }
+    /// Only newer code may wait for a message that is left. A run that polls gets to that code by itself.
+    private func strandsMessage(until time: Int64?) async throws -> Bool {
+        guard hasNewerBuild, time ?? .max > environment.loop.wallNow.nanoseconds + Self.pollingTime.clampedNanoseconds
+        else { return false }
+        return try await environment.withMachine { [key] machine in
+            machine.state.runs[key]?.messages?.waitingCount ?? 0 > 0
+        }
     }
 
     // MARK: The end
@@ -159,9 +159,19 @@ final class LentBody: RemoteExecution {
             case .rests(let until, _, let isDisturbed):
                 _ = try await execution.propose(.lendRun(execution.address, to: nil))
                 if isDisturbed { execution.notePrematureEviction() }
-                try await referUnreadMessages()
+                if try await strandsMessage(until: until) {
+                    tasks.refer(key)
+                    // As a missed change, it starts the next execution.
+                    changeCount.withLock { $0 += 1 }
+                }
                 return .some(until)
-            case .mismatch where hasNewerBuild || !isReferral && run.isObjectWithRecordedState(key): tasks.refer(key)
+            case .mismatch where !isReferral && run.isObjectWithRecordedState(key):
+                // An object has no step in doubt, so it keeps its owner.
+                _ = try await execution.propose(.lendRun(execution.address, to: nil))
+                tasks.refer(key)
+                return .some(nil)
+            // Another owner knows nothing of this, and refers the run again if it has to.
+            case .mismatch where hasNewerBuild: tasks.refer(key)
             case .mismatch(let reason):
                 execution.note(mismatch: reason.cut(WorkflowLimits.reasonBytesMax - 16))
                 return nil

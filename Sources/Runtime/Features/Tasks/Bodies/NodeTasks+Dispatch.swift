@@ -44,12 +44,15 @@ extension NodeTasks: WorkflowDispatcher {
         }
         var terms = BodyTerms(run, key, environment)
         (terms.query, terms.queryInput) = (query, LinkBytes(input))
+        var refusal: (any Error)?
         for _ in 1...Self.queryAttemptsMax {
             let body = LentBody(run, key, terms, queue: queue, environment, self)
             do {
                 if let answer = try await body.answer() { return answer }
             } catch  where body.hasAnswered && body.hasNewerBuild {
-                terms.isReferral = true
+                (terms.isReferral, refusal) = (true, error)
+            } catch let error as WorkflowError where !body.hasAnswered {
+                throw refusal ?? error
             }
         }
         throw WorkflowError(.unavailable, "the workers of queue '\(queue)' have declined the query; try again")
