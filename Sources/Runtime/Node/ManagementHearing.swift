@@ -18,9 +18,11 @@ final class ManagementHearing: Sendable {
 
     /// With every tick, on the loop: whoever hears the leader is told of all that is decided, and a leader decides
     /// while it hears a majority. Who was away for longer may lack a part of the log, and has to ask.
-    func tick(_ core: NodeCore) {
+    func tick(_ core: NodeCore, hasTokens: Bool) {
         let now = core.loop.now
         guard isFresh(at: now), let leader = core.hosted[ManagementState.group]?.assumeIsolatedLeader else { return }
+        // A learner remembers a leader that has lost its majority, so it has to ask.
+        guard !hasTokens || leader.voters.contains(core.node) else { return }
         let heard = leader.node == core.node ? leader.voters : [leader.node]
         let silences = heard.map { $0 == core.node ? .zero : core.silence(of: $0) ?? Self.limit }.sorted()
         guard !silences.isEmpty else { return }
@@ -32,7 +34,8 @@ final class ManagementHearing: Sendable {
     func run(_ core: NodeCore) async {
         while !Task.isCancelled {
             let begin = core.loop.now
-            if !isFresh(at: begin), let group = try? await core.hosted.group(ManagementState.group),
+            if !isFresh(at: begin.advanced(by: Self.limit * 2 / 3)),
+                let group = try? await core.hosted.group(ManagementState.group),
                 (try? await group.barrier()) != nil
             {
                 lastHeard.withLock { $0 = begin }

@@ -44,6 +44,13 @@ final class NodeAccess: Sendable {
         await hearing.run(services.core)
     }
 
+    /// On the loop.
+    func tick(_ services: NodeServices) {
+        let hasTokens = control.directory != nil && services.directory.read { !$0.tokens.isEmpty }
+        hearing.tick(services.core, hasTokens: hasTokens)
+        services.directory.refusesTokens.withLock { $0 = hasTokens && !hearing.isFresh(at: services.core.loop.now) }
+    }
+
     /// Returns once the audit log has been written.
     func finish() async { await control.audit?.finish() }
 }

@@ -143,7 +143,7 @@ final class NodeServices: Sendable {
             machines.checkpoints.retry(now: core.loop.now)
             noteMistake()
             machines.watchMembers(core)
-            access.hearing.tick(core)
+            access.tick(self)
             for feature in features { feature.tick() }
             backupSource.expire()
         }

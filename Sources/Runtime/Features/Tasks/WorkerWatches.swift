@@ -87,8 +87,9 @@ extension NodeTasks {
         return hasLostNode ? true : await lacksQuorum()
     }
 
-    /// Whether a cluster of this node has no leader. Its readiness check then fails, so its workers may not reach it.
+    /// Whether a lost quorum may keep workers away, because it fails the readiness check or the check of their tokens.
     func lacksQuorum() async -> Bool {
+        if router.directory.refusesTokens.withLock({ $0 }) { return true }
         for group in router.core.hosted.all where group.identity.kind == .workflow {
             if let membership = try? await group.membership(), membership.leader == nil { return true }
         }
