@@ -25,7 +25,6 @@ final class StreamClient: Sendable {
         case message(NodeMessage, from: Address)
         /// All messages of a response were delivered.
         case response
-        case failure
     }
 
     private struct State {
@@ -154,7 +153,7 @@ final class StreamClient: Sendable {
         for (address, bytes) in try state.withLock({ try take(response, to: request, &$0) }) {
             try handle(.message(NodeMessage(decoding: bytes), from: address))
         }
-        try handle(response == nil ? .failure : .response)
+        if response != nil { try handle(.response) }
         bell.ring()
     }
 

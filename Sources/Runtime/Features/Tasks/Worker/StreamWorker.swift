@@ -55,7 +55,7 @@ final class StreamWorker: Sendable {
     private static let farewellTime: Duration = .seconds(3)
     private static let pollTicks = Int(NodeTasks.pollWait / StreamPipe.tickInterval)
 
-    /// Fulfilled when the workflows are registered, or the first request has failed.
+    /// Fulfilled when the workflows are registered.
     let firstContact = Promise<Void>()
     private let profile: TaskWorker
     private let code: BodyWorker
@@ -230,7 +230,6 @@ final class StreamWorker: Sendable {
     @Sendable private func handle(_ event: StreamClient.Event) throws {
         noticeFreeze()
         switch event {
-        case .failure: firstContact.fulfill(())
         case .response:
             state.withLock { $0.ticksWithoutFleet = 0 }
             ask()
