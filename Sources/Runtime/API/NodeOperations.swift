@@ -58,7 +58,7 @@ package protocol NodeOperations: Sendable {
         _ id: String, namespace: String, from step: String, occurrence: UInt64, newID: String?, version: UInt32?
     ) async throws -> (info: WorkflowInfo, isNew: Bool)
     func moveWorkflow(_ id: String, namespace: String, to target: WorkflowTarget) async throws -> WorkflowInfo
-    func unregisterWorkflow(_ name: String, version: UInt32?, force: Bool) async throws
+    func unregisterWorkflow(_ name: String, version: UInt32?, force: Bool, toQueue queue: String?) async throws
     func pruneWorkflow(_ id: String, namespace: String) async throws
     /// - Returns: how many runs were removed, and whether there are more to remove.
     func pruneWorkflows(

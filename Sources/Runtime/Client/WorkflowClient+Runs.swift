@@ -164,9 +164,12 @@ extension WorkflowClient {
     /// - Parameters:
     ///   - version: nil removes all versions.
     ///   - force: removes it although runs or schedules need it. The runs are then parked.
+    ///   - queue: gives the workflow to this queue instead, so that its runs and starts wait for the new workers.
     /// - Throws: `WorkflowError` with `notFound`, or with `conflict` if it is needed or a live worker has it.
-    public func unregisterWorkflow(_ name: String, version: UInt32? = nil, force: Bool = false) async throws {
-        _ = try await perform(Requests.Unregister(name: name, version: version, force: force))
+    public func unregisterWorkflow(
+        _ name: String, version: UInt32? = nil, force: Bool = false, toQueue queue: String? = nil
+    ) async throws {
+        _ = try await perform(Requests.Unregister(name: name, version: version, force: force, queue: queue))
     }
 
     /// Deletes a finished run and its history. Its workflow ID can then be reused.

@@ -41,13 +41,22 @@ enum VersionCommands {
             arguments: ["NAME"],
             options: [
                 .value("version", "N", "only this version (default: all)"),
-                .flag("force", "even if runs or schedules need it; the runs are parked"), APIClient.option,
+                .flag("force", "even if runs or schedules need it; the runs are parked"),
+                .value(
+                    "to-queue", "QUEUE", "give it to this queue, so that its runs and starts wait for the new workers"),
+                APIClient.option,
             ])
     ) { options in
         let (name, version) = (options.arguments[0], try options.number("version", in: 1...UInt32.max))
         _ = try APIClient(options).send(
             "DELETE", "/v1/workflow-versions/" + PercentEncoding.encode(name),
-            query: [("version", version.map { "\($0)" }), ("force", options.has("force") ? "1" : nil)])
+            query: [
+                ("version", version.map { "\($0)" }), ("force", options.has("force") ? "1" : nil),
+                ("toQueue", options.string("to-queue")),
+            ])
+        if let queue = options.string("to-queue") {
+            return Terminal.writeLine("\(name) now belongs to the queue \(queue).")
+        }
         Terminal.writeLine("Unregistered \(version.map { "version \($0) of " } ?? "")\(name).")
     }
 }

@@ -197,7 +197,7 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
         Self.run(status: .running).info
     }
 
-    func unregisterWorkflow(_ name: String, version: UInt32?, force: Bool) async throws {}
+    func unregisterWorkflow(_ name: String, version: UInt32?, force: Bool, toQueue queue: String?) async throws {}
 
     func pruneWorkflow(_ id: String, namespace: String) async throws {
         calls.withLock { $0.pruned.append(id) }

@@ -25,10 +25,11 @@ enum VersionRoutes {
         Route(
             "DELETE /v1/workflow-versions/{name}", .operator, "unregisterWorkflow",
             "Removes a workflow that workers have registered, or one version of it.",
-            query: ["version?": .count(Int(UInt32.max)), "force?": .bit], traits: .selects
+            query: ["version?": .count(Int(UInt32.max)), "force?": .bit, "toQueue?": .text], traits: .selects
         ) { call in
             try await call.node.unregisterWorkflow(
-                call[0], version: call.request.number("version", in: 1...UInt32.max), force: call.request.flag("force"))
+                call[0], version: call.request.number("version", in: 1...UInt32.max), force: call.request.flag("force"),
+                toQueue: call.request.query("toQueue"))
             return .done
         },
         Route(

@@ -239,10 +239,11 @@ extension Requests {
         var name: String
         var version: UInt32?
         var force: Bool
+        var queue: String?
 
         var subject: String? { name }
         func perform(on node: some ServingNode) async throws -> Nothing {
-            try await node.router.unregister(name, version: version, force: force)
+            try await node.router.unregister(name, version: version, force: force, toQueue: queue)
             return Nothing()
         }
     }

@@ -9,7 +9,11 @@ import FlotillaWorkflows
 
 extension WorkflowRouter {
     /// - Parameter version: nil for all.
-    package func unregister(_ name: String, version: UInt32?, force: Bool) async throws {
+    package func unregister(_ name: String, version: UInt32?, force: Bool, toQueue queue: String?) async throws {
+        if let queue, version != nil || !(1...128).contains(queue.utf8.count) {
+            throw WorkflowError(
+                .invalidInput, "a queue takes all versions of a workflow, and its name has 1 to 128 bytes")
+        }
         let subject = (version.map { "version \($0) of " } ?? "") + "workflow '\(name)'"
         try await core.hosted.group(ManagementState.group).barrier()
         // There are no registrations below `FeatureLevel.release4`.
@@ -22,6 +26,7 @@ extension WorkflowRouter {
         if let worker = workers.first(where: { $0.has(known, version: version) }) {
             throw WorkflowError(.conflict, "worker '\(worker.name)' still has \(subject); stop its workers first")
         }
+        if let queue { return try await give(known, to: queue) }
         func isMeant(_ other: WorkflowVersion) -> Bool {
             other.type == name && version ?? other.version == other.version
         }
@@ -51,6 +56,17 @@ extension WorkflowRouter {
         {
             try await core.loop.sleep(for: .milliseconds(50))
         }
+    }
+
+    /// One command registers the workflow again, with its versions and the order of its builds.
+    private func give(_ known: WorkflowRegistration, to queue: String) async throws {
+        var history: [[WorkflowRegistration.Offer]] = known.builds.map {
+            [.init(version: known.currentVersion, build: $0)]
+        }
+        history += [known.versions.map { .init(version: $0) }, known.offers]
+        let registrations = history.map { WorkflowRegistration(name: known.name, queue: queue, offers: Set($0)) }
+        try await core.manage(
+            [.unregisterWorkflow(known.name, version: nil)] + registrations.map { .registerWorkflow($0) })
     }
 
     /// Refuses a bulk move that every run would refuse.

@@ -218,4 +218,28 @@ struct DeployOperationTests {
             }
         }
     }
+
+    @Test("a workflow that is given to another queue accepts starts, and keeps the order of its builds")
+    func otherQueue() async throws {
+        try await withStockFleet { simulation in
+            let (node, code) = (try simulation.node(1), order(1, simulation))
+            for build in ["older", "newer"] {
+                try await workers.run(["v"], [code.pinned()], build: build, in: simulation) {
+                    await simulation.advance(by: .seconds(2))
+                }
+                await simulation.advance(by: .seconds(15))
+            }
+            try await node.start(code, id: "a", input: 0)
+            try await node.unregisterWorkflow("order", toQueue: "shop")
+            try await node.start(code, id: "b", input: 0)
+            try await workers.run(["w"], [code.pinned()], queue: "shop", build: "newer", in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                try await workers.run(["v"], [code.pinned()], queue: "shop", build: "older", in: simulation) {
+                    await simulation.advance(by: .seconds(10))
+                    try await node.start(code, id: "c", input: 0)
+                    for id in ["a", "b", "c"] { #expect(try await finish(id, simulation) == "1 w") }
+                }
+            }
+        }
+    }
 }
