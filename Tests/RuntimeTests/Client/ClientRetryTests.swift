@@ -96,6 +96,24 @@ struct ClientRetryTests {
         }
     }
 
+    @Test("the refusal of a read does not fail a control that the node still answers")
+    func refusedBesideControl() async throws {
+        try await withRelay { _, relay, calls in
+            async let done: Void = withFlotillaClient([relay]) { client async throws in
+                async let control = client.request("control", [], isRepeatable: false)
+                async let read = client.request("read", [], isRepeatable: true)
+                let answers = try await [control, read]
+                #expect(answers == [[1], [2]])
+            }
+            var arrivals = calls.makeAsyncIterator()
+            let open = [await arrivals.next(), await arrivals.next()].compactMap(\.self)
+            open.first { $0.name == "read" }?.answer(.failure(WorkflowError(.stopped, "no majority")))
+            await arrivals.next()?.answer(.success([2]))
+            open.first { $0.name == "control" }?.answer(.success([1]))
+            try await done
+        }
+    }
+
     @Test("an update that outlasts the node's wait is asked again under the same ID")
     func longUpdate() async throws {
         try await withRelay { _, relay, calls in

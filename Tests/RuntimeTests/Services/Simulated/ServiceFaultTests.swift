@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaFleet
 @testable import FlotillaNode
 @testable import FlotillaRouting
+@testable import FlotillaServices
 @testable import FlotillaValues
 @testable import RuntimeTestSupport
 
@@ -215,6 +216,22 @@ struct ServiceFaultTests {
                 let after = try await simulation.node(others[0]).running().directory.state.services.instances
                 #expect(after.map(\.number) == before.map(\.number), "seed \(seed)")
             }
+        }
+    }
+
+    @Test("a node that was removed during a partition ends its instances, and gives out no addresses")
+    func removedWhileCutOff() async throws {
+        try await Self.withServices(seed: 1) { simulation in
+            let node = try simulation.node(5)
+            let feature = try await node.feature(RunningServices.self)
+            simulation.partition([5], from: [1, 2, 3, 4])
+            await simulation.advance(by: .seconds(10))
+            try await simulation.node(1).removeNode(NodeID(5))
+            await simulation.advance(by: .seconds(20))
+            #expect(!feature.isIdle)
+            simulation.heal()
+            try await simulation.wait(until: "its instances have ended", within: .seconds(60)) { feature.isIdle }
+            await #expect(throws: WorkflowError.self) { _ = try await feature.fleetServices() }
         }
     }
 
