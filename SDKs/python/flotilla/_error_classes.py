@@ -96,6 +96,11 @@ def _restorable(problem: BaseException) -> BaseException:
     return substitute
 
 
+def is_registered_itself(problem: BaseException) -> bool:
+    """Whether an exception's own class is registered. Version 0.2.0 recorded the value of no other."""
+    return type(problem) in _names
+
+
 def is_registered(problem: BaseException) -> bool:
     """Whether an exception's class, or one of its bases, is registered."""
     return _base(problem) is not None

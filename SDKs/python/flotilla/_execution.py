@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _cleanup, _defaults, _failures, _refusals, _renames
+from . import _cleanup, _defaults, _error_classes, _failures, _refusals, _renames
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -63,6 +63,8 @@ class Execution(WorkflowLoop):
         self.is_cancelled = False
         #: The test kit replays a failed run. Version 0.2.0 failed runs for a refusal or a wrapped cancellation.
         self.has_failed = False
+        #: The failure of that run.
+        self.recorded_failure: dict[str, Any] | None = None
         #: Set once the engine has accepted `continue_as_new`.
         self.continuation: Continuation | None = None
         #: In a replay, the latest error of the function's own that has ended a task or a block.
@@ -350,9 +352,13 @@ class Execution(WorkflowLoop):
 
     async def _fix_defaults(self, what: str, occurrence: int, completed: bytes) -> bytes:
         """Returns a value with the defaults that its first decoding drew. No cancellation may drop the value."""
+        return await self.ask(frames.FIX_INPUT, what, options(occurrence=occurrence), completed)
+
+    async def ask(self, kind: int, name: str, options: bytes = b"", payload: bytes = b"") -> bytes:
+        """Makes a call of the SDK's own, which leaves a task's cancellation to the next call."""
         branch = self.branch()
         owed, branch.owed = branch.owed, 0
-        call = self.call(frames.FIX_INPUT, what, options(occurrence=occurrence), completed)
+        call = self.call(kind, name, options, payload)
         branch.owed, call.is_cancellable = owed, False
         return await call.reply()
 
@@ -400,8 +406,8 @@ class Execution(WorkflowLoop):
         self._scopes.pop(scope.number, None)
         self.leave(scope, outcome_of(branch))
 
-    def leave(self, scope: Scope, problem: BaseException | None) -> None:
-        """Ends a scope, which has returned or raised."""
+    def leave(self, scope: Scope, problem: BaseException | None, is_revised: bool = True) -> None:
+        """Ends a scope. Without `is_revised`, its error lacks changes and wrapped causes, as in version 0.2.0."""
         scope.is_open = False
         if problem is None:
             self.post(frames.EXIT, scope.number)
@@ -413,8 +419,12 @@ class Execution(WorkflowLoop):
         stack = _failures.stack(bug or problem) if needs_stack else None
         if _failures.is_expiry(problem):
             problem = TimedOut("a timeout has expired")
-        flags = frames.UNCHANGED if is_unchanged and not _failures.needs_new_record(problem) else 0
-        self.post(frames.THROW, scope.number, cause, flags, payload=_failures.describe(problem, stack, bug is not None))
+        if scope is self.root and self.recorded_failure is not None:
+            is_revised = _failures.is_recorded_as(problem, self.recorded_failure)
+        flags = frames.UNCHANGED if is_unchanged and not (is_revised and _failures.needs_new_record(problem)) else 0
+        has_value = is_revised or _error_classes.is_registered_itself(problem)
+        payload = _failures.describe(problem, stack, bug is not None, has_value)
+        self.post(frames.THROW, scope.number, cause, flags, payload=payload)
 
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)

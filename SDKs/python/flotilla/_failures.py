@@ -45,7 +45,7 @@ def _text(problem: BaseException) -> str:
     return text[:_MESSAGE_MAX].encode(errors="backslashreplace").decode()
 
 
-def describe(problem: BaseException, stack: str | None = None, is_bug: bool = False) -> bytes:
+def describe(problem: BaseException, stack: str | None = None, is_bug: bool = False, has_value: bool = True) -> bytes:
     """Returns the payload for an exception. This never fails."""
     members: dict[str, object] = {"type": _classes.name_of(type(problem)), "message": _text(problem)}
     if stack is not None:
@@ -56,7 +56,7 @@ def describe(problem: BaseException, stack: str | None = None, is_bug: bool = Fa
         members["code"] = BRANCH_CANCELLED
     elif isinstance(problem, FlotillaError) and not _classes.is_registered(problem):
         members["code"] = problem.code
-    elif (value := _classes.value_of(problem, *_causes_of_calls(problem))) is not None:
+    elif has_value and (value := _classes.value_of(problem, *_causes_of_calls(problem))) is not None:
         members["value"] = value
     return encode(members)
 
@@ -199,6 +199,20 @@ def needs_new_record(problem: BaseException) -> bool:
         # The engine would drop a value beside a code.
         warn(f"a change to the cause of a {type(problem).__name__} is not recorded; raise the cause itself")
     return carried is problem
+
+
+def has_revised_cause(problem: BaseException) -> bool:
+    """Whether version 0.2.0 gave the engine another value for an exception that ends a scope."""
+    problem = decisive(problem)
+    if _ORIGIN in vars(problem):
+        return needs_new_record(problem)
+    return not _classes.is_registered_itself(problem) and "value" in parse(describe(problem))
+
+
+def is_recorded_as(problem: BaseException, failure: dict[str, Any]) -> bool:
+    """Whether a run's failure has an exception's type and message."""
+    recorded = failure["type"], failure["message"]
+    return recorded == (_classes.name_of(type(problem)), _text(problem))
 
 
 def is_expiry(problem: BaseException) -> bool:

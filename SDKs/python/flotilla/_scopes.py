@@ -27,6 +27,8 @@ R = TypeVar("R")
 _MISSED_PATCH = "flotilla.compensate-after-wait"
 # Histories from before this patch counted a wrapped cancellation as the failure of a map's branch.
 _WRAPPED_PATCH = "flotilla.cancel-map-when-wrapped"
+# Histories from before this patch gave `CompensationFailed` no changed or wrapped error as its `cause`.
+_CAUSE_PATCH = "flotilla.saga-cause"
 
 
 class Compensation:
@@ -67,12 +69,14 @@ class Compensation:
             branch.scope = scope.outer
         execution.pause_if_refused(problem)
         has_tasks = problem is not None and self._joins and bool(_tasks_in(scope, execution))
-        execution.pause_if_bug(problem, is_thrown_next=not has_tasks)
+        has_new_cause = problem is not None and _failures.has_revised_cause(problem)
+        execution.pause_if_bug(problem, is_thrown_next=not has_tasks and not has_new_cause)
         if has_tasks:
             await _end_tasks_in(scope, execution, branch)
+        is_revised = not (has_new_cause and self._undos) or await execution.ask(frames.PATCHED, _CAUSE_PATCH) == b"true"
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False
-        execution.leave(scope, problem)
+        execution.leave(scope, problem, is_revised)
         _failures.mark_reported(problem)
         try:
             await call.reply()

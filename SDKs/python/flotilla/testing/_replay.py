@@ -35,6 +35,7 @@ class _Replayer(Session):
         self._trace: list[str] = []
         self._snapshots: list[_state.Snapshot] = []
         self._has_failed = False
+        self._failure: Document | None = None
 
     def _prepare(self, host: Host) -> None:
         host.observe = self._observe
@@ -43,10 +44,12 @@ class _Replayer(Session):
         self._trace = execution.trace = []
         self._snapshots = _state.watch(execution)
         execution.has_failed = self._has_failed
+        execution.recorded_failure = self._failure
 
     async def check(self, recording: Recording) -> None:
         self._trace, self._snapshots = [], []
         self._has_failed = recording.history.get("workflow", {}).get("status") == "failed"
+        self._failure = recording.history["workflow"].get("failure") if self._has_failed else None
         problem = (await self.request("POST", "/host/replay", recording.history))["mismatch"]
         # An open run has got further in one of the two.
         for first, second in zip(recording.trace, self._trace, strict=False):
