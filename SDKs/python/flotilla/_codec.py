@@ -17,7 +17,7 @@ from uuid import UUID
 from . import _converters, _pydantic
 from ._decoding import convert, decoder, is_record, parse
 from ._encoding import encode, encoder, members_of, warn
-from ._equal_values import SCALARS, are_same_builtins, retyped
+from ._equal_values import SCALARS, Visits, are_same_builtins, retyped
 from .errors import Unencodable
 
 _PLAIN = SCALARS | {dict, list}
@@ -132,13 +132,17 @@ class Codec:
         is_equal = False
         with contextlib.suppress(Exception):
             is_equal = not self._is_subtle and bool(back == value)
-        changes = [] if is_equal else list(_judged(self._changes(value, back, "", set()), self.hint))
-        changes += self._changes_of_class(value, back, is_equal=not changes)
+        changes: list[_Change] = []
+        try:
+            changes += () if is_equal else _judged(self._changes(value, back, "", Visits()), self.hint)
+            changes += self._changes_of_class(value, back, is_equal=not changes)
+        except RecursionError:
+            warn(f"{self._what or 'a value'} is only partly checked for changes: its chain of links is too long")
         return min(changes, key=lambda change: (change.is_declared, not change.text)) if changes else None
 
     def _changes_of_class(self, value: object, back: object, is_equal: bool) -> Iterator[_Change]:
         """Code that only compares such a value works, so it is refused only if it takes on another meaning."""
-        for path, item, new in retyped(value, back):
+        for path, item, new in retyped(value, back, Visits()):
             kind, other = generic_of(type(item)), generic_of(type(new))
             are_rivals = any(kind in classes and other in classes for classes in self._choices)
             is_asked_for = not are_rivals and (kind in _PLAIN or kind in (tuple, set, bytes))
@@ -150,7 +154,7 @@ class Codec:
             else:
                 yield _Change(path, f"{text}; annotate it with only its own type", True, is_equal=is_equal)
 
-    def _changes(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
+    def _changes(self, value: Any, back: Any, path: str, seen: Visits) -> Iterator[_Change]:
         kind, other = type(value), type(back)
         members, returned = members_of(value), members_of(back)
         if kind is other and (converter := _converters.find(kind)):
@@ -171,15 +175,17 @@ class Codec:
             text = "" if is_same else "str becomes bytes, as if it were Base64; pass bytes"
             yield _Change(path, text, is_same or self._is_input)
         elif members is not None and returned is not None and generic_of(kind) is generic_of(other):
+            if not seen.is_first(value, back):
+                return
             fields, private = getattr(kind, "__dataclass_fields__", members), _pydantic.private_data(value)
             for name, item in members.items():
                 if name in fields and name not in private:
                     yield from _judged(self._changes(item, returned.get(name), f"{path}.{name}", seen), kind, name)
-                elif id(item) in seen:
+                elif id(item) in seen.attributes:
                     continue
                 elif has_same_json(item, returned.get(name)):
                     # Many objects may share one list, such as that of their siblings.
-                    seen.update([id(item)] if isinstance(item, list | dict) else [])
+                    seen.attributes.update([id(item)] if isinstance(item, list | dict) else [])
                 else:
                     yield _Change(f"{path}.{name}", "it is not a field", True)
         elif members is None and returned is None and isinstance(value, Mapping) and isinstance(back, Mapping):
@@ -195,7 +201,7 @@ class Codec:
                         f"{path}.{name}", "a container's attribute is not stored; use a dataclass", kind is not other
                     )
 
-    def _changes_of_entries(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
+    def _changes_of_entries(self, value: Any, back: Any, path: str, seen: Visits) -> Iterator[_Change]:
         if _has_repeated_key(value):
             yield _Change(path, "a key has several values; pass a dict of lists")
         if len(value) != len(back):
@@ -206,7 +212,7 @@ class Codec:
             yield from self._changes(key, new_key, f"{path}.<key>", seen)
             yield from self._changes(item, new, f"{path}.{key}", seen)
 
-    def _changes_of_items(self, value: Any, back: Any, path: str, seen: set[int]) -> Iterator[_Change]:
+    def _changes_of_items(self, value: Any, back: Any, path: str, seen: Visits) -> Iterator[_Change]:
         if type(value) is not type(back) and not _is_equal(value, back):
             change = self._replacement(type(value), type(back), path)
             yield change._replace(is_declared=type(value) not in self._rivals)

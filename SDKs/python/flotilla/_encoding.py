@@ -72,25 +72,28 @@ def _simplify(value: Any, by_alias: bool = True, omits_unset: bool = False) -> A
     raise _converters.refusal(type(value))
 
 
-def _with_plain_keys(value: Any, simplify: Callable[[Any], Any], path: str = "") -> Any:
+def _with_plain_keys(value: Any, simplify: Callable[[Any], Any], path: str = "", outer: tuple[int, ...] = ()) -> Any:
     if value is None or isinstance(value, str | int) or (isinstance(value, float) and math.isfinite(value)):
         return value
+    if id(value) in outer:
+        raise ValueError(f"{path.lstrip('.') or 'it'} points back at a value that contains it; store an ID instead")
+    outer += (id(value),)
     if isinstance(value, dict):
         if any(isinstance(key, tuple) for key in value):
             raise ValueError(f"{path.lstrip('.') or 'it'} has a tuple as a key; use a string, or a list of pairs")
         return {
-            _with_plain_keys(key, simplify, path): _with_plain_keys(item, simplify, f"{path}.{key}")
+            _with_plain_keys(key, simplify, path): _with_plain_keys(item, simplify, f"{path}.{key}", outer)
             for key, item in value.items()
         }
     if isinstance(value, list | tuple):
-        return [_with_plain_keys(item, simplify, f"{path}[{index}]") for index, item in enumerate(value)]
+        return [_with_plain_keys(item, simplify, f"{path}[{index}]", outer) for index, item in enumerate(value)]
     try:
         if isinstance(value, float):
             raise ValueError(f"JSON has no {value}; use None or a string")
         simple = simplify(value)
     except Exception as error:
         raise ValueError(f"at {path.lstrip('.')}: {error}" if path else str(error)) from None
-    return _with_plain_keys(simple, simplify, path)
+    return _with_plain_keys(simple, simplify, path, outer)
 
 
 @functools.cache
@@ -153,7 +156,9 @@ def _refuse_secrets(value: Any, payload: bytes, path: str = "") -> None:
     elif hasattr(type(value), "model_validate_json"):
         for name, item in (members_of(value) or {}).items():
             written = value.model_dump_json(include=None if value.__pydantic_root_model__ else {name})
-            _refuse_secrets(item, written.encode(), f"{path}.{name}")
+            # An excluded field may point back at its owner.
+            if _MASK in written.encode():
+                _refuse_secrets(item, written.encode(), f"{path}.{name}")
     elif isinstance(value, Mapping) or (dataclasses.is_dataclass(value) and not _converters.find(type(value))):
         for name, item in (value if isinstance(value, Mapping) else _simplify(value)).items():
             _refuse_secrets(item, payload, f"{path}.{name}")

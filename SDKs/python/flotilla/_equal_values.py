@@ -22,14 +22,32 @@ def are_same_builtins(value: Any, back: Any) -> bool:
         return False
 
 
-def retyped(value: Any, back: Any) -> Iterator[tuple[str, Any, Any]]:
+class Visits:
+    """What a comparison has met. A validator may restore links that form cycles."""
+
+    def __init__(self) -> None:
+        #: The IDs of attributes that are not fields, and whose JSON is unchanged.
+        self.attributes: set[int] = set()
+        # Holding the objects keeps their IDs from being reused.
+        self._pairs: dict[tuple[int, int], tuple[object, object]] = {}
+
+    def is_first(self, value: object, back: object) -> bool:
+        """Notes a pair, and returns whether it is new."""
+        pair = value, back
+        return self._pairs.setdefault((id(value), id(back)), pair) is pair
+
+
+def retyped(value: Any, back: Any, seen: Visits | None = None) -> Iterator[tuple[str, Any, Any]]:
     """Yields the path and both forms of each part that decoding gives another class."""
     if type(value) is not type(back):
         yield "", value, back
+    seen = seen or Visits()
+    if not seen.is_first(value, back):
+        return
     for form, pairs in _parts(value, back):
         for place, item, new in pairs:
             if type(item) is not type(new) or type(item) not in SCALARS:
-                for path, one, other in retyped(item, new):
+                for path, one, other in retyped(item, new, seen):
                     yield form.format(place) + path, one, other
 
 
