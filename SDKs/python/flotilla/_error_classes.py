@@ -139,6 +139,7 @@ def value_of(problem: BaseException, *other_causes: BaseException) -> dict[str, 
     for link in links:
         if type(link) is TaskFailure:
             value = {"type": _cut(_escaped(str(link.type))), "message": _cut(_escaped(str(link.message)))}
+            value["isRetryable"] = bool(link.is_retryable)
             return value if link is problem else value | {_WRAPPED: "TaskFailure"}
     return None
 
@@ -401,7 +402,7 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     kind = _class_of(name, marks)
     if kind is None:
         is_task = marks.get(_WRAPPED, name) == "TaskFailure" and marks.keys() >= {"type", "message"}
-        return (TaskFailure(marks["type"], marks["message"]) if is_task else None), True
+        return (TaskFailure(marks["type"], marks["message"], marks.get("isRetryable", True)) if is_task else None), True
     try:
         # The parameters of __init__ often differ from `args`.
         blank = kind.__new__(kind)

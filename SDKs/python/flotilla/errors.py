@@ -16,11 +16,13 @@ class Failure:
 class TaskFailure(Exception):
     """What a task's worker has reported, or a timeout such as `QueueTimeout`. It is the `cause` of a `StepFailed`."""
 
-    def __init__(self, type: str, message: str) -> None:
+    def __init__(self, type: str, message: str, is_retryable: bool = True) -> None:
         super().__init__(type, message)
         #: The error's type, as the worker has named it.
         self.type = type
         self.message = message
+        #: Whether the worker has allowed another attempt.
+        self.is_retryable = is_retryable
 
     def __str__(self) -> str:
         return f"{self.type}: {self.message}"

@@ -1,11 +1,13 @@
 """Errors that workflow code wraps, unwraps or passes on."""
 
 import asyncio
+import json
 from dataclasses import dataclass
 
 import pytest
 
 import flotilla
+from flotilla import _failures
 from support import echo, node_with, result_of, until_waiting
 
 pytestmark = pytest.mark.flotilla
@@ -202,3 +204,11 @@ async def test_a_run_whose_map_has_tolerated_a_wrapped_cancellation_keeps_replay
         history = await run.history()
     is_linked = True
     await flotilla.testing.replay([order], history)
+
+
+@pytest.mark.parametrize("is_retryable", [False, True])
+def test_a_task_failure_is_recorded_again_with_all_that_swift_decodes(is_retryable):
+    value = {"type": "Busy", "message": "later", "isRetryable": is_retryable}
+    failure = {"type": "Busy", "message": "later", "cause": {"type": "TaskFailure", "value": value}}
+    error = _failures.recorded({"code": "stepFailed", "message": "", "failure": failure})
+    assert json.loads(_failures.describe(error.cause))["value"] == value
