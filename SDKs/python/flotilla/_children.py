@@ -6,7 +6,7 @@ from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
 from . import _encoding
 from . import _frames as frames
 from ._decoding import Decoder, decoder, parse
-from ._encoding import Duration, duration, present
+from ._encoding import Duration, checked_attributes, duration, present
 from ._execution import required
 from ._objects import Method, identify_method, method_codec
 from ._saved_values import UNDECLARED
@@ -76,7 +76,7 @@ async def start_child(
         version=1 if version is None else version,
         name=settings.get("name"),
         id=settings.get("id"),
-        attributes=settings.get("attributes"),
+        attributes=checked_attributes(settings.get("attributes")),
         whenParentEnds=settings.get("when_parent_ends"),
         options=start._json() if start else None,
     )

@@ -7,7 +7,7 @@ from typing import Any, TypedDict, TypeVar, Unpack, overload
 
 from . import _failures
 from ._decoding import decoder, parse
-from ._encoding import encode, present
+from ._encoding import checked_attributes, encode, present
 from ._fleet import FleetRequests
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
@@ -97,7 +97,7 @@ class Client(FleetRequests):
         body = {"type": name, "input": input_codec(workflow, version).plain(input, is_internal=True)} | present(
             id=id,
             version=version,
-            attributes=settings.get("attributes"),
+            attributes=checked_attributes(settings.get("attributes")),
             options=options._json() if options else None,
         )
         if signal:

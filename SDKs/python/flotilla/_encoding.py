@@ -167,6 +167,14 @@ def _refuse_secrets(value: Any, payload: bytes, path: str = "") -> None:
             _refuse_secrets(item, payload, f"{path}[{index}]")
 
 
+def checked_attributes(attributes: Mapping[str, object] | None) -> Mapping[str, object] | None:
+    """Returns a run's attributes. Bytes are only logged, because version 0.2.0 accepted them."""
+    for name, value in attributes.items() if isinstance(attributes, Mapping) else ():
+        if isinstance(value, bytes | bytearray):
+            warn(f"attribute {name!r} becomes Base64, because its value is bytes; pass a str")
+    return attributes
+
+
 def present(**members: object) -> dict[str, Any]:
     """Returns the members that are not None."""
     return {name: value for name, value in members.items() if value is not None}

@@ -12,7 +12,7 @@ from . import _attempts
 from . import _frames as frames
 from ._codec import ANY, Codec
 from ._decoding import decoder, parse
-from ._encoding import Duration, duration, encode, moment, options, seconds
+from ._encoding import Duration, checked_attributes, duration, encode, moment, options, seconds
 from ._execution import required, running
 from ._saved_values import UNDECLARED, codec_of, doubt_about
 from ._sent_values import encode_in_run
@@ -142,7 +142,7 @@ class Stream(Generic[Value]):
 
 async def set_attributes(changes: Mapping[str, str | None], *, name: str = "") -> None:
     """Sets attributes that lists can filter by. None removes an attribute."""
-    await _record("set_attributes", frames.SET_ATTRIBUTES, name, encode(changes))
+    await _record("set_attributes", frames.SET_ATTRIBUTES, name, encode(checked_attributes(changes)))
 
 
 async def attributes() -> dict[str, str]:
