@@ -17,7 +17,7 @@ from uuid import UUID
 from . import _converters, _pydantic
 from ._decoding import convert, decoder, is_record, parse
 from ._encoding import encode, encoder, members_of, warn
-from ._equal_values import SCALARS, Visits, are_same_builtins, retyped
+from ._equal_values import LOST, SCALARS, Visits, are_same_builtins, retyped
 from .errors import Unencodable
 
 _PLAIN = SCALARS | {dict, list}
@@ -143,6 +143,9 @@ class Codec:
     def _changes_of_class(self, value: object, back: object, is_equal: bool) -> Iterator[_Change]:
         """Code that only compares such a value works, so it is refused only if it takes on another meaning."""
         for path, item, new in retyped(value, back, Visits()):
+            if new is LOST:
+                yield _Change(path, "it is not a field", True, is_equal=is_equal)
+                continue
             kind, other = generic_of(type(item)), generic_of(type(new))
             are_rivals = any(kind in classes and other in classes for classes in self._choices)
             is_asked_for = not are_rivals and (kind in _PLAIN or kind in (tuple, set, bytes))

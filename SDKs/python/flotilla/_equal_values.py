@@ -8,9 +8,11 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Any
 
-from . import _converters
+from . import _converters, _pydantic
 
 SCALARS = frozenset([str, int, float, bool, types.NoneType])
+#: Stands for the decoded form of an attribute that is not stored.
+LOST = object()
 
 
 def are_same_builtins(value: Any, back: Any) -> bool:
@@ -58,6 +60,8 @@ def _parts(value: Any, back: Any) -> Iterator[tuple[str, Iterable[tuple[object, 
         # The fields of a class with a converter may form a cycle.
         if not _converters.find(kind):
             yield ".{}", [(name, getattr(value, name, None), getattr(back, name, None)) for name in names]
+            if names[-1] == "model_extra" and _pydantic.owns(kind):
+                yield ".{}", [(name, None, LOST) for name in _pydantic.unstored_names(value)]
     elif isinstance(value, (list, tuple, deque)) and isinstance(back, (list, tuple, deque)):
         yield "[{}]", zip(range(len(value)), value, back, strict=False)
     elif isinstance(value, (Mapping, Set)) and isinstance(back, (Mapping, Set)) and not _converters.find(kind):

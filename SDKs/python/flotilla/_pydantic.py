@@ -41,6 +41,14 @@ def private_data(model: Any) -> dict[str, Any]:
     }
 
 
+def unstored_names(model: Any) -> list[str]:
+    """Returns what `model_copy` has set although it is no field, and the loaded relationships of SQLModel."""
+    kind, held = type(model), vars(model)
+    updated = sorted(getattr(model, "model_fields_set", set()) - kind.model_fields.keys())
+    related = getattr(kind, "__sqlmodel_relationships__", {})
+    return [name for name in (*updated, *related) if name in held and (name not in related or held[name])]
+
+
 def merged(by_alias: Any, by_name: Any) -> Any:
     """Returns JSON that has each field under both its alias and its name."""
     if type(by_alias) is dict and type(by_name) is dict:

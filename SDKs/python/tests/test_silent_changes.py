@@ -1,0 +1,31 @@
+"""Changes that released programs may rely on, and that are therefore only logged."""
+
+import pytest
+from pydantic import BaseModel
+
+import flotilla
+from flotilla._codec import Codec
+from support import node_with
+
+pytestmark = pytest.mark.flotilla
+
+
+async def test_bytes_in_an_attribute_are_logged(caplog):
+    @flotilla.workflow
+    async def tag() -> dict[str, str]:
+        await flotilla.set_attributes({"later": b"a"})
+        return await flotilla.attributes()
+
+    async with node_with(tag) as node:
+        run = await node.start(tag, attributes={"first": b"a"})
+        assert await run.result() == {"first": "YQ==", "later": "YQ=="}
+    assert all(f"attribute '{name}' becomes Base64" in caplog.text for name in ("first", "later"))
+
+
+@pytest.mark.parametrize("extra", ["ignore", "allow"])
+def test_an_update_of_a_model_is_logged_if_no_field_keeps_it(extra, caplog):
+    class Ticket(BaseModel, extra=extra):
+        status: str = "open"
+
+    Codec(list[Ticket], extra).encode([Ticket().model_copy(update={"state": "closed"})])
+    assert ("[0].state: it is not a field" in caplog.text) == (extra == "ignore")
