@@ -91,9 +91,21 @@ def decoder(hint: object) -> Callable[[Any], Any]:
     return lambda value: validate()(json.dumps(value))
 
 
+def _load_row(row: Any) -> None:
+    """A commit empties a row of SQLModel, and pydantic would write what is left."""
+    try:
+        for name in type(row).model_fields:
+            getattr(row, name, None)
+    except Exception as error:
+        remedy = "call session.refresh() after the commit, or pass its ID"
+        raise ValueError(f"its fields cannot be loaded ({type(error).__name__}); {remedy}") from None
+
+
 def dump(value: Any, by_alias: bool, omits_unset: bool, order: Callable[[Any], bytes]) -> Any:
     """Returns a value's plain JSON. With `omits_unset`, a field that is None and was never set stays unset."""
     kind: type = type(value)
+    if "__sqlmodel_relationships__" in vars(kind):
+        _load_row(value)
     method = getattr(value, "model_dump", None) or functools.partial(_adapter_of_class(kind).dump_python, value)
     dumped = method(mode="json", by_alias=by_alias, round_trip=True)
     if _has_sets(kind):
