@@ -98,6 +98,8 @@ final class RoundTrip {
             "null becomes a default; write nulls with @JsonInclude(ALWAYS), or remove the default");
     private static final Difference EMPTIED = new Difference(Severity.IGNORED, "",
             "an empty value becomes null; write it with @JsonInclude(ALWAYS), or give it an empty default");
+    private static final Difference FILLED = new Difference(Severity.IGNORED, "",
+            "null becomes a default; give it a getter and a setter, remove the default, or mark a cache as transient");
     private static final Difference READ_ONLY = new Difference(Severity.CHANGED, "",
             "it is read-only; let Jackson set it, or mark its field as transient");
 
@@ -110,6 +112,38 @@ final class RoundTrip {
 
     Difference between(Object value, Object back) {
         return compare(value, back, new HashSet<>());
+    }
+
+    /** Catches what {@link #between} cannot see, since a copy that writes other JSON is another value. */
+    Difference betweenDocuments(byte[] json, byte[] again) {
+        if (Arrays.equals(json, again)) return Difference.NONE;
+        try {
+            if (unordered(mapper.readTree(json)).equals(unordered(mapper.readTree(again)))) return Difference.NONE;
+        } catch (IOException e) {
+            // The texts differ, and nothing shows that only their order does.
+        }
+        return new Difference(Severity.IGNORED, "",
+                "its copy writes other JSON; let Jackson set what its getters show, or mark them with @JsonIgnore");
+    }
+
+    /** Returns a form that is equal for trees which differ only in order, or in the spelling of numbers. */
+    private static Object unordered(JsonNode tree) {
+        if (tree.isNumber()) return tree.doubleValue();
+        if (!tree.isContainerNode()) return tree;
+        Map<Object, Object> parts = new HashMap<>();
+        tree.fieldNames().forEachRemaining(name -> parts.put(name, unordered(tree.get(name))));
+        if (tree.isArray()) tree.forEach(element -> parts.merge(unordered(element), 1, (count, one) -> (int) count + 1));
+        return List.of(tree.getNodeType(), parts);
+    }
+
+    /** A field that holds JSON may itself be missing from its owner's. */
+    private Difference documents(Object a, Object b) {
+        try {
+            return a.equals(b) || betweenDocuments(mapper.writeValueAsBytes(a), mapper.writeValueAsBytes(b)) == Difference.NONE
+                    ? Difference.NONE : LOST;
+        } catch (IOException e) {
+            return LOST;
+        }
     }
 
     /** Other failures are left to the reader. A run then pauses, and continues once its class is fixed. */
@@ -167,13 +201,14 @@ final class RoundTrip {
         if (b instanceof JsonNode copy && copy.isNull() && (a == null || a instanceof JsonNode tree && tree.isMissingNode())) {
             return new Difference(Severity.IGNORED, "", "a null or missing JsonNode becomes a NullNode; test it with isNull");
         }
-        if (a == b || a == null) return Difference.NONE;
+        if (a == b) return Difference.NONE;
+        if (a == null) return text(b).equals("null") ? Difference.NONE : FILLED;
         if (isScalar(a) && a.equals(b)) return Difference.NONE;
         if (b == null && isEmpty(a)) return EMPTIED;
-        if (b == null) return text(a).equals("null") && isOfJdk(a.getClass()) ? Difference.NONE : LOST;
-        if (a instanceof Json) return Difference.NONE;
+        if (b == null) return text(a).equals("null") && isOfJdk(a.getClass()) ? EMPTIED : LOST;
+        if (a instanceof Json) return b instanceof Json ? documents(a, b) : Difference.NONE;
         if (a instanceof JsonNode tree) {
-            return b instanceof JsonNode other ? trees(tree, other, Severity.CHANGED)
+            return b instanceof JsonNode other ? trees(tree, other, Severity.CHANGED).orWorse(documents(a, b), "")
                     : trees(tree, mapper.valueToTree(b), Severity.UNREADABLE);
         }
         if (a instanceof Optional<?> one && b instanceof Optional<?> other) {
@@ -281,13 +316,23 @@ final class RoundTrip {
 
     private static Difference scalars(Object a, Object b) {
         if (a instanceof Number && b instanceof Number) {
-            if (new BigDecimal(a.toString()).compareTo(new BigDecimal(b.toString())) != 0) {
-                return new Difference(a.getClass() == b.getClass() ? Severity.CHANGED : Severity.UNREADABLE, "",
-                        "it loses digits; declare its own class");
+            if (a instanceof BigDecimal one && b instanceof BigDecimal other && one.compareTo(other) == 0) {
+                return new Difference(Severity.DECLARED, "", "its scale changes");
             }
-            if (a.getClass() == b.getClass()) return new Difference(Severity.DECLARED, "", "its scale changes");
+            if (a.getClass() == b.getClass()) {
+                boolean isZero = a.equals(-0.0) && b.equals(0.0) || a.equals(-0f) && b.equals(0f);
+                return isZero ? new Difference(Severity.DECLARED, "", "a negative zero loses its sign") : LOST;
+            }
+            if (new BigDecimal(a.toString()).compareTo(new BigDecimal(b.toString())) != 0) {
+                return new Difference(Severity.UNREADABLE, "", "it loses digits; declare its own class");
+            }
         }
         return a.getClass() == b.getClass() ? LOST : replacement(a, b);
+    }
+
+    private static Difference resized(int size, int sizeOfCopy) {
+        return new Difference(Severity.CHANGED, "", "its size changes from " + size + " to " + sizeOfCopy
+                + "; give it a getter and a setter that replaces its contents, or mark it as transient");
     }
 
     private static List<Object> list(Object array) {
@@ -295,9 +340,7 @@ final class RoundTrip {
     }
 
     private Difference elements(Collection<?> a, Collection<?> b, Set<Pair> seen) {
-        if (a.size() != b.size()) {
-            return new Difference(Severity.CHANGED, "", "its " + a.size() + " elements become " + b.size());
-        }
+        if (a.size() != b.size()) return resized(a.size(), b.size());
         boolean isSet = a instanceof Set || b instanceof Set;
         if (isSet && a.equals(b)) {
             if (a.stream().allMatch(RoundTrip::isScalar)) return Difference.NONE;
@@ -357,10 +400,11 @@ final class RoundTrip {
         if (!unmatched.isEmpty() && a.size() == b.size() && hasChangedKey(unmatched, others.keySet())) {
             return new Difference(Severity.CHANGED, "", "its keys change; give their class a converter or @JsonValue");
         }
-        if (missing == 0) return worst;
-        return worst.orWorse(b.size() < a.size()
-                ? new Difference(Severity.CHANGED, "", "its " + a.size() + " entries become " + b.size())
-                : new Difference(Severity.DECLARED, "", "its keys change; declare their class"), "");
+        if (b.size() > a.size() || b.size() < a.size() && missing > 0) return worst.orWorse(resized(a.size(), b.size()), "");
+        if (unmatched.isEmpty()) return worst;
+        return worst.orWorse(missing > 0 ? new Difference(Severity.DECLARED, "", "its keys change; declare their class")
+                : new Difference(Severity.IGNORED, "", "it loses a key whose value is null or empty;"
+                        + " write it with @JsonInclude(content = ALWAYS), and declare the class of the keys"), "");
     }
 
     /** Jackson writes a key with {@code toString}, and reads it with any constructor that takes a string. */
@@ -396,6 +440,8 @@ final class RoundTrip {
             asksEquals = asksEquals && !isUnequal(one, other);
             Difference found = compare(one, other, seen);
             if (found == Difference.NONE || found == EMPTIED && !member.isWritten) continue;
+            // The getters below decide this.
+            if (found == FILLED && member.isWritten) continue;
             if (!found.exceeds(Severity.IGNORED)) {
                 worst = worst.orWorse(found, "." + member.field.getName());
                 continue;

@@ -165,12 +165,24 @@ final class Values {
             if (jackson != null) report(RoundTrip.ofFailure(e.getCause()), type, name);
             return new Result(json, false);
         }
-        report(compare(value, back), type, name);
+        byte[] again = encodeCopy(back, type);
+        report(compare(value, back, json, again), type, name);
+        return new Result(json, json[0] != '{' && json[0] != '[' || Arrays.equals(json, again));
+    }
+
+    /** Returns null if the copy has no JSON, as when a getter needs a transient field. */
+    private byte[] encodeCopy(Object back, TypeRef<?> type) {
         try {
-            return new Result(json, json[0] != '{' && json[0] != '[' || Arrays.equals(json, encode(back, type)));
+            return encode(back, type);
         } catch (FlotillaException e) {
-            return new Result(json, false);
+            return null;
         }
+    }
+
+    private Difference compare(Object value, Object back, byte[] json, byte[] again) {
+        Difference found = compare(value, back);
+        if (jackson == null || found.severity() != Severity.NONE) return found;
+        return jackson.roundTrip.betweenDocuments(json, again == null ? Json.NULL.bytes() : again);
     }
 
     private void report(Difference difference, TypeRef<?> type, String step) {
@@ -209,11 +221,11 @@ final class Values {
                     && (value instanceof GregorianCalendar || !RoundTrip.isOfJdk(value.getClass()));
             TypeRef<?> read = isOwn ? TypeRef.ofType(value.getClass()) : type;
             Object back = decode(json, read, ErrorCode.UNDECODABLE_RESULT);
-            Difference found = compare(value, back);
+            Difference found = compare(value, back, json, encodeCopy(back, type));
             // A class that cannot read all that it writes is meant for another reader.
             boolean isWriteOnly = isOwn && found.severity() == Severity.CHANGED
                     && !Arrays.equals(json, json(back, type).bytes());
-            return isWriteOnly ? Difference.NONE : found;
+            return isWriteOnly ? new Difference(Severity.IGNORED, found.path(), found.text()) : found;
         } catch (FlotillaException e) {
             return Difference.NONE;
         }
