@@ -48,10 +48,13 @@ func (c comparison) noteAltered(a, b reflect.Value) {
 	}
 }
 
-func (s *session) warnOfAltered(c comparison, subject string) {
+func (s *session) warnOfAltered(c comparison, d difference, t reflect.Type, subject string) {
 	type key string
 	if s == nil {
 		return
+	}
+	if d.severity == replaced {
+		s.warnOnce(literalWarning{t, d.text}, d.describe(subject))
 	}
 	for part := range c.altered {
 		text := "the type's own methods change " + part + "; make its JSON tell such values apart, as a pointer with omitempty does"

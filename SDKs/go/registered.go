@@ -298,7 +298,7 @@ func faithful(v reflect.Value) any {
 	v = addressable(v)
 	survives := func(form reflect.Value) bool {
 		data, err := encode(form.Interface(), "an error")
-		return err == nil && comparison{}.roundTrip(v, data).severity <= retyped
+		return err == nil && comparison{}.roundTrip(v, data).severity <= replaced
 	}
 	if !survives(v) && survives(v.Addr()) {
 		return v.Addr().Interface()

@@ -19,8 +19,10 @@ type severity int
 
 const (
 	unchanged severity = iota
-	// retyped values are only logged: one in an any that becomes plain JSON, or a nil that becomes a default.
+	// retyped values are only logged, such as one in an any that becomes plain JSON.
 	retyped
+	// replaced values are logged for inputs, messages and states too, such as a nil that becomes a default.
+	replaced
 	// undecodable JSON is left to its reader. A run then pauses, and continues once its type is fixed.
 	undecodable
 	// unreadable JSON needs more than its type has, so it is refused if no other type will read it.
@@ -90,7 +92,7 @@ func refuseIn(w *Context, data []byte, d difference, err error, subject string) 
 
 // requireDecodable raises a difference to changed if T cannot decode the JSON.
 func requireDecodable[T any](data []byte, d difference) difference {
-	if data == nil || d.severity == changed || d.severity <= retyped && converterOf(typeOf[T]()) == nil {
+	if data == nil || d.severity == changed || d.severity <= replaced && converterOf(typeOf[T]()) == nil {
 		return d
 	}
 	if _, err := decode[T](data); err != nil {
@@ -106,10 +108,10 @@ func requireDecodable[T any](data []byte, d difference) difference {
 func encodeResult[T any](s *session, name string, value T) ([]byte, error) {
 	subject := "the result of step '" + name + "'"
 	data, d, err := encodeAndCompare(s, value, subject)
-	if d.severity == unchanged || d.severity == undecodable {
+	if d.severity == unchanged || d.severity == replaced || d.severity == undecodable {
 		return data, err
 	}
-	if d.severity > retyped {
+	if d.severity > replaced {
 		return nil, d.refusal(subject)
 	}
 	s.warnOnce(typeOf[*T](), d.describe(subject))
@@ -142,20 +144,20 @@ func encodeOnBehalf[T any](s *session, value T, given any, subject string) ([]by
 	original := reflect.ValueOf(&copied).Elem()
 	c := comparison{altered: map[string]bool{}}
 	d := c.roundTrip(original, data)
-	if d.severity > retyped {
+	if d.severity > replaced {
 		// encoding/json calls a method with a pointer receiver, such as big.Int's, only through a pointer.
 		if other, err := encode(&copied, subject); err == nil {
 			c = comparison{altered: map[string]bool{}}
 			found := c.roundTrip(original, other)
-			if found.severity <= retyped {
-				s.warnOfAltered(c, subject)
+			if found.severity <= replaced {
+				s.warnOfAltered(c, found, t, subject)
 				return other, difference{}, nil
 			} else if d.severity == undecodable && found.severity > undecodable {
 				d = difference{unreadable, found.path, found.text}
 			}
 		}
 	} else {
-		s.warnOfAltered(c, subject)
+		s.warnOfAltered(c, d, t, subject)
 	}
 	return data, d, nil
 }
@@ -263,6 +265,8 @@ type comparison struct {
 	checksText bool
 	// isInAny says that no reader has declared the type of the value.
 	isInAny bool
+	// isInMethod says that a method of an enclosing type may have changed even a plain value.
+	isInMethod bool
 	// altered collects the parts that a type's own methods change, unless it is nil.
 	altered map[string]bool
 }
@@ -270,7 +274,10 @@ type comparison struct {
 var lost = difference{changed, "", "its JSON lacks it or changes it; check the tags, the embedded fields and the " +
 	"MarshalJSON and UnmarshalJSON methods"}
 
+var defaulted = difference{replaced, "", "nil becomes a default; remove omitempty or the default"}
+
 func (c comparison) values(a, b reflect.Value) difference {
+	c.isInMethod = c.isInMethod || shapeOf(a.Type()).hasMethod
 	switch kind := a.Kind(); {
 	case a.CanInterface() && shapeOf(a.Type()).isCustom:
 		return c.custom(a, b)
@@ -291,7 +298,10 @@ func (c comparison) values(a, b reflect.Value) difference {
 		return c.dynamic(a, b)
 	case kind == reflect.Pointer:
 		if a.IsNil() && !b.IsNil() {
-			return difference{retyped, "", "nil becomes a default; remove omitempty or the default"}
+			return defaulted
+		}
+		if !a.IsNil() && b.IsNil() && a.Elem().IsZero() && !mayPointToNull(a.Type()) {
+			return difference{replaced, "", "a pointer to a zero value becomes nil; give the field a name of its own"}
 		}
 		if a.IsNil() || b.IsNil() {
 			// warnOfEmptyLiteral reports a pointer to nil.
@@ -301,8 +311,13 @@ func (c comparison) values(a, b reflect.Value) difference {
 	case kind == reflect.Struct:
 		return c.fields(a, b, func(reflect.StructField) bool { return true })
 	case kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map:
-		if a.Len() != b.Len() || !c.checksText && shapeOf(a.Type()).isPlain {
-			return lostUnless(a.Len() == b.Len())
+		if a.Len() != b.Len() {
+			return lost
+		}
+		// An array keeps its length even if JSON lacks it.
+		isTrusted := !c.isInMethod && kind != reflect.Array
+		if !c.checksText && shapeOf(a.Type()).isPlain && (isTrusted || reflect.DeepEqual(a.Interface(), b.Interface())) {
+			return difference{}
 		}
 		if kind == reflect.Map {
 			return c.entries(a, b)
@@ -352,6 +367,9 @@ func (c comparison) entries(a, b reflect.Value) (worst difference) {
 				}
 			}
 			if other = byText[keyText(entry.Key())]; !other.IsValid() {
+				if worst.severity < replaced {
+					worst = difference{replaced, "", "its keys change; check the methods that encode and decode them"}
+				}
 				continue
 			}
 		}
@@ -383,12 +401,30 @@ func (c comparison) fields(a, b reflect.Value, counts func(reflect.StructField) 
 		case !isEmpty(a.Field(i)) && isEmpty(b.Field(i)):
 			d = difference{changed, "", "JSON has no unexported fields; export it, tag it with `json:\"-\"`, or " +
 				"give " + t.String() + " MarshalJSON and UnmarshalJSON methods"}
+		case !isEmpty(b.Field(i)) && !isSameField(a, b, i):
+			d = difference{replaced, "", "decoding gives this unexported field another value; write it in MarshalJSON, " +
+				"or tag a cache with `json:\"-\"`"}
 		}
 		if d.severity > worst.severity {
 			worst = difference{d.severity, "." + field.Name + d.path, d.text}
 		}
 	}
 	return worst
+}
+
+// isSameField compares an unexported field, which reflection hands out only through its address.
+func isSameField(a, b reflect.Value, i int) bool {
+	var values [2]any
+	for side, owner := range []reflect.Value{a, b} {
+		if !owner.CanAddr() {
+			if !owner.CanInterface() {
+				return isEmpty(a.Field(i)) == isEmpty(b.Field(i))
+			}
+			owner = addressable(owner)
+		}
+		values[side] = reflect.NewAt(owner.Field(i).Type(), owner.Field(i).Addr().UnsafePointer()).Interface()
+	}
+	return reflect.DeepEqual(values[0], values[1])
 }
 
 func isEmpty(v reflect.Value) bool {
@@ -457,7 +493,9 @@ func (c comparison) besideEmbedded(a, b reflect.Value) difference {
 
 // dynamic compares the contents of interfaces.
 func (c comparison) dynamic(a, b reflect.Value) difference {
-	if a.IsNil() {
+	if a.IsNil() && !b.IsNil() {
+		return defaulted
+	} else if a.IsNil() {
 		return difference{}
 	}
 	if a = a.Elem(); !b.IsNil() && a.Type() == b.Elem().Type() {
@@ -480,7 +518,8 @@ func (c comparison) dynamic(a, b reflect.Value) difference {
 		}
 	}
 	if b.IsNil() {
-		return difference{}
+		data, _ := json.Marshal(a.Interface())
+		return lostUnless(string(data) == "null")
 	}
 	return difference{retyped, "", fmt.Sprintf("%v becomes %v; declare its type instead of any", a.Type(), b.Elem().Type())}
 }

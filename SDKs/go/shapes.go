@@ -16,6 +16,8 @@ type shape struct {
 	// isCustom says that the type has methods to encode and to decode itself.
 	isCustom bool
 	hasAny   bool
+	// hasMethod says that the type itself has a method to encode or to decode.
+	hasMethod bool
 	// hasDecoder says that decoding runs a method, which may fill in defaults.
 	hasDecoder bool
 	// hasLiteral says that the type has a json.RawMessage, a json.Number, a time.Time or a pointer to what may be null.
@@ -46,6 +48,7 @@ func shapeOf(t reflect.Type) *shape {
 		return known.(*shape)
 	}
 	s := &shape{isPlain: true, isCustom: implements(t, marshalers) && implements(t, unmarshalers)}
+	s.hasMethod = implements(t, marshalers) || implements(t, unmarshalers)
 	s.inspect(t, map[reflect.Type]bool{})
 	shapes.Store(t, s)
 	return s
