@@ -180,6 +180,7 @@ public final class JacksonCodec implements JsonCodec {
         module.addDeserializer(Json.class, new JsonReader());
         module.addDeserializer(Optional.class, new OptionalReader(null));
         module.addDeserializer(Number.class, NumberReader.create());
+        module.setDeserializerModifier(new DerivedGetters());
         OptionalNumbers.addTo(module);
         // The order of a HashSet of enums differs between processes, and so between replays.
         module.addAbstractTypeMapping(Set.class, LinkedHashSet.class);
