@@ -53,3 +53,35 @@ func TestADrainThatWaitsForTheParentOfAHeldRunEndsAndRecordsNoFailure(t *testing
 	must(t, node.Close())
 	must(t, second(parent.Attach(openNode(t, config, parent, withStep(failing(nil))), "run").Result(ctx)))
 }
+
+func TestAnErrorThatThePredicateDeclinesInADrainRunsAgain(t *testing.T) {
+	policy := Retry{Attempts: 3, If: func(error) bool { return false }}
+	for name, call := range map[string]func(*Context, error) error{
+		"step": func(w *Context, err error) error { return Do(w, "ship", failing(err), policy) },
+		"undo": func(w *Context, err error) error {
+			_, ended := Compensating(w, func(_ *Context, saga *Saga) (None, error) {
+				saga.Undo("refund", failing(err), policy)
+				return none, errors.New("sold out")
+			})
+			if errors.Is(ended, ErrCompensationFailed) {
+				return ended
+			}
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			first := simple(func(w *Context) (None, error) { return none, call(w, errors.New("database is closed")) })
+			next := simple(func(w *Context) (None, error) { return none, call(w, nil) })
+			ctx, config := limited(t), draining(t)
+			node := openNode(t, config, first)
+			fails(t, second(first.Run(ctx, node, "run", none)), ErrStopped, "")
+			must(t, node.Close())
+			must(t, second(next.Attach(openNode(t, config, next), "run").Result(ctx)))
+		})
+	}
+}
+
+func TestAPermanentErrorInADrainIsRecorded(t *testing.T) {
+	workflow := withStep(failing(Permanent(errors.New("sold out"))))
+	fails(t, second(workflow.Run(limited(t), openNode(t, draining(t), workflow), "run", none)), ErrFailed, "sold out")
+}

@@ -44,7 +44,7 @@ type Config struct {
 	ReconnectWindow time.Duration
 
 	// Stopping is closed when the program begins to shut down, such as the Done channel of signal.NotifyContext. A step
-	// that fails from then on runs again after Close, unless its error is permanent or it is at most once. Waits for
+	// that fails from then on runs again after Close, unless its error is Permanent or it is at most once. Waits for
 	// its run end with ErrStopped, and the node closes by itself 30 s later. Set it if you drain a server before Close.
 	Stopping <-chan struct{}
 

@@ -173,6 +173,7 @@ type Retry struct {
 	// CancelWithRun cancels the attempt's context when the run is cancelled.
 	CancelWithRun bool
 	// If reports whether an error of a step is retryable. Nil retries all errors but those marked with Permanent.
+	// During a shutdown, it is asked only for an AtMostOnce step.
 	If func(error) bool
 }
 

@@ -171,7 +171,6 @@ func (a *Attempt) Closing() <-chan struct{} {
 	if a.work == nil {
 		return nil
 	}
-	a.work.watchesClosing.Store(true)
 	return a.work.session.stopSent
 }
 

@@ -24,8 +24,6 @@ type work struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	isAnswered atomic.Bool
-	// watchesClosing says that the step may return any error at Close, in order to be run again.
-	watchesClosing atomic.Bool
 }
 
 // startWork runs code on a new goroutine, and answers with its result.
@@ -47,12 +45,14 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 		protectThen(w.log, func() (err error) {
 			if result, err = code(w); err != nil {
 				err = explainNil(err)
-				var marked *permanentError
-				handsOver := !policy.isAtMostOnce && w.watchesClosing.Load() && isClosed(s.stopSent)
-				isPermanent = errors.As(err, &marked) || !handsOver && policy.isRetryable != nil && !policy.isRetryable(err)
+				isPermanent = errors.As(err, new(*permanentError))
 				// After STOP, the library records only permanent failures.
 				if mayHold && w.holdForExit(err, isPermanent) {
 					isPermanent = false
+				}
+				// A predicate cannot know the errors that a shutdown causes.
+				if handsOver := mayHold && isClosed(s.stopSent); !isPermanent && !handsOver && policy.isRetryable != nil {
+					isPermanent = !policy.isRetryable(err)
 				}
 			}
 			return err
