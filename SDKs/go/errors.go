@@ -237,7 +237,8 @@ func report(err error, mayBeCancelled bool) (r errorReport) {
 			r.Code = err
 			return true
 		case *panicError:
-			r.Type = "Panic"
+			r.Type = panicType
+			r.Value, r.warnings = err.record()
 			return true
 		case *permanentError:
 			return false

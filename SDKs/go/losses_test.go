@@ -53,3 +53,23 @@ func TestATimeThatLosesTheRulesOfItsLocationIsLoggedOnce(t *testing.T) {
 		equal(t, strings.Count(logOfResult(t, meeting{[]*time.Time{&at}}), "at .At[0]: a time.Time"), count)
 	}
 }
+
+func TestAPanicKeepsItsRegisteredErrorAndIsStillNamedPanic(t *testing.T) {
+	log, sentinel := new(journal), errors.New("frozen")
+	RegisterSentinel("frozen", sentinel)
+	for _, code := range []func(*Context) (None, error){
+		func(w *Context) (None, error) {
+			err := Do(w, "charge", func(context.Context) error { panic(sentinel) })
+			if !errors.Is(err, sentinel) {
+				return none, nil
+			}
+			return none, err
+		},
+		func(*Context) (None, error) { panic(fmt.Errorf("account: %w", sentinel)) },
+	} {
+		var failed *Error
+		_, err := runOnce(t, Config{Log: log.log}, code)
+		equal(t, errors.Is(err, sentinel) && errors.As(err, &failed) && failed.Failure.Type == "Panic", true)
+	}
+	equal(t, strings.Count(log.String(), "not registered"), 0)
+}

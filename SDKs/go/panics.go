@@ -1,6 +1,7 @@
 package flotilla
 
 import (
+	"encoding/json"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -14,6 +15,32 @@ type panicError struct {
 	text, stack string
 	// isRuntime says that the runtime has panicked, for example at a nil dereference.
 	isRuntime bool
+	// cause is the panic's value, if that is an error. There is no Unwrap, which would change how recorded runs branch.
+	cause error
+}
+
+// panicType names a panic in histories.
+const panicType = "Panic"
+
+// record returns an annex with the registered errors of the panic's value, or nil.
+func (e *panicError) record() (value []byte, warnings []string) {
+	recorded, warnings := recordChain(e.cause)
+	if recorded.Type != "" {
+		causes := recorded.withInner()
+		causes[0].Value = withoutCauses(recorded.Value)
+		value, _ = encode(annex{Causes: causes}, "an error") // Its members are valid JSON.
+	}
+	return value, warnings
+}
+
+// withoutCauses keeps a record from holding its inner errors twice, which could exceed the size limit.
+func withoutCauses(value []byte) []byte {
+	var members map[string]json.RawMessage
+	if len(annexOf(value).Causes) > 0 && json.Unmarshal(value, &members) == nil {
+		delete(members, "$causes")
+		value, _ = encode(members, "an error") // Its members are valid JSON.
+	}
+	return value
 }
 
 func (e *panicError) Error() string { return e.text }
@@ -66,6 +93,7 @@ func protectNoting(log logFunc, code func() error, noted *error) (err error) {
 		if value := recover(); !hasReturned {
 			panicked := &panicError{text: fmt.Sprint("panic: ", value)}
 			_, panicked.isRuntime = value.(runtime.Error)
+			panicked.cause, _ = value.(error)
 			if err = panicked; value != nil {
 				panicked.stack, *noted = string(debug.Stack()), panicked
 				log(LevelError, err.Error(), "stack", panicked.stack)

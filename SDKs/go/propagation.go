@@ -27,7 +27,7 @@ func failuresIn(err error) (failures []*Failure) {
 
 // foreignCauses returns the recorded errors in err's chain that only another process may have registered.
 func foreignCauses(err error) (foreign []recordedError) {
-	seen, room := map[string]bool{}, wrappedSizeMax
+	seen, room := map[string]bool{panicType: true}, wrappedSizeMax
 	for _, entry := range registered() {
 		seen[entry.name] = true
 	}

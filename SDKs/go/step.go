@@ -50,7 +50,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 
 // checkRegistered reports a step's error that has lost its registered name or a field since it was recorded.
 func (e *execution) checkRegistered(step string, failure *Failure) {
-	if failure.Cause == nil || failure.Cause.Type == "WorkflowError" {
+	if failure.Cause == nil || failure.Cause.Type == "WorkflowError" || failure.Cause.Type == panicType {
 		return
 	}
 	for _, entry := range registered() {
