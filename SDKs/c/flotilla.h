@@ -177,6 +177,7 @@ enum flotilla_frame_kind {
     FLOTILLA_FRAME_INVOKE = 132,
     FLOTILLA_FRAME_INSTANCE = 133,
     FLOTILLA_FRAME_ABORT = 134,
+    FLOTILLA_FRAME_RECALL = 135,
 };
 
 enum flotilla_frame_flag {

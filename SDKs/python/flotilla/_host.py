@@ -102,6 +102,9 @@ class Host(Connection):
         elif kind == frames.ABORT:
             if work := self.works.get(call):
                 self._abort(work, bool(flags & frames.TIMED_OUT))
+        elif kind == frames.RECALL:
+            if work := self.works.get(call):
+                work.recall()
         elif kind == frames.QUERY:
             if target is not None:
                 target.run(

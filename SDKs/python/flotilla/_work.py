@@ -105,6 +105,11 @@ class Work:
         """Only an attempt can be left to another process."""
         return False
 
+    def recall(self) -> None:
+        """Gives the work back if it still waits for a thread."""
+        if self._is_queued and not self._is_interrupted:
+            self.answer(frames.pack(frames.FAILED, self.number, flags=frames.UNSTARTED))
+
     def _start_task(self, function: Callable[[], Any], context: Context) -> None:
         self._task = self.host.loop.create_task(self._run(function), context=context)
         self.host.has_new_tasks = True

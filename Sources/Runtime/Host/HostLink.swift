@@ -16,6 +16,7 @@ final class HostLink: Sendable {
 
     private struct Work {
         let origin: Origin
+        let execution: UInt64
         let waiter: UnsafeContinuation<Frame, any Error>
         var isAborted = false
         var hasTimedOut = false
@@ -27,6 +28,8 @@ final class HostLink: Sendable {
         var executions: [UInt64: HostedExecution] = [:]
         var lastExecution: UInt64 = 0
         var works: [UInt32: Work] = [:]
+        /// The open attempts that have had to wait for a thread, by execution.
+        var queued: [UInt64: Set<UInt32>] = [:]
         var lastWork: UInt32 = 0
         var isShuttingDown = false
         var isClosed = false
@@ -97,7 +100,7 @@ final class HostLink: Sendable {
         frame.call = number
         let answer = try await withTaskCancellationHandler {
             try await withUnsafeThrowingContinuation { waiter in
-                let work = Work(origin: origin, waiter: waiter)
+                let work = Work(origin: origin, execution: frame.execution, waiter: waiter)
                 let isClosed = state.withLock { state in
                     state.works[number] = work
                     // Under the lock, so that its `abort` cannot overtake it.
@@ -133,9 +136,33 @@ final class HostLink: Sendable {
         abandoned?.waiter.resume(throwing: CancellationError())
     }
 
+    func noteQueued(_ number: UInt32) {
+        state.withLock { state in
+            if let work = state.works[number] { state.queued[work.execution, default: []].insert(number) }
+        }
+        recall(number)
+    }
+
+    func recallQueuedAttempts(of execution: UInt64) {
+        for number in state.withLock({ $0.queued[execution] ?? [] }).sorted() { recall(number) }
+    }
+
+    private func recall(_ number: UInt32) {
+        guard case .step(_, let step, _)? = origin(of: number), step.heart.execution.shouldRecall(step.heart.step)
+        else { return }
+        pipe.send(Frame(kind: .recall, call: number))
+    }
+
     /// Takes a `done` or `failed` frame.
     func answer(_ frame: Frame) {
-        state.withLock { $0.isClosed ? nil : $0.works.removeValue(forKey: frame.call) }?.waiter.resume(returning: frame)
+        let work = state.withLock { state -> Work? in
+            guard !state.isClosed, let work = state.works.removeValue(forKey: frame.call) else { return nil }
+            if state.queued[work.execution]?.remove(frame.call) != nil, state.queued[work.execution]?.isEmpty == true {
+                state.queued[work.execution] = nil
+            }
+            return work
+        }
+        work?.waiter.resume(returning: frame)
     }
 
     func origin(of work: UInt32) -> Origin? { state.withLock { $0.works[work]?.origin } }

@@ -150,6 +150,7 @@ final class HostSession: Sendable {
             // The host expects no response, so an invalid report can only be dropped.
             if case .instance(let instance)? = origin { try? instance.note(call) }
             if case .step(_, let step, _)? = origin { try? step.heart.note(call) }
+            if call.kind == .queued { link.noteQueued(call.scope) }
             return
         }
         try workCalls.start(call.call) { [pipe] in

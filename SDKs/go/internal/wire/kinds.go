@@ -78,6 +78,7 @@ const (
 	Invoke        Kind = 132
 	Instance      Kind = 133
 	Abort         Kind = 134
+	Recall        Kind = 135
 )
 
 // The flags of frames, as in flotilla.h.

@@ -206,4 +206,6 @@ extension HostedExecution: ForeignFunction {
     func didCancelRun() {
         state.withLock { if !$0.isOver { link.pipe.send(Frame(kind: .cancelling, execution: number)) } }
     }
+
+    func recallQueuedAttempts() { link.recallQueuedAttempts(of: number) }
 }

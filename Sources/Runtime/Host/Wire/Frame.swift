@@ -29,7 +29,7 @@ struct Frame: Sendable, Equatable {
         case value = 120
         case failure, rethrow, enter, abandon, check
         case attempt = 130
-        case query, invoke, instance, abort
+        case query, invoke, instance, abort, recall
     }
 
     struct Flags: OptionSet, Sendable {
@@ -57,7 +57,7 @@ struct Frame: Sendable, Equatable {
         static let compare = Flags(rawValue: 512)
         /// On an attempt's `done`: decoding the result does not give it back.
         static let inexact = Flags(rawValue: 1024)
-        /// On an attempt's `failed`, after `stop`: the step's code was never called.
+        /// On an attempt's `failed`, after `stop` or `recall`: the step's code was never called.
         static let unstarted = Flags(rawValue: 2048)
         /// On a `request` between processes that share a directory: its host wants values as they were written.
         static let verbatim = Flags(rawValue: 0x8000)

@@ -6,9 +6,6 @@ import FlotillaValues
 // The grace period of running steps. An execution whose run is paused or moved, or whose node stops, starts nothing more. It
 // stops when its running steps are recorded, or when the grace period is over.
 
-/// A host has closed while an attempt waited for a thread.
-package struct AttemptNotStarted: Error { package init() {} }
-
 extension RunListener {
     /// Starts the grace period. Idempotent; any thread.
     package func drain(for reason: DrainReason = .handover, within gracePeriod: Duration? = nil) {
@@ -58,6 +55,7 @@ extension RunExecution {
     func haltForMismatch() -> CancellationError {
         guard Self.holdsFunction, hasRunningSteps else { return halt(.mismatch) }
         state.withLock { $0.scheduler.isFrozen = true }
+        recallQueuedAttempts()
         haltAfterGracePeriod()
         return CancellationError()
     }
@@ -116,17 +114,6 @@ extension RunExecution {
             // The function must not see this as the step's failure.
             environment.logger.log(
                 .warning, "the last heartbeat of step \(step) of run \(key) may not be recorded: \(error)", metadata)
-        }
-        throw await dropAttempt(of: step)
-    }
-
-    /// Leaves an attempt that never ran to the next execution.
-    func handOver(unstarted step: StepKey, runs: StepRuns) async throws {
-        guard isShuttingDown else { return }
-        if runs == .atMostOnce {
-            guard environment.context.featureLevel.agreed >= FeatureLevel.release4 else { return }
-            state.withLock { $0.scheduler.exemptFromSweeps(RecordKey(.step, step)) }
-            _ = try await proposeUncancellably(.recordProgress(address, step, attempt: 0, value: []))
         }
         throw await dropAttempt(of: step)
     }

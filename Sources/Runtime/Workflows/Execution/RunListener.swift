@@ -99,6 +99,7 @@ extension RunExecution: RunListener {
             return state.foreign?.function
         }
         foreign?.didCancelRun()
+        foreign?.recallQueuedAttempts()
         executor.wake()
     }
 
@@ -109,5 +110,8 @@ extension RunExecution: RunListener {
         }
     }
 
-    package func didBeginDrain() { executor.wake() }
+    package func didBeginDrain() {
+        recallQueuedAttempts()
+        executor.wake()
+    }
 }

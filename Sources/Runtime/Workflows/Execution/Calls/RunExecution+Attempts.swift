@@ -39,7 +39,8 @@ extension RunExecution {
             guard case .begin = reply else { return (reply, nil) }
         }
         var (begunAt, heart) = (recorded.begunAt(of: step), StepHeart?.none)
-        for attempt in first... {
+        var attempt = first
+        while true {
             // No effects of a run that is being stopped.
             guard !isOver else { throw CancellationError() }
             var stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
@@ -70,7 +71,6 @@ extension RunExecution {
             }
             let deadline = call.policy?.deadline(from: begunAt)
             let here = try self.heart(of: step, attempt: attempt, after: heart)
-            heart = here
             let (outcome, effort) = try await makeAttempt(attempt, here, call, scope, until: deadline, body)
             switch outcome {
             case .success(let bytes):
@@ -80,12 +80,15 @@ extension RunExecution {
                     refused: { [self] in submitFailure(failure($0, effort, nil), of: step) })
                 let reply = try await nextReply(to: RecordKey(.step, step))
                 return (reply, nil)
+            case .failure(let error) where error is AttemptNotStarted && supportsRecall:
+                let reply = try await requeue(step, runs: call.runs)
+                guard case .begin = reply else { return (reply, nil) }
             case .failure(let error):
                 let reply = try await fail(error, of: step, effort, here, call, until: deadline)
                 guard case .begin = reply else { return (reply, error) }
+                (attempt, heart) = (attempt + 1, here)
             }
         }
-        preconditionFailure("attempts are counted without an end")
     }
 
     /// Whether an earlier owner recorded the start of this attempt.
@@ -126,6 +129,7 @@ extension RunExecution {
         let duration = start.duration(to: environment.loop.now).clampedNanoseconds
         switch outcome {
         case .success: report(step, context, from: wallStart, nil)
+        case .failure(let error) where error is AttemptNotStarted: break
         case .failure(let error): report(step, context, from: wallStart, error)
         }
         return (outcome, StepEffort(attempt: UInt32(clamping: attempt), duration: duration))
@@ -199,7 +203,6 @@ extension RunExecution {
             // The body hears of it in this backoff.
             return try await nextAttempt(at: step, soon)
         }
-        if error is AttemptNotStarted { try await handOver(unstarted: step, runs: call.runs) }
         if call.runs != .atMostOnce {
             try await dropIfShuttingDown(error, of: step, heart)
             try await pauseIfUndecodable(error, heart)

@@ -19,6 +19,8 @@ package protocol ForeignFunction: AnyObject, Sendable {
     func didRecord()
     /// The run was cancelled, which running steps may want to know before the function does.
     func didCancelRun()
+    /// Asks for the attempts that wait for a thread, and for which `RunExecution.shouldRecall` holds.
+    func recallQueuedAttempts()
 }
 
 package enum ForeignTurn {

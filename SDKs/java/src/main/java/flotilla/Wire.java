@@ -78,6 +78,7 @@ final class Wire {
     static final int INVOKE = 132;
     static final int INSTANCE = 133;
     static final int ABORT = 134;
+    static final int RECALL = 135;
 
     static final int FLAG_HEARD = 1;
     static final int FLAG_REPLAYING = 2;
