@@ -120,11 +120,11 @@ class _Connection:
         if token:
             self._headers += f"Authorization: Bearer {token.strip()}\r\n"
 
-    def post(self, path: str, content: bytes, timeout: float) -> tuple[int, bytes, bool]:
+    def post(self, path: str, content: bytes, timeout: float, extra: str = "") -> tuple[int, bytes, bool]:
         """Returns the answer's status and body, and whether the connection stays open."""
         if self.sock.gettimeout() != timeout:
             self.sock.settimeout(timeout)
-        request = f"POST {self._prefix}{path} HTTP/1.1\r\n{self._headers}Content-Length: {len(content)}\r\n\r\n"
+        request = f"POST {self._prefix}{path} HTTP/1.1\r\n{self._headers}{extra}Content-Length: {len(content)}\r\n\r\n"
         # A server that refuses a large body closes before it has read all of it, and its answer is still to be read.
         try:
             self.sock.sendall(request.encode() + content)
@@ -208,6 +208,8 @@ class Worker:
         self._current = 0
         self._concurrency = 0
         self._poll: _Connection | None = None
+        # The fleet takes back the tasks of the polls between these two. A restarted worker may have the same ID.
+        self._sent_poll = self._answered_poll = _random.getrandbits(48)
         self._idle: dict[str, list[_Connection]] = {}
         self._abortable: dict[_Connection, str] = {}
         self._given: SimpleQueue[Task | None] = SimpleQueue()
@@ -322,6 +324,8 @@ class Worker:
             wait = longest if profile["resources"] == self.resources else 1
             path = f"/v1/workers/{self.id}/poll?wait={wait}s"
             answer = self._call(path, profile, timeout=wait + 15, until=self._stopping.is_set, is_poll=True)
+            if answer is not None:
+                self._answered_poll = self._sent_poll
             for document in (answer or {}).get("tasks", []):
                 task = Task(document)
                 with self._changed:
@@ -468,6 +472,13 @@ class Worker:
             with self._changed:
                 del self._abortable[connection]
 
+    def _number_poll(self, path: str) -> str:
+        """Returns the header line of a poll, and nothing for another request."""
+        if not path.partition("?")[0].endswith("/poll"):
+            return ""
+        self._sent_poll += 1
+        return f"Flotilla-Poll: {self._sent_poll} {self._answered_poll}\r\n"
+
     def _connect(self, address: str) -> _Connection:
         return _Connection(address, self._tls, self._token)
 
@@ -486,7 +497,7 @@ class Worker:
                     if self._stopping.is_set():
                         raise ConnectionAbortedError("the worker ends")
                 with self._aborting_on_leave(connection, address) if may_abort else contextlib.nullcontext():
-                    status, answer, stays_open = connection.post(path, content, timeout)
+                    status, answer, stays_open = connection.post(path, content, timeout, self._number_poll(path))
             except socket.timeout:
                 connection.close()
                 raise

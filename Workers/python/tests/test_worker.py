@@ -22,6 +22,7 @@ class Node:
         self.done = threading.Event()
         self.beaten = threading.Event()
         node = self
+        self.polls = []
 
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
@@ -29,6 +30,8 @@ class Node:
             def do_POST(self):
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 node.requests.append((self.path, body, self.headers.get("Authorization")))
+                if numbers := self.headers["Flotilla-Poll"]:
+                    node.polls.append(tuple(map(int, numbers.split())))
                 status, answer = node.answer(self.path, body)
                 content = json.dumps(answer).encode()
                 self.send_response(status)
@@ -99,6 +102,17 @@ class WorkerTests(unittest.TestCase):
                 worker = Worker(node.address)
                 worker.task("size")(lambda text: len(text))
                 self.run_until(worker, lambda: node.told == {"a": {"output": 100_000}})
+
+    def test_a_poll_reports_the_polls_that_got_no_answer(self):
+        with Node([]) as node:
+            answer = node.answer
+            node.answer = lambda path, body: (503, {}) if len(node.polls) in (2, 3) else answer(path, body)
+            worker = Worker(node.address)
+            worker.task("size")(lambda text: len(text))
+            self.run_until(worker, lambda: len(node.polls) >= 5)
+        start = node.polls[0][1]
+        numbers = [(sent - start, answered - start) for sent, answered in node.polls[:5]]
+        self.assertEqual(numbers, [(1, 0), (2, 1), (3, 1), (4, 1), (5, 4)])
 
     def test_results_and_failures_are_told(self):
         tasks = [

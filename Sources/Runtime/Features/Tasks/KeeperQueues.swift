@@ -269,6 +269,8 @@ package final class KeeperQueues: Sendable {
         state.withLock { $0.workers[.init(worker: worker.id, queue: worker.queue)] = (worker, now) }
     }
 
+    func endPolls(of key: WorkerWatches.Key) { state.withLock { turnAway(key.worker, from: key.queue, &$0) } }
+
     /// Forgets a worker that is known to be gone.
     func forget(_ worker: String, of queue: String) {
         state.withLock { state in

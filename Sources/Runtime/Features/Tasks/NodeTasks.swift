@@ -89,7 +89,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             answer(OfferTasks.self), answer(PollTasks.self), answer(FetchTask.self), answer(BeatTasks.self),
             answer(FinishTask.self), answer(ListQueues.self), answer(HearWorker.self), answer(ExchangeWithBody.self),
             answer(ListQueuedTasks.self), answer(FindWorker.self), answer(LoseWorker.self), answer(ExchangeStream.self),
-            answer(RegisterWorker.self), answer(ForgetWorker.self),
+            answer(RegisterWorker.self), answer(ForgetWorker.self), answer(MissPolls.self),
             NodeAnswer(name: Self.relayRequest, .onLoop { [weak self] in try self?.receive(relayed: $0) }),
         ]
     }
@@ -247,6 +247,14 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     /// - Returns: none where `wait` is over.
     package func tasks(for worker: TaskWorker, wait: Duration) async throws -> [TaskWork] {
         try router.checkIsolation()
+        if let polls = worker.polls, !polls.missed.isEmpty {
+            let request = MissPolls(key: .init(worker: worker.id, queue: worker.queue), polls: polls)
+            // A node that has just been removed reaches nobody. The failure makes the worker report them to another.
+            guard router.directory.read({ $0.nodes[node] != nil }) else {
+                throw WorkflowError(.stopped, "\(node) is no member of its fleet")
+            }
+            _ = await askAll(request, of: await liveNodes())
+        }
         do {
             return try await router.unlessIsolated { try await self.poll(for: worker, wait: wait) }
         } catch let error as WorkflowError {

@@ -136,7 +136,7 @@ extension OwnerTasks {
             let record = TaskRecord(
                 worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,
                 losses: losses, progress: progress,
-                assignedAt: offer.timeouts?.run == nil ? nil : loop.wallNow.nanoseconds)
+                assignedAt: offer.timeouts?.run == nil ? nil : loop.wallNow.nanoseconds, poll: worker.polls?.current)
             try await step.record(record)
             let assignment = assign(offer, record)
             ledger.add(assignment, record.digest, self)

@@ -48,6 +48,7 @@ package final class OwnerTasks: Sendable {
     /// Whether a queue's keeper counts the tasks that workers have.
     private let isLimited: @Sendable (String) -> Bool
     private let state: Lock<State>
+    let missedPolls = Lock(MissedPolls())
     /// Rings when queues are to hear of something.
     package let bell = Bell()
 
@@ -182,7 +183,7 @@ package final class OwnerTasks: Sendable {
     }
 
     func assign(_ offer: TaskOffer, _ record: TaskRecord) -> TaskAssignment {
-        let assignment = TaskAssignment(of: offer, to: record.worker, now: loop.now)
+        let assignment = TaskAssignment(of: offer, to: record.worker, poll: record.poll, now: loop.now)
         state.withLock { $0.assignments[record.digest] = assignment }
         return assignment
     }
@@ -255,10 +256,12 @@ package final class OwnerTasks: Sendable {
         return state.withLock { Array($0.assignments.values) }.contains { $0.silence(at: now) > .seconds(4) }
     }
 
-    /// Finds out which workers are lost.
+    /// Finds out which workers are lost, and which tasks never reached theirs.
     func sweep(excusing outage: Duration) {
         let now = loop.now
+        missedPolls.withLock { $0.sweep(at: now) }
         for assignment in state.withLock({ Array($0.assignments.values) }) {
+            if missedPolls.withLock({ $0.contains(assignment) }) { assignment.tell(.released, now: now) }
             if outage > .zero { assignment.excuse(outage, now: now) }
             if assignment.silence(at: now) > assignment.silenceMax { assignment.tell(.lost, now: now) }
         }

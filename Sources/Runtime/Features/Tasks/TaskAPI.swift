@@ -159,6 +159,13 @@ enum TaskRoutes {
     private static func poll(_ call: Call) async throws -> HTTPResponse {
         let id = call[0]
         var worker = try worker(id, call.body)
+        if let text = call.request.header(PollNumbers.header.lowercased()) {
+            worker.polls = PollNumbers(text)
+            guard worker.polls != nil else {
+                throw Problem.badRequest(
+                    "\(PollNumbers.header) needs this poll's number and the lower one of the last answered poll")
+            }
+        }
         // An answer is whole in memory.
         worker.slots = min(worker.slots, tasksMax)
         let wait = try call.wait(default: waitDefault)

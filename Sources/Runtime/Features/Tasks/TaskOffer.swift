@@ -95,6 +95,7 @@ package struct TaskWorker: Codable, Hashable, Sendable {
     package var isReturning: Bool?
     /// The tasks of the workflows whose runs stay on this worker's build.
     package var pinned: [String]?
+    var polls: PollNumbers?
     /// The lowest priority that it takes now.
     var priorityMin: Int?
 

@@ -9,6 +9,8 @@ struct WorkerConnection: Sendable {
     private let sender: CurlSender
     private let token: CallerToken
     private let outage = Lock((failures: 0, warnsAt: ContinuousClock.now, hasHadAnswer: false))
+    /// They start at random, because a restarted worker may have the same ID.
+    private let polls = Lock({ PollNumbers(current: $0, lastAnswered: $0) }(UInt64.random(in: 0..<1 << 48)))
     var warn: @Sendable (String) -> Void = { Terminal.writeLine($0, to: .error) }
 
     /// A request that has lasted so long has reached a node.
@@ -32,14 +34,19 @@ struct WorkerConnection: Sendable {
     /// - Parameter limit: for one node's answer, beside what it is to wait.
     /// - Throws: `CommandError` for what is refused; `CancellationError`.
     func post(
-        _ path: String, _ body: JSONText, wait: Duration = .zero, limit: Duration = .seconds(35)
+        _ path: String, _ body: JSONText, wait: Duration = .zero, limit: Duration = .seconds(35), isPoll: Bool = false
     ) async throws -> JSONText {
         var (backoff, generator) = (Backoff(), SystemRandomNumberGenerator())
         while true {
             let place = addresses.place
-            let request = try request(addresses[place] + path, body, timeout: limit + wait)
+            var request = try request(addresses[place] + path, body, timeout: limit + wait)
+            if isPoll {
+                polls.withLock { $0.current += 1 }
+                request.headers.append((PollNumbers.header, polls.withLock { $0.text }))
+            }
             let sentAt = ContinuousClock.now
             if let body = try await attempt(request, at: place, isKnownToOldNodes: !path.hasPrefix("/v1/workers")) {
+                if isPoll { polls.withLock { $0.lastAnswered = $0.current } }
                 return (try? JSONText(parsing: body)) ?? .null
             }
             // A poll that was held and then dropped is no sign of an outage, and the next one need not wait.

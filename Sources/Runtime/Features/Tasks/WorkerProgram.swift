@@ -81,7 +81,7 @@ struct WorkerProgram: Sendable {
             // What the worker has may be more soon: the question says only what it is now.
             let wait: Duration = now.resources == worker.resources ? .seconds(20) : .seconds(1)
             let path = "/v1/workers/\(worker.id)/poll?wait=\(wait.components.seconds)s"
-            let answer = try await connection.post(path, profile(now), wait: wait)
+            let answer = try await connection.post(path, profile(now), wait: wait, isPoll: true)
             for document in answer.members["tasks"]?.elements ?? [] {
                 let task = GivenTask(document)
                 work.withLock { work in
@@ -99,7 +99,7 @@ struct WorkerProgram: Sendable {
             let asked = Promise<Void>()
             group.addTask {
                 // Without slots.
-                _ = try? await connection.post("/v1/workers/\(worker.id)/poll", profile(worker))
+                _ = try? await connection.post("/v1/workers/\(worker.id)/poll", profile(worker), isPoll: true)
                 asked.fulfill(())
             }
             group.addTask {

@@ -121,4 +121,26 @@ import Testing
             simulation.heal()
         }
     }
+
+    @Test(
+        "the task of a lost answer is given out again, also by a new owner, and a delivered one stays",
+        arguments: [false, true])
+    func lostAnswer(losesOwner: Bool) async throws {
+        try await withStockFleet { simulation in
+            try await simulation.startGraph(Self.graph)
+            let owner = try #require(try await simulation.owner(of: "g"))
+            let node = try await simulation.node(owner % 3 + 1).forWorkers
+            func poll(_ header: String) async throws -> [TaskWork] {
+                var worker = TaskWorker(id: "w", queue: "default", tasks: ["a"], slots: 1)
+                worker.polls = PollNumbers(header)
+                return try await node.tasks(for: worker, wait: .seconds(8))
+            }
+            let lost = try #require(try await poll("1 0").first)
+            if losesOwner { await simulation.stop(owner) }
+            let again = try #require(try await poll("2 0").first)
+            #expect(again.attempt == 1 && again.token != lost.token)
+            #expect(try await poll("4 2").isEmpty)
+            try await simulation.finish(try #require(TaskToken(again.token)), .json("1"))
+        }
+    }
 }

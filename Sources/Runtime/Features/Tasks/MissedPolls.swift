@@ -1,0 +1,63 @@
+import FlotillaIO
+import FlotillaRouting
+import FlotillaValues
+
+/// The position of a poll among those of its worker, which has one open at a time.
+struct PollNumbers: Codable, Hashable, Sendable {
+    static let header = "Flotilla-Poll"
+
+    var current: UInt64
+    var lastAnswered: UInt64
+
+    /// The worker has none of the tasks that were given to these polls.
+    var missed: Range<UInt64> { lastAnswered < current ? lastAnswered + 1..<current : 0..<0 }
+    var text: String { "\(current) \(lastAnswered)" }
+}
+
+extension PollNumbers {
+    init?(_ text: String) {
+        let parts = text.split(separator: " ").map { UInt64($0) }
+        guard parts.count == 2, let current = parts[0], let last = parts[1], last < current else { return nil }
+        self.init(current: current, lastAnswered: last)
+    }
+}
+
+/// The polls whose answers were lost. A node remembers them, because it may get the runs of their tasks later.
+struct MissedPolls {
+    private static let memory: Duration = .seconds(120)
+    private static let workersMax = 10_000
+    private static let rangesMax = 16
+
+    private var workers: [WorkerWatches.Key: (ranges: [Range<UInt64>], heardAt: MonotonicTime)] = [:]
+
+    mutating func add(_ polls: Range<UInt64>, of key: WorkerWatches.Key, at now: MonotonicTime) {
+        guard workers.count < Self.workersMax else { return }
+        let earlier = workers[key]?.ranges.filter { $0.clamped(to: polls) != $0 } ?? []
+        workers[key] = (earlier.suffix(Self.rangesMax) + [polls], now)
+    }
+
+    mutating func sweep(at now: MonotonicTime) {
+        workers = workers.filter { $0.value.heardAt.duration(to: now) < Self.memory }
+    }
+
+    func contains(_ assignment: TaskAssignment) -> Bool {
+        guard let poll = assignment.poll, !workers.isEmpty else { return false }
+        return workers[.init(worker: assignment.worker, queue: assignment.queue)]?.ranges.contains { $0.contains(poll) }
+            == true
+    }
+}
+
+/// Tells a node that a worker has not got the answers to some polls.
+struct MissPolls: TaskRequest {
+    typealias Reply = Nothing
+    static let name = "missPolls"
+    var key: WorkerWatches.Key
+    var polls: PollNumbers
+    var patience: Duration { .seconds(1) }
+
+    func perform(on tasks: NodeTasks) async throws -> Nothing {
+        tasks.kept.endPolls(of: key)
+        tasks.owned.missedPolls.withLock { $0.add(polls.missed, of: key, at: tasks.loop.now) }
+        return Nothing()
+    }
+}
