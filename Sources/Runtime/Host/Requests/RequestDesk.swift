@@ -124,6 +124,9 @@ struct RequestDesk: Sendable {
         }
     }
 
+    /// Longer than a failed connection takes, and shorter than a node waits for its quorum.
+    private static let heldTimes: Range<Duration> = .seconds(3) ..< .seconds(25)
+
     static func respond(
         to request: HostRequest, by target: any RequestTarget, isIdempotent: Bool
     ) async throws -> HTTPResponse {
@@ -133,6 +136,7 @@ struct RequestDesk: Sendable {
         }
         var deadline: Duration?
         for count in 0... {
+            let sentAt = target.elapsed
             let outcome: Result<HTTPResponse, WorkflowError>
             do {
                 let response = try await target.respond(to: request)
@@ -143,7 +147,11 @@ struct RequestDesk: Sendable {
             } catch let error as NotSent {
                 outcome = .failure(WorkflowError(.unavailable, error.reason))
             }
-            deadline = deadline ?? target.elapsed + retryTime
+            // A long poll that a node has held until its shutdown is no part of an outage.
+            let spent = target.elapsed - sentAt
+            let held =
+                heldTimes.contains(spent) && request.target.contains("wait=") ? spent - heldTimes.lowerBound : .zero
+            deadline = deadline.map { $0 + held } ?? target.elapsed + retryTime
             guard let deadline, target.elapsed < deadline else { return try outcome.get() }
             try await target.sleep(for: Backoff.delay(from: .milliseconds(20), after: count, upTo: .milliseconds(500)))
         }
