@@ -12,6 +12,7 @@ from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
 from ._decoding import Decoder, convert, parse
+from ._differences import warn_if_unstable
 from ._encoding import duration, encode, options, warn
 from ._loop import Branch, Scope, WorkflowLoop, log
 from .errors import FlotillaError, RunCancelled, TimedOut, WorkflowCodeError, WrongState
@@ -342,10 +343,11 @@ class Execution(WorkflowLoop):
                 return value
             occurrence = self._decoded[what] = self._decoded.get(what, -1) + 1
             if completed := _defaults.completed(decode, value, given):
-                fixed = parse(await self._fix_defaults(what, occurrence, completed))
+                fixed = await self._fix_defaults(what, occurrence, completed)
                 # After a change of the code, the record may be that of another value.
-                if _defaults.extends(fixed, parse(payload)):
-                    return convert(decode, fixed)
+                if _defaults.extends(parse(fixed), parse(payload)):
+                    payload, value = fixed, convert(decode, parse(fixed))
+            warn_if_unstable(decode, payload, value)
             return value
         except (ValueError, RecursionError) as error:
             await self.mismatch(what, error)

@@ -12,6 +12,7 @@ from ._annotations import Annotation
 from ._codec import Codec
 from ._continuation import Continuation
 from ._decoding import convert, parse
+from ._differences import warn_if_unstable
 from ._encoding import Duration, duration, options, present, warn
 from ._execution import required, running
 from ._logging import logging_execution
@@ -103,9 +104,10 @@ class Workflow(Generic[In, Out]):
         execution.workflow = self
         if arguments and arguments[0] is not given:
             execution.compare("input", "", payload, arguments[0])
-        if arguments and (completed := _defaults.completed(decode, arguments[0], given)):
-            fixed = await execution.call(frames.FIX_INPUT, payload=completed).reply()
-            arguments = (await execution.decode(decode, fixed, "the input with its defaults", False),)
+            if completed := _defaults.completed(decode, arguments[0], given):
+                payload = await execution.call(frames.FIX_INPUT, payload=completed).reply()
+                arguments = (await execution.decode(decode, payload, "the input with its defaults", False),)
+            warn_if_unstable(decode, payload, arguments[0])
         # The frame lives as long as the execution.
         del given
         return await self.function(*arguments)

@@ -2,6 +2,7 @@
 
 import collections
 import tempfile
+import threading
 from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID, uuid4
@@ -162,3 +163,88 @@ async def test_the_defaults_of_messages_and_results_are_drawn_once() -> None:
             await run.signal("line", {})
         await run.result()
     assert len(seen) == len({key for _, key in seen}) == 3
+
+
+class Keyed(pydantic.BaseModel):
+    key: UUID = pydantic.Field(default_factory=uuid4)
+
+
+class Locked(Keyed):
+    _lock: Any = pydantic.PrivateAttr(default_factory=threading.Lock)
+
+
+class Secret(Keyed):
+    token: pydantic.SecretStr = pydantic.Field(default_factory=lambda: pydantic.SecretStr(uuid4().hex))
+
+
+class Private(Keyed):
+    _nonce: UUID = pydantic.PrivateAttr(default_factory=uuid4)
+
+
+class Mistyped(Keyed):
+    loose: Any = pydantic.Field(default_factory=uuid4)
+    invalid: int = pydantic.Field(default_factory=lambda: "none")
+
+
+@dataclass
+class Stamped(Line):
+    stamp: str = ""
+
+    def __post_init__(self) -> None:
+        self.stamp = self.stamp or uuid4().hex
+
+
+@dataclass
+class Late:
+    nonce: UUID = field(default_factory=uuid4, init=False)
+
+
+class Nested(Keyed):
+    lines: list[Late]
+
+
+@pytest.mark.parametrize("is_input", [True, False])
+@pytest.mark.parametrize(
+    ("kind", "unstable"),
+    [
+        (Locked, []),
+        (Secret, ["Secret.token"]),
+        (Private, ["Private._nonce"]),
+        (Mistyped, ["Mistyped.loose"]),
+        (Stamped, ["Stamped.stamp"]),
+        (Nested, ["Late.nonce"]),
+    ],
+)
+async def test_an_unstable_member_is_logged_once_and_the_default_beside_it_is_kept(
+    kind: Any, unstable: list[str], is_input: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    flotilla._encoding.warn.cache_clear()
+    seen: list[Any] = []
+    given = {"lines": [{}, {}]} if kind is Nested else {}
+
+    @flotilla.workflow(name="buying")
+    async def receiving() -> None:
+        seen.append(await flotilla.Signal("value", kind).receive())
+        await proceed.receive()
+
+    async with node_with(watching(kind, seen) if is_input else receiving) as node:
+        await redeploy(run := await node.start("buying", given, signal=("value", given)))
+        await run.signal(proceed, None)
+        await run.result()
+    first, second = seen
+    assert first.key == second.key
+    assert kind is not Mistyped or type(second.loose) is UUID
+    assert [text.split()[0] for text in caplog.messages if "differs each time" in text] == unstable
+
+
+async def test_a_default_is_not_recorded_if_that_would_change_another_member() -> None:
+    class Row(Locked):
+        is_new: bool = False
+
+        def model_post_init(self, context: Any) -> None:
+            self.is_new = "key" not in self.model_fields_set
+
+    seen: list[Row] = []
+    async with node_with(watching(Row, seen)) as node:
+        await (await node.start("buying", {}, signal=(proceed, None))).result()
+    assert seen[0].is_new
