@@ -23,6 +23,7 @@ from ._loop import Branch
 from ._records import patched, sleep
 from ._step_hazards import Hazards
 from ._unions import mix_up
+from ._wrappers import warn_if_wrapped
 from .errors import FlotillaError, InvalidInput, RunCancelled
 
 P = ParamSpec("P")
@@ -154,6 +155,8 @@ class Step(Generic[P, R]):
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         loop = asyncio._get_running_loop()
         if type(loop) is Execution:
+            if self._hazards.calls_left > 0:
+                warn_if_wrapped(self)
             return self._record(loop, args, kwargs)
         if self._is_async or loop is None:
             plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)

@@ -18,6 +18,7 @@ from ._execution import required, running
 from ._logging import logging_execution
 from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
+from ._wrappers import warn_if_wrapped
 from .errors import InvalidInput, UndecodableInput, WrongState
 
 In = TypeVar("In")
@@ -92,6 +93,7 @@ class Workflow(Generic[In, Out]):
     @overload
     def __call__(self, input: In, /) -> Coroutine[Any, Any, Out]: ...
     def __call__(self, *arguments: Any) -> Coroutine[Any, Any, Out]:
+        warn_if_wrapped(self)
         return self.function(*arguments)
 
     def __repr__(self) -> str:
