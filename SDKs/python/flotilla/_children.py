@@ -13,6 +13,7 @@ from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
 from ._steps import Retry
 from ._typing import JSON, TypeForm, Value
+from ._unset import warn_of_nulls
 from ._workflows import StartOptions, Workflow, identify, input_codec
 
 In = TypeVar("In")
@@ -48,6 +49,7 @@ class Child(Generic[Out]):
         execution = required("result")
         payload = await execution.call(frames.AWAIT, "", _encoding.options(of=self._call)).reply()
         output: Out = await execution.decode(self._decode, payload, f"the output of child '{self.id}'")
+        warn_of_nulls(output, payload)
         return output
 
 
@@ -118,7 +120,9 @@ async def call(
     members = _encoding.options(object=owner, version=version, key=key, step=name)
     given = await encode_in_run(method_codec(method), input, is_internal=True)
     payload = await execution.call(frames.CALL_OBJECT, label, members, given).reply()
-    return await execution.decode(decode, payload, f"the output of {owner}.{label}")
+    output = await execution.decode(decode, payload, f"the output of {owner}.{label}")
+    warn_of_nulls(output, payload)
+    return output
 
 
 async def task(

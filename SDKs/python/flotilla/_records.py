@@ -17,6 +17,7 @@ from ._execution import required, running
 from ._saved_values import UNDECLARED, codec_of, doubt_about
 from ._sent_values import encode_in_run
 from ._typing import JSON, TypeForm, Value
+from ._unset import warn_of_nulls
 from .errors import WrongState
 
 # Histories from before this patch read a value as the first class that fitted.
@@ -118,8 +119,10 @@ async def latest(key: str, type: object = Any) -> Any:
         value = await execution.decode(decode, payload, f"checkpoint '{key}'")
         await pause_if_ambiguous(value, type, f"checkpoint '{key}'")
         execution.compare("checkpoint", key, payload, value)
-        return value
-    return _attempts.current_step()._attempt.read(type, payload, "checkpoint", key)
+    else:
+        value = _attempts.current_step()._attempt.read(type, payload, "checkpoint", key)
+    warn_of_nulls(value, payload)
+    return value
 
 
 async def emit(value: object, stream: str = "progress") -> None:
