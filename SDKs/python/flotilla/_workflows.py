@@ -1,5 +1,7 @@
 """Workflow definitions, and the identity and options of runs."""
 
+import contextlib
+import copy
 import functools
 import inspect
 from collections.abc import Callable, Coroutine
@@ -13,7 +15,7 @@ from ._codec import Codec
 from ._continuation import Continuation
 from ._decoding import convert, parse
 from ._differences import warn_if_unstable
-from ._encoding import Duration, duration, options, present, warn
+from ._encoding import Duration, duration, members_of, options, present, warn
 from ._execution import required, running
 from ._logging import logging_execution
 from ._saved_values import UNDECLARED
@@ -35,6 +37,19 @@ def input_parameter(function: Callable[..., Any], skipping: int = 0) -> str | No
     return inputs[0].name if inputs else None
 
 
+def _needs_copies(default: object, function: Callable[..., Any]) -> bool:
+    """Whether a default is data that only its parameter names. Code may compare a named one with `is`."""
+    with contextlib.suppress(Exception):
+        if isinstance(default, list | dict | set) or members_of(default) is not None:
+            inner = inspect.unwrap(function)
+            named = list(inner.__globals__.values())
+            for cell in inner.__closure__ or ():
+                with contextlib.suppress(ValueError):
+                    named.append(cell.cell_contents)
+            return all(each is not default for each in named) and copy.deepcopy(default) == default
+    return False
+
+
 class Input:
     """Decodes the input of a workflow, a query handler or a method into its arguments."""
 
@@ -45,6 +60,7 @@ class Input:
         default = inspect.Parameter.empty if name is None else inspect.signature(function).parameters[name].default
         self._has_default = default is not inspect.Parameter.empty
         self._may_hide_none = self._has_default and default is not None
+        self._copied = (default,) if _needs_copies(default, function) else ()
 
     def arguments(self, value: Any, owner: str) -> tuple[Any, ...]:
         """Returns no argument or one. Raises `UndecodableInput`."""
@@ -52,7 +68,7 @@ class Input:
             if self._may_hide_none and type(None) in get_args(self.annotation.lenient.hint):
                 self._may_hide_none = False
                 warn(f"{owner} takes its default for the input None; to pass None, put the input into a dataclass")
-            return ()
+            return copy.deepcopy(self._copied) if self._copied else ()
         try:
             return (convert(self.annotation.decode, value),)
         except ValueError as error:
@@ -104,7 +120,7 @@ class Workflow(Generic[In, Out]):
         arguments, decode = self._input.arguments(given, self.name), self._input.annotation.decode
         execution = required("a workflow")
         execution.workflow = self
-        if arguments and arguments[0] is not given:
+        if arguments and given is not None and arguments[0] is not given:
             execution.compare("input", "", payload, arguments[0])
             if completed := _defaults.completed(decode, arguments[0], given):
                 payload = await execution.call(frames.FIX_INPUT, payload=completed).reply()
