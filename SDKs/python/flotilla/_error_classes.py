@@ -187,7 +187,10 @@ def _members(problem: BaseException) -> dict[str, object]:
 
 
 def _warn_of_private(problem: BaseException, kept: dict[str, object]) -> None:
-    for name in vars(problem):
+    for name, item in vars(problem).items():
+        # A dropped attribute was restored as None, for which its property may raise.
+        if item is None and _is_public(type(problem), name):
+            continue
         if not (name in kept or _is_exposed(problem, name) or name.startswith(("__", "_flotilla"))):
             warn(f"{type(problem).__qualname__}.{name} is private, and does not come back; make it public if needed")
 
@@ -222,7 +225,8 @@ def _with_types(kind: type, attributes: dict[str, object]) -> dict[str, object]:
 
 def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
     """Yields the attributes that need their annotations, and that those restore. An annotation may be wrong."""
-    hints = _hints(kind)
+    # A library may define the types that it imports only for checkers as None.
+    hints = {name: hint for name, hint in _hints(kind).items() if hint is not types.NoneType}
     for name, item in attributes.items():
         if name == "args" and isinstance(item, list) and name not in hints:
             # Bytes are restored, and an argument that repeats an attribute is read from there.

@@ -608,3 +608,31 @@ async def test_a_parent_and_a_client_get_the_error_that_a_workflow_passes_on(sou
     is_kept = handling == "changed" and source in ("step", "map")
     assert [each.cause for each in errors] == [Refused(2 if is_kept else 1)] * 2
     assert ("is not recorded; raise" in caplog.text) == (handling == "changed" and not is_kept)
+
+
+async def test_an_attribute_that_is_not_restored_gets_only_one_explanation(caplog):
+    @flotilla.error
+    class LibraryError(Exception):
+        # aiohttp's types are None at run time, and httpx's property raises for None.
+        def __init__(self, info: None) -> None:
+            super().__init__()
+            self.info, self._request = info, object()
+
+        @property
+        def request(self) -> object:
+            if self._request is None:
+                raise RuntimeError
+            return self._request
+
+    @flotilla.step
+    async def fetch() -> None:
+        raise LibraryError(("GET", "/"))
+
+    @flotilla.workflow
+    async def fetching() -> None:
+        await fetch()
+
+    async with node_with(fetching) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (await node.start(fetching)).result()
+    assert [caplog.text.count(f"LibraryError.{name} ") for name in ("info", "_request")] == [1, 1]
