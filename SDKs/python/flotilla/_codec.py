@@ -111,7 +111,8 @@ class Codec:
             raise Unencodable(f"{self._what or 'a value'} would not come back equal{place}: {change.text}")
         if change.text and not self._has_warned:
             self._has_warned = True
-            warn(f"{self._what} comes back changed{place}: {change.text}")
+            # The steps that one factory makes share a name.
+            warn(f"{self._what} comes back changed{place}: {change.text}", repr(self.hint))
         return payload, change.is_equal or b"{" not in payload
 
     def _is_safe(self, value: object) -> bool:

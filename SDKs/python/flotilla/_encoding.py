@@ -30,8 +30,8 @@ log = logging.getLogger("flotilla")
 
 
 @functools.lru_cache(maxsize=1_024)
-def warn(text: str) -> None:
-    """Logs a text once."""
+def warn(text: str, subject: str = "") -> None:
+    """Logs a text once for each subject."""
     log.warning("%s", text)
 
 

@@ -64,3 +64,9 @@ async def test_a_workflow_that_reads_unset_fields_as_set_is_logged_once(source, 
         await (await node.start(read)).result()
         assert await (await node.start("make")).result() == [{"mail": None}]
     assert caplog.text.count("Patch.mail counts as set") == (source not in ("step", "client"))
+
+
+def test_functions_of_one_name_each_log_the_change_of_their_own_type(caplog):
+    for hint in dict, dict[str, int], dict[str, int]:
+        Codec(hint, "counts").encode({1: 2})
+    assert caplog.text.count("<key>: int becomes str") == 2
