@@ -1,6 +1,7 @@
 import FlotillaIO
 import FlotillaRouting
 import FlotillaValues
+import FlotillaWorkflows
 
 /// The position of a poll among those of its worker, which has one open at a time.
 struct PollNumbers: Codable, Hashable, Sendable {
