@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaRaft
 import FlotillaRouting
 import FlotillaValues
 import FlotillaWorkflows
@@ -27,7 +28,7 @@ extension PollNumbers {
 struct MissedPolls {
     private static let memory: Duration = .seconds(120)
     private static let workersMax = 10_000
-    private static let rangesMax = 16
+    private static let rangesMax = 128
 
     private var workers: [WorkerWatches.Key: (ranges: [Range<UInt64>], heardAt: MonotonicTime)] = [:]
 
@@ -42,8 +43,10 @@ struct MissedPolls {
     }
 
     func contains(_ assignment: TaskAssignment) -> Bool {
-        guard let poll = assignment.poll, !workers.isEmpty else { return false }
-        return workers[.init(worker: assignment.worker, queue: assignment.queue)]?.ranges.contains { $0.contains(poll) }
+        guard !workers.isEmpty else { return false }
+        return workers[.init(worker: assignment.worker, queue: assignment.queue)]?.ranges.contains {
+            assignment.polls.contains(where: $0.contains)
+        }
             == true
     }
 }
@@ -53,12 +56,19 @@ struct MissPolls: TaskRequest {
     typealias Reply = Nothing
     static let name = "missPolls"
     var key: WorkerWatches.Key
-    var polls: PollNumbers
+    var polls: Range<UInt64>
     var patience: Duration { .seconds(1) }
 
     func perform(on tasks: NodeTasks) async throws -> Nothing {
         tasks.kept.endPolls(of: key)
-        tasks.owned.missedPolls.withLock { $0.add(polls.missed, of: key, at: tasks.loop.now) }
+        tasks.owned.missedPolls.withLock { $0.add(polls, of: key, at: tasks.loop.now) }
         return Nothing()
+    }
+}
+
+extension NodeTasks {
+    func report(missed polls: Range<UInt64>, of worker: TaskWorker) async {
+        _ = await askAll(
+            MissPolls(key: .init(worker: worker.id, queue: worker.queue), polls: polls), of: await liveNodes())
     }
 }

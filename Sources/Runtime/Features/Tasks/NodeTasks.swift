@@ -38,6 +38,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     let logger: FlotillaLogger
     /// Nodes that did not answer, and until when others are asked in their place.
     private let avoided = Lock<[NodeID: MonotonicTime]>([:])
+    /// The nodes whose last fetch has failed. The rest of a lost node's backlog needs no reports.
+    private let failedOwners = Lock<Set<NodeID>>([])
     /// When nodes last answered for their queues.
     private let answeredAt = Lock<[NodeID: MonotonicTime]>([:])
     /// Who owns the runs of assignments whose tokens name another owner.
@@ -232,10 +234,16 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         // The owner needs to know only about this task.
         var worker = worker
         (worker.tasks, worker.pinned) = ([], worker.pinned?.filter { $0 == waiting.offer.task })
+        if !worker.runsWorkflows, waiting.node != node { worker.fetch = router.random() >> 12 }
+        let wasDown = failedOwners.withLock { $0.contains(waiting.node) }
         do {
-            return try await ask(FetchTask(number: waiting.offer.number, worker: worker), of: waiting.node).work
+            let work = try await ask(FetchTask(number: waiting.offer.number, worker: worker), of: waiting.node).work
+            if wasDown { failedOwners.withLock { _ = $0.remove(waiting.node) } }
+            return work
         } catch {
-            // That node offers it again.
+            // That node offers it again, unless it has recorded the assignment.
+            failedOwners.withLock { _ = $0.insert(waiting.node) }
+            if let fetch = worker.fetch, !wasDown { await report(missed: fetch..<fetch + 1, of: worker) }
             logger.debug("a task could not be fetched", ["node": "\(waiting.node)", "error": "\(error)"])
             return nil
         }
@@ -248,12 +256,11 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     package func tasks(for worker: TaskWorker, wait: Duration) async throws -> [TaskWork] {
         try router.checkIsolation()
         if let polls = worker.polls, !polls.missed.isEmpty {
-            let request = MissPolls(key: .init(worker: worker.id, queue: worker.queue), polls: polls)
             // A node that has just been removed reaches nobody. The failure makes the worker report them to another.
             guard router.directory.read({ $0.nodes[node] != nil }) else {
                 throw WorkflowError(.stopped, "\(node) is no member of its fleet")
             }
-            _ = await askAll(request, of: await liveNodes())
+            await report(missed: polls.missed, of: worker)
         }
         do {
             return try await router.unlessIsolated { try await self.poll(for: worker, wait: wait) }
@@ -273,6 +280,10 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
                 ).tasks
             } catch let error as WorkflowError where keeper != node {
                 avoid(keeper, because: error, askedAt: askedAt)
+                // The keeper may have fetched tasks. The worker reports this poll as missed, which releases them.
+                if worker.polls != nil {
+                    throw WorkflowError(.unavailable, "\(keeper) has not answered the poll; try again")
+                }
             }
         }
     }

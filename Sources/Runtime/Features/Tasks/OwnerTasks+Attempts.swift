@@ -133,10 +133,12 @@ extension OwnerTasks {
             token: token.text, task: offer.task, input: input, idempotencyKey: step.idempotencyKey,
             attempt: step.attempt, needs: offer.needs, progress: progress)
         let given = try await give(work, offer, for: (workflowID, step.heart.step)) { worker in
+            let polls = [worker.polls?.current, worker.fetch].compactMap(\.self)
             let record = TaskRecord(
                 worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,
                 losses: losses, progress: progress,
-                assignedAt: offer.timeouts?.run == nil ? nil : loop.wallNow.nanoseconds, poll: worker.polls?.current)
+                assignedAt: offer.timeouts?.run == nil ? nil : loop.wallNow.nanoseconds,
+                polls: polls.isEmpty ? nil : polls)
             try await step.record(record)
             let assignment = assign(offer, record)
             ledger.add(assignment, record.digest, self)

@@ -183,7 +183,7 @@ package final class OwnerTasks: Sendable {
     }
 
     func assign(_ offer: TaskOffer, _ record: TaskRecord) -> TaskAssignment {
-        let assignment = TaskAssignment(of: offer, to: record.worker, poll: record.poll, now: loop.now)
+        let assignment = TaskAssignment(of: offer, to: record.worker, polls: record.polls ?? [], now: loop.now)
         state.withLock { $0.assignments[record.digest] = assignment }
         return assignment
     }

@@ -17,8 +17,8 @@ package struct TaskRecord: Codable, Hashable, Sendable {
     package var isOver: Bool?
     /// When the worker got the task, in nanoseconds since 1970. Only tasks with a run timeout record it.
     package var assignedAt: Int64?
-    /// The number of the poll that took the task, if the worker counts them.
-    package var poll: UInt64?
+    /// The numbers of the poll and of the fetch that took the task; see `MissedPolls`.
+    package var polls: [UInt64]?
 }
 
 /// What is heard of a task that a worker has, in its order.
@@ -49,12 +49,12 @@ package final class TaskAssignment: Sendable {
 
     let worker: String
     let queue: String
-    let poll: UInt64?
+    let polls: [UInt64]
     /// A worker that is silent for longer is lost.
     let silenceMax: Duration
 
-    init(of offer: TaskOffer, to worker: String, poll: UInt64? = nil, now: MonotonicTime) {
-        self.poll = poll
+    init(of offer: TaskOffer, to worker: String, polls: [UInt64] = [], now: MonotonicTime) {
+        self.polls = polls
         (self.worker, queue, silenceMax) = (worker, offer.queue, offer.timeouts?.heartbeat ?? OwnerTasks.silenceMax)
         state = Lock(State(heardAt: now))
     }

@@ -96,6 +96,8 @@ package struct TaskWorker: Codable, Hashable, Sendable {
     /// The tasks of the workflows whose runs stay on this worker's build.
     package var pinned: [String]?
     var polls: PollNumbers?
+    /// In a `FetchTask`: a random number that the keeper reports like a missed poll if the reply is lost.
+    var fetch: UInt64?
     /// The lowest priority that it takes now.
     var priorityMin: Int?
 

@@ -137,9 +137,12 @@ import Testing
             }
             let lost = try #require(try await poll("1 0").first)
             if losesOwner { await simulation.stop(owner) }
-            let again = try #require(try await poll("2 0").first)
+            // The first poll fails if the owner was also the keeper.
+            var given = try? await poll("2 0")
+            if given == nil { given = try await poll("3 0") }
+            let again = try #require(given?.first)
             #expect(again.attempt == 1 && again.token != lost.token)
-            #expect(try await poll("4 2").isEmpty)
+            #expect(try await poll("5 3").isEmpty)
             try await simulation.finish(try #require(TaskToken(again.token)), .json("1"))
         }
     }
