@@ -104,7 +104,9 @@ class Attempt(Work):
             log.warning("attempt %d of step %s (%s) has failed", number, name, self.execution.info.id, exc_info=problem)
             if isinstance(call := self.execution.calls.get(self.call), Call):
                 call.traceback = _failures.trace(problem)
-            retry = None if self.saw_closing and not self.invocation.at_most_once else retry
+            # The shutdown may have caused an error that the policy does not expect.
+            is_closing = self.saw_closing or self.host.is_stopping
+            retry = None if is_closing and not self.invocation.at_most_once else retry
             try:
                 is_permanent = is_permanent or not (retry is None or retry._allows(_failures.decisive(problem)))
             except Exception:

@@ -54,6 +54,25 @@ async def test_a_step_that_hands_over_at_the_close_runs_again_despite_its_predic
     assert await result_after_close(exporting, tmp_path) == "done"
 
 
+async def test_a_failure_during_the_close_is_not_recorded_even_if_the_predicate_declines_it(tmp_path):
+    async def is_stopping():
+        return flotilla.current_step()._attempt.host.is_stopping
+
+    @flotilla.step(retry=flotilla.Retry(3, retry_if=lambda error: isinstance(error, OSError)))
+    async def ship():
+        if flotilla.current_step().may_be_duplicate:
+            return "done"
+        await flotilla.emit("started")
+        await until(is_stopping)
+        raise RuntimeError("the pool is closed")
+
+    @flotilla.workflow
+    async def shipping():
+        return await ship()
+
+    assert await result_after_close(shipping, tmp_path) == "done"
+
+
 async def test_an_async_step_whose_cleanup_outlasts_its_timeout_is_logged(monkeypatch, caplog):
     monkeypatch.setattr("flotilla._host._CLEANUP_SECONDS", 0.05)
 
