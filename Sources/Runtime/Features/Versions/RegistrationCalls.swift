@@ -26,7 +26,6 @@ extension WorkflowRouter {
         if let worker = workers.first(where: { $0.has(known, version: version) }) {
             throw WorkflowError(.conflict, "worker '\(worker.name)' still has \(subject); stop its workers first")
         }
-        if let queue { return try await give(known, to: queue) }
         func isMeant(_ other: WorkflowVersion) -> Bool {
             other.type == name && version ?? other.version == other.version
         }
@@ -35,6 +34,7 @@ extension WorkflowRouter {
         {
             throw WorkflowError(.unavailable, "\(node) does not respond; try again in a moment")
         }
+        if let queue { return try await give(known, to: queue) }
         if !force {
             let needed = try await versionUsage().versions.filter { isMeant($0) && !$0.isUnused }
             guard !needed.contains(where: { $0.isIncomplete == true }) else {

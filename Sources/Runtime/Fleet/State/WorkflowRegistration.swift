@@ -51,7 +51,7 @@ package struct WorkflowRegistration: Hashable, Sendable {
     /// The reason why workers of another queue are refused.
     package var conflict: String {
         "the workflow '\(name)' belongs to the queue '\(queue)'; rename it, or stop that queue's workers and run "
-            + "'flotilla workflow unregister \(name)'"
+            + "'flotilla workflow unregister \(name) --to-queue QUEUE'"
     }
 
     fileprivate mutating func take(_ offers: [Offer]) {
