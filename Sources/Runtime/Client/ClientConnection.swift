@@ -238,7 +238,7 @@ package actor ClientConnection {
                 if item.isRepeatable { waiting.append(item) } else { expire(item) }
                 wasSentAway = true
                 // Closing would fail those requests, and a node without a quorum may still answer them.
-                if item.isRepeatable, sent.values.contains(where: { !$0.isRepeatable }) { return }
+                if sent.values.contains(where: { !$0.isRepeatable }) { return }
                 return close(connection)
             }
             finish(item, .failure(failure.error))

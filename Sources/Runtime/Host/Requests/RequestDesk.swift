@@ -125,7 +125,7 @@ struct RequestDesk: Sendable {
     }
 
     /// Longer than a failed connection takes, and shorter than a node waits for its quorum.
-    private static let heldTimes: Range<Duration> = .seconds(3) ..< .seconds(25)
+    private static let heldTimes: Range<Duration> = .seconds(3) ..< .seconds(29)
 
     static func respond(
         to request: HostRequest, by target: any RequestTarget, isIdempotent: Bool
