@@ -182,7 +182,7 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 					if other := entry.mistakenFor(link); other != "" {
 						dropped = entry.name
 						warnings = append(warnings, "the error '"+entry.name+"' is recorded without its fields, because "+
-							"its copy would match '"+other+"'; export the fields that its Is method compares")
+							"its copy would match '"+other+"'; export the fields that its Is method compares"+ifForeign)
 						continue
 					}
 					links, entries = append(links, link), append(entries, entry)
@@ -288,7 +288,7 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 		}
 	}
 	for _, path := range lostFields(a, b) {
-		found = append(found, difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`"})
+		found = append(found, difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`" + ifForeign})
 	}
 	return found
 }

@@ -274,6 +274,9 @@ type comparison struct {
 var lost = difference{changed, "", "its JSON lacks it or changes it; check the tags, the embedded fields and the " +
 	"MarshalJSON and UnmarshalJSON methods"}
 
+// ifForeign completes advice that only the author of a type can follow.
+const ifForeign = "; if you cannot change the type, copy what you need into a type of your own"
+
 var defaulted = difference{replaced, "", "nil becomes a default; remove omitempty or the default"}
 
 func (c comparison) values(a, b reflect.Value) difference {
@@ -400,7 +403,7 @@ func (c comparison) fields(a, b reflect.Value, counts func(reflect.StructField) 
 			d = c.values(a.Field(i), b.Field(i))
 		case !isEmpty(a.Field(i)) && isEmpty(b.Field(i)):
 			d = difference{changed, "", "JSON has no unexported fields; export it, tag it with `json:\"-\"`, or " +
-				"give " + t.String() + " MarshalJSON and UnmarshalJSON methods"}
+				"give " + t.String() + " MarshalJSON and UnmarshalJSON methods" + ifForeign}
 		case !isEmpty(b.Field(i)) && !isSameField(a, b, i):
 			d = difference{replaced, "", "decoding gives this unexported field another value; write it in MarshalJSON, " +
 				"or tag a cache with `json:\"-\"`"}
