@@ -80,8 +80,7 @@ public final class StepContext extends RunContext {
 
     /** Returns whether the node or worker is closing. The step has the grace period left, and reruns if it throws. */
     public boolean isClosing() {
-        work.sawClosing = work.host.isClosing();
-        return work.sawClosing;
+        return work.host.isClosing();
     }
 
     /** Reports that the attempt is alive. Throws a {@code CancellationException} if it was aborted. */

@@ -15,8 +15,6 @@ final class Work {
     /** The flags of the frame with the result. Only the thread that runs the code uses them. */
     int resultFlags;
     volatile boolean isAborted;
-    /** The step has learned that its host is closing, so it may throw anything to be run again. */
-    volatile boolean sawClosing;
     /** The verdict of its retry predicate then stands during an exit too. */
     boolean isAtMostOnce;
     final CompletableFuture<Void> aborted = new CompletableFuture<>();
@@ -87,7 +85,7 @@ final class Work {
         Log.failure(what + " failed", error);
         boolean isPermanent = true;
         try {
-            isPermanent = error instanceof Values.Unencodable || (isAtMostOnce || !sawClosing) && !isRetryable.test(error);
+            isPermanent = error instanceof Values.Unencodable || (isAtMostOnce || !host.isClosing()) && !isRetryable.test(error);
         } catch (Throwable e) {
             Log.failure("the retry predicate of " + what + " failed, so the step is not retried", e);
         }

@@ -19,21 +19,24 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Predicate;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 class ClosingTest {
     private final AtomicInteger attempts = new AtomicInteger();
+    private volatile Node first;
 
     /** Fails a step at the close, with an exception that its predicate refuses. Returns the status after a restart. */
-    private RunStatus failAtClose(Path data, StepOptions options) {
+    private RunStatus failAtClose(Path data, StepOptions options, Predicate<StepContext> isDue) {
         StepOptions refusing = options.retry(Retry.attempts(3).retryIf(error -> false));
         Workflow<Void, String> paying = workflow("paying", w -> w.step("charge", String.class, refusing, step -> {
             if (attempts.incrementAndGet() > 1) return "paid";
-            eventually(step::isClosing);
+            eventually(() -> isDue.test(step));
             throw new IOException("no reply");
         }));
         try (Node node = Node.builder().data(data).add(paying).open()) {
+            first = node;
             start(node, paying);
             eventually(() -> attempts.get() > 0);
         }
@@ -44,13 +47,18 @@ class ClosingTest {
 
     @Test
     void aStepThatHandsOverAtTheCloseRunsAgainDespiteItsPredicate(@TempDir Path data) {
-        assertEquals(RunStatus.COMPLETED, failAtClose(data, StepOptions.defaults()));
+        assertEquals(RunStatus.COMPLETED, failAtClose(data, StepOptions.defaults(), StepContext::isClosing));
         assertEquals(2, attempts.get());
     }
 
     @Test
+    void aStepThatFailsUnawareOfTheCloseRunsAgainDespiteItsPredicate(@TempDir Path data) {
+        assertEquals(RunStatus.COMPLETED, failAtClose(data, StepOptions.defaults(), step -> first.host.isClosing()));
+    }
+
+    @Test
     void thePredicateOfAnAtMostOnceStepStandsAtTheClose(@TempDir Path data) {
-        assertEquals(RunStatus.FAILED, failAtClose(data, StepOptions.defaults().atMostOnce()));
+        assertEquals(RunStatus.FAILED, failAtClose(data, StepOptions.defaults().atMostOnce(), StepContext::isClosing));
         assertEquals(1, attempts.get());
     }
 
