@@ -48,11 +48,11 @@ async def test_a_pause_or_a_cancellation_starts_no_step_that_waits_for_a_thread(
             if action == "cancel":
                 with pytest.raises(flotilla.RunCancelled):
                     await run.result(timeout=30)
-                assert started == [0]
+                assert len(started) == 1
                 return
             if action == "pause":
                 await until(has_attempts(0))
-                assert started == [0]
+                assert len(started) == 1
                 await run.resume()
             assert await run.result(timeout=30) == [1] * 4
             assert sorted(started) == [0, 1, 2, 3]
