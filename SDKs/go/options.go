@@ -173,6 +173,8 @@ type Retry struct {
 	// CancelWithRun cancels the attempt's context when the run is cancelled.
 	CancelWithRun bool
 	// If reports whether an error of a step is retryable. Nil retries all errors but those marked with Permanent.
+	// It is also asked after a panic or runtime.Goexit, and gets the panic's value if that is an error. If it panics
+	// itself, that is logged, and the step fails with its own error and is not retried.
 	// During a shutdown, it is asked only for an AtMostOnce step.
 	If func(error) bool
 }

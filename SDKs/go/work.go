@@ -40,29 +40,51 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 		dropProfilerLabels()
 		s.conn.Arrive()
 		var result []byte
-		var isPermanent bool
-		mayHold := e != nil && !policy.isAtMostOnce
 		protectThen(w.log, func() (err error) {
 			if result, err = code(w); err != nil {
 				err = explainNil(err)
-				isPermanent = errors.As(err, new(*permanentError))
-				// After STOP, the library records only permanent failures.
-				if mayHold && w.holdForExit(err, isPermanent) {
-					isPermanent = false
-				}
-				// A predicate cannot know the errors that a shutdown causes.
-				if handsOver := mayHold && isClosed(s.stopSent); !isPermanent && !handsOver && policy.isRetryable != nil {
-					isPermanent = !policy.isRetryable(err)
-				}
 			}
 			return err
 		}, func(err error) {
-			if _, hasPanicked := err.(*panicError); hasPanicked && mayHold {
-				w.holdForExit(err, isPermanent)
+			if err != nil {
+				w.fail(err, policy)
+			} else {
+				w.answer(w.answerFrame(result, nil, false, false))
 			}
-			w.answer(w.answerFrame(result, err, isPermanent, w.ctx.Err() != nil))
 		})
 	}()
+}
+
+// fail answers with an error, a panic or a Goexit, and says whether it may be retried.
+func (w *work) fail(err error, policy step) {
+	cause := err
+	if panicked, ok := err.(*panicError); ok && panicked.cause != nil {
+		cause = panicked.cause
+	}
+	mayHold := w.execution != nil && !policy.isAtMostOnce
+	isPermanent := false
+	protectThen(w.log, func() error {
+		// An error whose Unwrap panics counts as that panic.
+		findMark := func() error { isPermanent = errors.As(cause, new(*permanentError)); return nil }
+		if panicked := protect(w.log, findMark); panicked != nil {
+			err, cause = panicked, panicked
+		}
+		// After STOP, the library records only permanent failures.
+		if mayHold && w.holdForExit(err, isPermanent) {
+			isPermanent = false
+		}
+		// A predicate cannot know the errors that a shutdown causes.
+		if handsOver := mayHold && isClosed(w.session.stopSent); !isPermanent && !handsOver && policy.isRetryable != nil {
+			isPermanent = true // This stands if the predicate does not return.
+			isPermanent = !policy.isRetryable(cause)
+		}
+		return nil
+	}, func(problem error) {
+		if problem != nil && isPermanent {
+			w.log(LevelWarning, "Retry.If has failed, so the step is not retried", "error", problem.Error())
+		}
+		w.answer(w.answerFrame(nil, err, isPermanent, w.ctx.Err() != nil))
+	})
 }
 
 // dropProfilerLabels keeps a new goroutine from inheriting the labels of whichever caller has exchanged frames.
