@@ -1,5 +1,7 @@
 package flotilla;
 
+import java.io.PrintWriter;
+import java.io.Writer;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.util.ResourceBundle;
@@ -23,10 +25,14 @@ record SafeLogger(Logger target) implements Logger {
     @Override
     public void log(Level level, ResourceBundle bundle, String message, Throwable thrown) {
         try {
+            // The JDK's handlers drop a line that they cannot format, and do not throw.
+            if (thrown != null && isLoggable(level)) thrown.printStackTrace(new PrintWriter(Writer.nullWriter()));
             target.log(level, bundle, message, thrown);
         } catch (Throwable e) {
             // The exception's own methods may have thrown.
-            if (thrown != null) log(level, message + ": " + thrown.getClass().getName());
+            if (thrown == null) return;
+            String detail = Errors.message(thrown);
+            log(level, message + ": " + thrown.getClass().getName() + (detail.isEmpty() ? "" : ": " + detail));
         }
     }
 

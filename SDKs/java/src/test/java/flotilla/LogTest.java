@@ -8,10 +8,12 @@ import static flotilla.Fixtures.workflow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
+import java.io.ByteArrayOutputStream;
 import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
+import java.util.logging.SimpleFormatter;
 import java.util.logging.StreamHandler;
 import org.junit.jupiter.api.Test;
 
@@ -63,5 +65,29 @@ class LogTest {
         } finally {
             logger.removeHandler(broken);
         }
+    }
+
+    @Test
+    void aLineIsWrittenEvenIfItsExceptionCannotBePrinted() {
+        @SuppressWarnings("serial")
+        class Broken extends RuntimeException {
+            @Override
+            public String getMessage() {
+                return getCause().getMessage();
+            }
+        }
+        var output = new ByteArrayOutputStream();
+        var handler = new StreamHandler(output, new SimpleFormatter());
+        Logger logger = Logger.getLogger("flotilla");
+        logger.addHandler(handler);
+        try {
+            Log.failure("a branch failed", new Broken());
+            Log.failure("a run failed", new IllegalStateException("refused", new Broken()));
+        } finally {
+            logger.removeHandler(handler);
+            handler.close();
+        }
+        Fixtures.assertContains("a branch failed: " + Broken.class.getName(), output.toString());
+        Fixtures.assertContains("a run failed: java.lang.IllegalStateException: refused", output.toString());
     }
 }
