@@ -154,9 +154,16 @@ final class RoundTrip {
             invalid.getPath().forEach(part -> path.append(
                     part.getFieldName() == null ? "[" + part.getIndex() + "]" : "." + part.getFieldName()));
             return new Difference(Severity.UNREADABLE, path.toString(),
-                    invalid.getType().getRawClass().getSimpleName() + " is abstract; " + NAME_THE_CLASS);
+                    invalid.getType().getRawClass().getSimpleName() + " is abstract; " + remedyForAbstract(invalid.getType()));
         }
         return Difference.NONE;
+    }
+
+    /** A library's collection, such as Guava's ImmutableList, hides its subclasses and cannot be annotated. */
+    private static String remedyForAbstract(JavaType type) {
+        if (type.isMapLikeType()) return "declare it as a Map";
+        if (type.isTypeOrSubTypeOf(Set.class)) return "declare it as a Set";
+        return type.isCollectionLikeType() ? "declare it as a List" : NAME_THE_CLASS;
     }
 
     /** Returns an abstract class within a type whose JSON would not name its subclass, or null. */

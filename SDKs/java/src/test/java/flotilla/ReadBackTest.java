@@ -5,6 +5,7 @@ import static flotilla.Fixtures.get;
 import static flotilla.Fixtures.node;
 import static flotilla.Fixtures.outputOf;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import java.math.BigDecimal;
@@ -13,6 +14,7 @@ import java.util.Calendar;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.TimeZone;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
@@ -150,5 +152,20 @@ class ReadBackTest {
     void theInputOfAnotherVersionKeepsTheTypeNamesOfElements() {
         var next = Workflow.of("test", 2, TypeRef.listOf(Named.class), TypeRef.of(String.class), (paid, w) -> "" + paid);
         assertEquals("[Coin[cents=1]]", outputOf(w -> w.continueAsNew(List.of(new Coin(1)), 2), next));
+    }
+
+    @Test
+    void theAdviceForAnAbstractCollectionNamesItsInterfaceInTheJdk() {
+        interface FrozenList extends List<String> {}
+        interface FrozenSet extends Set<String> {}
+        interface FrozenMap extends Map<String, String> {}
+        record Cart(FrozenList items) {}
+        record Tags(FrozenSet items) {}
+        record Stock(FrozenMap items) {}
+        var values = new Values(new JacksonCodec());
+        Map.of("List", new Cart(null), "Set", new Tags(null), "Map", new Stock(null)).forEach((name, value) -> {
+            var refusal = assertThrows(FlotillaException.class, () -> values.ofStep(value, TypeRef.of(value.getClass()), "s"));
+            Fixtures.assertContains("is abstract; declare it as a " + name, refusal.getMessage());
+        });
     }
 }
