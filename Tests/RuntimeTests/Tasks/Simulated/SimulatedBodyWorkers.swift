@@ -26,6 +26,8 @@ final class SimulatedBodyWorkers: Sendable {
     let isCutOff = Lock(false)
     /// The share of the requests that go to a node which hangs.
     let hanging = Lock(0.0)
+    /// The bytes per second of each request and response; nil for no limit.
+    let bandwidth = Lock<Int?>(nil)
     /// Why the fleet has refused a worker.
     let refusal = Lock<String?>(nil)
 
@@ -92,6 +94,14 @@ final class SimulatedBodyWorkers: Sendable {
 
         func tryNextNode() {}
 
+        /// - Returns: false if the request times out.
+        private func transfer(_ bytes: Int, until end: MonotonicTime) async throws -> Bool {
+            guard let rate = workers.bandwidth.withLock({ $0 }) else { return true }
+            let (time, left) = (Duration.seconds(bytes) / rate, max(.zero, simulation.world.now.duration(to: end)))
+            try await simulation.world.sleep(for: min(time, left))
+            return time < left
+        }
+
         func exchange(_ request: StreamBatch) async throws -> StreamBatch? {
             let world = simulation.world
             try await world.sleep(for: world.random(in: .microseconds(100) ... .milliseconds(3)))
@@ -99,6 +109,8 @@ final class SimulatedBodyWorkers: Sendable {
                 try await world.sleep(for: .seconds(4))
                 return nil
             }
+            let end = world.now.advanced(by: .seconds(4))
+            guard try await transfer(request.size, until: end) else { return nil }
             let nodes = simulation.runningNodes
             guard !nodes.isEmpty, !world.chance(loss), !workers.isCutOff.withLock({ $0 }) else { return nil }
             let node = try simulation.node(nodes[Int(world.random(below: UInt64(nodes.count)))])
@@ -113,7 +125,8 @@ final class SimulatedBodyWorkers: Sendable {
                 try? await world.sleep(for: .seconds(4))
                 answer.fulfill(nil)
             }()
-            guard let bytes = try await answer.wait(), !world.chance(loss) else { return nil }
+            guard let bytes = try await answer.wait(), !world.chance(loss), try await transfer(bytes.count, until: end)
+            else { return nil }
             try await world.sleep(for: world.random(in: .microseconds(100) ... .milliseconds(3)))
             return try StreamBatch(decoding: bytes)
         }

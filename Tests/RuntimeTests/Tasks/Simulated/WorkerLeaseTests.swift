@@ -294,6 +294,28 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("large results cross a slow link, and no step runs again", arguments: [1, 3], [30_000, 125_000])
+    func slowLink(nodes: Int, rate: Int) async throws {
+        let code = Workflow<Int, Int>("export", version: 1) { [ledger] size, context in
+            try await context.step("dump") { step in
+                ledger.withLock { $0[step.idempotencyKey, default: []].append(step.fencingToken) }
+                return String(repeating: "x", count: size)
+            }.count
+        }
+        workers.bandwidth.withLock { $0 = rate }
+        try await withStockFleet(nodes: nodes) { simulation in
+            try await workers.run(["w"], [code], loss: 0, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                for id in ["a", "b", "c"] { _ = try await simulation.submit(code, id: id, input: 600_000) }
+                await simulation.advance(by: .seconds(20 + 9_000_000 / rate))
+                for id in ["a", "b", "c"] {
+                    #expect(try await simulation.ask { try await $0.describe(id).info.status } == .completed)
+                }
+            }
+        }
+        #expect(repeated == [])
+    }
+
     @Test("an expired lease is not adopted: the step runs again under a higher token, and its first execution stops")
     func expiry() async throws {
         try await withRun(of: 100) { (simulation, owner) throws in

@@ -48,7 +48,7 @@ extension NodeTasks {
             if other == node { peers.receive(part) } else if !part.segments.isEmpty { relay.forward(part, to: other) }
         }
         try await answer.wait()
-        var (budget, ownBudget) = (StreamBatch.budget, StreamBatch.budget)
+        var (budget, ownBudget) = (request.budget, request.budget)
         response.segments = relay.takeMail(for: request.key, budget: &budget)
         response.segments += peers.take(for: request.key, through: node, budget: &ownBudget)
         return response

@@ -41,6 +41,10 @@ package struct StreamBatch: Sendable {
     var keeper = NodeID(0)
     /// In a response, the fleet's cluster ID, or 0 without a disk. A worker sends it back while it has that fleet's runs.
     var cluster: UInt64 = 0
+    /// In a request: the budget of the response, which is smaller on a slow link.
+    var budget = Self.budget
+
+    var size: Int { segments.reduce(0) { $0 + $1.size } }
 }
 
 extension StreamBatch {
@@ -71,6 +75,7 @@ extension StreamBatch {
         for node in nodes { writer.varint(8, node.rawValue) }
         writer.varint(9, keeper.rawValue)
         writer.varint(10, cluster)
+        if budget < Self.budget { writer.varint(11, UInt64(budget)) }
     }
 
     package init(decoding bytes: [UInt8]) throws(WireError) { try self.init(ProtobufReader(bytes)) }
@@ -90,6 +95,7 @@ extension StreamBatch {
             case 8: nodes.append(NodeID(try reader.varint()))
             case 9: keeper = NodeID(try reader.varint())
             case 10: cluster = try reader.varint()
+            case 11: budget = max(1, min(Self.budget, Int(clamping: try reader.varint())))
             default: try reader.skip()
             }
         }

@@ -5,7 +5,8 @@ import FlotillaIO
 struct StreamPipe {
     /// Both ends call `tick` at this interval.
     static let tickInterval: Duration = .milliseconds(250)
-    static let segmentBytesMax = 256 << 10
+    /// A slow link must carry a few of them within a request's timeout.
+    static let segmentBytesMax = 16 << 10
     /// The most that may be unacknowledged.
     private static let window = (bytes: 2 << 20, segments: 1_024)
     private static let resendTicks = 5

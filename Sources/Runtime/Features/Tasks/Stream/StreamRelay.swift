@@ -15,6 +15,16 @@ final class StreamRelay: Sendable {
         var reader: Promise<Void>?
         var request: UInt64 = 0
         var idleTicks = 0
+
+        /// Behind a slow link, repetitions would crowd out new data, and late answers would make the nodes seem silent.
+        mutating func add(_ new: [StreamSegment]) {
+            func name(_ segment: StreamSegment) -> [UInt64] { [segment.nonce, segment.generation, segment.number] }
+            let waiting = size < StreamPipe.segmentBytesMax ? nil : Set(segments.map(name))
+            for segment in new where segment.number == 0 || waiting?.contains(name(segment)) != true {
+                segments.insert(segment, at: segment.number == 0 && waiting != nil ? 0 : segments.endIndex)
+                size += segment.size
+            }
+        }
     }
 
     struct NewLane {
@@ -61,8 +71,7 @@ final class StreamRelay: Sendable {
             guard let index = mailboxes.index(forKey: batch.key), mailboxes.values[index].size < Self.bytesMax else {
                 return nil
             }
-            mailboxes.values[index].segments += batch.segments
-            mailboxes.values[index].size += batch.segments.reduce(0) { $0 + $1.size }
+            mailboxes.values[index].add(batch.segments)
             return mailboxes.values[index].reader.take()
         }?.fulfill(())
     }

@@ -37,6 +37,7 @@ final class StreamClient: Sendable {
         var (sendsAt, pollsAt) = (MonotonicTime(nanoseconds: 0), MonotonicTime(nanoseconds: 0))
         var alarm: (time: MonotonicTime, token: TimerToken)?
         var isRung = false
+        var budget = StreamBatch.budget
         var (cluster, hasRuns) = (UInt64(0), false)
 
         mutating func replacePipe(to node: NodeID) {
@@ -44,6 +45,15 @@ final class StreamClient: Sendable {
             var pipe = StreamPipe(generation: lastGeneration)
             pipe.isPingDue = true
             pipes[node] = (pipe, 0)
+        }
+
+        /// A batch that is too large for the link would time out again and again.
+        mutating func adaptBudget(toBatchOf size: Int, thatTook time: Duration) {
+            if time > StreamBatch.wait * 2 {
+                budget = StreamPipe.segmentBytesMax
+            } else if size >= budget, time < StreamBatch.wait / 2 {
+                budget = min(2 * budget, StreamBatch.budget)
+            }
         }
 
         mutating func reroute(through next: NodeID) {
@@ -148,8 +158,10 @@ final class StreamClient: Sendable {
     private func perform(_ request: StreamBatch, _ handle: (Event) throws -> Void) async throws {
         let sentAt = loop.now
         var response = try await transport.exchange(request)
+        let (time, size) = (sentAt.duration(to: loop.now), response.map { max($0.size, request.size) } ?? 0)
+        state.withLock { $0.adaptBudget(toBatchOf: size, thatTook: time) }
         // Its runs may have moved while this process was frozen. The nodes repeat the segments that still hold.
-        if sentAt.duration(to: loop.now) > StreamWorker.freezeTime { response = nil }
+        if time > StreamWorker.freezeTime { response = nil }
         for (address, bytes) in try state.withLock({ try take(response, to: request, &$0) }) {
             try handle(.message(NodeMessage(decoding: bytes), from: address))
         }
@@ -176,8 +188,9 @@ final class StreamClient: Sendable {
         state.isRung = false
         var request = StreamBatch(key: key, gateway: state.gateway, route: state.route, number: state.lastRequest)
         if state.hasRuns { request.cluster = state.cluster }
+        request.budget = state.budget
         guard hasOutput else { return request }
-        var budget = StreamBatch.budget
+        var budget = state.budget
         // The first node changes, so that none takes the whole budget for long.
         for offset in state.nodes.indices {
             let node = state.nodes[(Int(state.lastRequest) + offset) % state.nodes.count]
