@@ -228,7 +228,8 @@ def _member(kind: type[enum.Enum], value: Any) -> enum.Enum:
 def _duration(value: str | float) -> timedelta:
     """Reads seconds, or the ISO 8601 text that Java writes."""
     if not isinstance(value, str):
-        return timedelta(seconds=value)
+        # A float rounds the longest duration up, out of its range.
+        return timedelta.max if value == timedelta.max.total_seconds() else timedelta(seconds=value)
     match = re.fullmatch(r"(-?)P(?:(\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?\d+(?:\.\d+)?)S)?)?", value)
     if match is None or not any(match.groups()[1:]):
         raise _mismatch("timedelta", value)

@@ -817,3 +817,8 @@ def test_a_converter_decodes_its_member_of_a_union_and_pydantic_chooses_among_th
         (tagged, [Money(cents=5), Voucher()]),
     ]:
         assert [decoder(hint)(parse(Codec(hint).encode(value))) for value in values] == values
+
+
+def test_the_longest_timedelta_comes_back() -> None:
+    codec = flotilla._codec.Codec(timedelta)
+    assert codec.decode(float(codec.encode(timedelta.max))) == timedelta.max
