@@ -1,5 +1,6 @@
 """Resolves the annotations of functions."""
 
+import contextlib
 import inspect
 import sys
 import types
@@ -25,6 +26,17 @@ def _is_placeholder(function: object) -> bool:
     return code is not None and any((code.co_code, code.co_consts) == (each.co_code, each.co_consts) for each in empty)
 
 
+def _with_self(hint: Any, owner: type) -> Any:
+    """Replaces `Self`. An annotation without it keeps its identity."""
+    if hint is typing.Self:
+        return owner
+    arguments = tuple(_with_self(each, owner) for each in get_args(hint))
+    if arguments == get_args(hint):
+        return hint
+    origin: Any = typing.Union if get_origin(hint) is types.UnionType else get_origin(hint)
+    return origin[arguments]
+
+
 class Annotation:
     """One annotation of a function. It is resolved at first use, since it may name a class that is defined later."""
 
@@ -32,6 +44,8 @@ class Annotation:
         self._function = inspect.unwrap(function)
         self._name = name
         self._codec: Codec | None = None
+        self._has_self = False
+        self._by_owner: dict[type, Codec] = {}
         self._locals: dict[str, Any] = {}
         if "<locals>" in getattr(function, "__qualname__", "") and isinstance(self._written(), str):
             frame: types.FrameType | None = sys._getframe(1)
@@ -50,6 +64,19 @@ class Annotation:
     def decode(self) -> Decoder:
         """The annotation's decoder. Raises `TypeError` if it cannot have one."""
         return self.codec.decode
+
+    def codec_of_call(self, function: object, args: tuple[Any, ...]) -> Codec:
+        """Like `codec`, for a result in which `Self` is the class that a method is called on."""
+        codec = self.codec
+        if not self._has_self or (receiver := getattr(function, "__self__", args[0] if args else None)) is None:
+            return codec
+        owner = receiver if isinstance(receiver, type) else type(receiver)
+        if owner not in self._by_owner:
+            # A class without a decoder stays plain JSON, as in version 0.2.0.
+            with contextlib.suppress(TypeError):
+                codec = Codec(_with_self(codec.hint, owner), f"the result of {self._function.__qualname__}")
+            self._by_owner[owner] = codec
+        return self._by_owner[owner]
 
     def warn(self) -> None:
         """Logs what cannot survive of this type: now, or at first use if it names a class that is defined later."""
@@ -84,5 +111,6 @@ class Annotation:
                 hint = None
             owner = getattr(self._function, "__qualname__", type(self._function).__qualname__)
             what = f"the {'result' if self._name == 'return' else 'input'} of {owner}"
+            self._has_self = _with_self(hint, object) is not hint
             self._codec, self._locals = Codec(hint, what, is_input=self._name != "return"), {}
         return self._codec

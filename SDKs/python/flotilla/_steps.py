@@ -224,7 +224,7 @@ class Step(Generic[P, R]):
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
         if (branch := execution.branch()).owed and _cleanup.depth() > branch.owed_depth:
             return await self._record_before_owed(execution, args, kwargs)
-        codec = self._result.codec
+        codec = self._result.codec_of_call(self.function, args)
         self._check_arguments(execution, args, kwargs)
         description = self._describer.describe(args, kwargs)
         call = execution.call(frames.STEP, self.name, self._options, description)
