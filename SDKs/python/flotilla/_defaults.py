@@ -1,127 +1,235 @@
-"""Finds the members that a `default_factory` has drawn for a decoded value, so that every execution gets the same."""
+"""Records the data that decoding adds to a payload, so that every execution continues with the same value.
+
+Where that data comes from does not matter. A second decoding cannot tell a constant from a coarse clock, or from a
+default that each process evaluates at import.
+"""
 
 import contextlib
+import copy
 import dataclasses
+import functools
+import hashlib
+import json
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from typing import Any, NamedTuple
 
+from . import _converters
 from ._decoding import Decoder, convert, parse
-from ._differences import Path, differences
-from ._encoding import encode
+from ._differences import Path, differences, is_data, walk, warn_of_member
+from ._encoding import encode, encoder
+from ._equal_values import SCALARS
 from .errors import Unencodable
 
-_SCALARS = frozenset([str, int, float, bool, type(None)])
+_CONTAINERS = (list, tuple, deque, dict, Set)
+_FAILURES = (ValueError, TypeError, Unencodable, RecursionError)
 # An unstable member with few possible values may repeat itself by chance.
 _COMPARISONS = 16
 
 
-class _Drawn(NamedTuple):
+class _Added(NamedTuple):
     path: Path
-    #: The JSON object that lacks the member.
-    owner: dict[str, Any]
-    key: str
-    json: Any
+    member: Any
+    #: The JSON object that lacks the member, unless decoding has changed the shape.
+    owner: dict[str, Any] | None = None
+    key: str = ""
 
 
-def completed(decode: Decoder, value: object, given: Any) -> bytes | None:
-    """Returns the JSON `given` with the members that decoding it to `value` has drawn, or None if there are none.
+class _Field(NamedTuple):
+    keys: list[str]
+    default: Any
+    #: Excluded and without a factory, as a credential or a link to its owner is.
+    is_withheld: bool = False
 
-    Only those members are encoded, because a model's JSON may hide secrets or omit fields.
-    """
-    if not (drawn := list(_drawn(value, given, ()))):
+
+def record(decode: Decoder, value: object, given: Any, payload: bytes) -> bytes | None:
+    """Returns what `restore` needs, if a value has data that its parsed payload `given` lacks. Logs what it omits."""
+    added = [_Added((), value)] if given is None else list(_added(value, given, ()))
+    if not added:
         return None
-    if payload := _if_faithful(decode, value, given, drawn):
+    completed = _completed(decode, value, given, added)
+    for each in _added(value, parse(completed), ()) if completed else added:
+        if any(is_data(part) for _, part in walk(each.member)):
+            warn_of_member(each.path, value)
+    if completed is None:
+        return None
+    omitted = {place: names for place, part in _records(value) if (names := _omitted(part))}
+    return encode({"of": _digest(payload), "json": completed.decode(), "omitted": omitted})
+
+
+def restore(decode: Decoder, recorded: bytes, payload: bytes, value: object) -> tuple[bytes, Any]:
+    """Returns the JSON and the value that a record puts in place of these."""
+    fixed = parse(recorded)
+    # After a change of the code, the record may be that of another value.
+    if type(fixed) is not dict or fixed.get("of") != _digest(payload):
+        return payload, value
+    payload = fixed["json"].encode()
+    value = convert(decode, parse(payload))
+    for place, part in list(_records(value)):
+        fields, is_model = _fields(part.__class__), hasattr(part, "model_fields_set")
+        for name in fields.keys() & fixed["omitted"].get(place, ()):
+            if is_model:
+                part.model_fields_set.discard(name)
+            # An unchanged default keeps what JSON loses, such as its identity or its time zone.
+            if is_same(default := fields[name].default, getattr(part, name, None)):
+                is_copied = is_model and type(default).__hash__ is None
+                object.__setattr__(part, name, copy.deepcopy(default) if is_copied else default)
+    return payload, value
+
+
+def is_same(one: object, other: object) -> bool:
+    """Whether two values have the same data."""
+    return next(differences(one, other), None) is None
+
+
+def _digest(payload: bytes) -> str:
+    return hashlib.sha256(json.dumps(parse(payload), sort_keys=True).encode()).hexdigest()[:16]
+
+
+def _records(value: object) -> Iterator[tuple[str, Any]]:
+    """Yields the dataclasses and models in a value. Their places name no class, which a deploy may rename."""
+    for path, part in walk(value):
+        if _fields(part.__class__):
+            yield ".".join(str(each).rpartition(".")[2] for each in path), part
+
+
+def _omitted(part: Any) -> list[str]:
+    fields = _fields(part.__class__)
+    if hasattr(part, "model_fields_set"):
+        return [name for name in fields if name not in part.model_fields_set]
+    return [name for name, field in fields.items() if getattr(part, name, None) is field.default]
+
+
+def _completed(decode: Decoder, value: object, given: Any, added: list[_Added]) -> bytes | None:
+    """Returns the most complete JSON that decodes to the value."""
+
+    def extended(members: list[_Added]) -> bytes | None:
+        with contextlib.suppress(*_FAILURES):
+            return _if_faithful(decode, value, _encode_with(given, members))
+        return None
+
+    # Extending the payload comes first, because it keeps secrets, and members that only a later deploy knows.
+    placed = [each for each in added if each.owner is not None]
+    if len(placed) == len(added) and (payload := extended(placed)):
         return payload
-    # A default that JSON would change is better drawn again. Going by field keeps a long list linear.
-    kept: list[_Drawn] = []
-    for field in dict.fromkeys(each.path[-1] for each in drawn):
-        tried = kept + [each for each in drawn if each.path[-1] == field]
-        if extended := _if_faithful(decode, value, given, tried):
-            kept, payload = tried, extended
-    return payload
-
-
-def _if_faithful(decode: Decoder, value: object, given: Any, drawn: list[_Drawn]) -> bytes | None:
-    """Returns the JSON with these members, unless that changes a part of the value that is otherwise stable."""
-    with contextlib.suppress(ValueError, Unencodable, RecursionError):
-        payload = _encode_with(given, drawn)
-        back = convert(decode, parse(payload))
-        with contextlib.suppress(ValueError):
-            if back == value or type(value).__eq__ is object.__eq__:
+    for by_alias in True, False:
+        with contextlib.suppress(*_FAILURES):
+            if payload := _if_faithful(decode, value, encoder(by_alias, True)(value)):
                 return payload
-        changed, added = set(differences(value, back)), {each.path for each in drawn}
-        inside = {path for path in changed if any(path[: end + 1] in added for end in range(len(path)))}
-        for _ in range(_COMPARISONS):
-            if changed:
-                changed -= set(differences(back, convert(decode, parse(payload))))
-            if changed - inside:
-                changed -= set(differences(value, convert(decode, parse(encode(given))))) - inside
-            if not changed:
-                return payload
-    return None
+    # Going by field keeps a long list linear.
+    kept: list[_Added] = []
+    best = None
+    for field in dict.fromkeys(each.path[-1] for each in placed):
+        tried = kept + [each for each in placed if each.path[-1] == field]
+        if payload := extended(tried):
+            kept, best = tried, payload
+    return best
 
 
-def _encode_with(given: Any, drawn: list[_Drawn]) -> bytes:
-    try:
-        for each in drawn:
-            each.owner[each.key] = each.json
-        return encode(given)
-    finally:
-        for each in drawn:
-            each.owner.pop(each.key, None)
+def _if_faithful(decode: Decoder, value: object, payload: bytes) -> bytes | None:
+    """Returns JSON if it decodes to the value, apart from what differs in each decoding anyway."""
+    back = convert(decode, parse(payload))
+    changed = set(differences(value, back))
+    for _ in range(_COMPARISONS):
+        if changed:
+            changed -= set(differences(back, convert(decode, parse(payload))))
+    return None if changed or _behaviours(value) != _behaviours(back) else payload
 
 
-def _drawn(value: Any, given: Any, path: Path) -> Iterator[_Drawn]:
-    """Yields the drawn members of a value that can be encoded."""
-    if type(value) in _SCALARS or value is given:
+def _behaviours(value: object) -> list[object]:
+    """Returns what `==` ignores of the containers in a value."""
+    return [
+        (type(part), getattr(part, "maxlen", None), getattr(part, "default_factory", None) is None)
+        for _, part in walk(value)
+        if isinstance(part, dict | deque) and type(part) is not dict
+    ]
+
+
+def _encode_with(given: Any, added: list[_Added]) -> bytes:
+    copies: dict[int, Any] = {}
+    extended = copy.deepcopy(given, copies)
+    for each in added:
+        copies[id(each.owner)][each.key] = each.member
+    return encode(extended)
+
+
+def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
+    """Yields the parts of a value that have data which its JSON lacks."""
+    kind = value.__class__
+    if kind in SCALARS or value is given:
         return
-    if getattr(type(value), "__pydantic_root_model__", False):
-        yield from _drawn(value.root, given, (*path, f"{type(value).__qualname__}.root"))
-    elif type(given) is list and isinstance(value, list | tuple | deque):
-        for index, (item, source) in enumerate(zip(value, given, strict=False)):
-            if type(item) not in _SCALARS:
-                yield from _drawn(item, source, (*path, index))
-    elif type(given) is dict and isinstance(value, dict):
-        # A TypedDict has the order of its class. Other dicts keep their order, but may have converted keys.
-        items = [given[key] for key in value] if value.keys() <= given.keys() else list(given.values())
-        yield from _drawn(list(value.values()), items, path)
-    elif type(given) is dict:
-        for name, keys, factory in _fields(value):
-            member, place = getattr(value, name, None), (*path, f"{type(value).__qualname__}.{name}")
-            if (key := next((each for each in keys if each in given), None)) is not None:
-                yield from _drawn(member, given[key], place)
-            elif _may_differ(member, factory) and name not in getattr(value, "model_fields_set", ()):
-                with contextlib.suppress(Unencodable):
-                    yield _Drawn(place, given, keys[0], parse(encode(member)))
+    if _converters.find(kind):
+        # Its JSON need not resemble its fields.
+        return
+    if getattr(kind, "__pydantic_root_model__", False):
+        yield from _added(value.root, given, (*path, f"{kind.__qualname__}.root"))
+    elif type(given) is dict and (fields := _fields(kind)):
+        for name, field in fields.items():
+            member, key = getattr(value, name, None), next(filter(given.__contains__, field.keys), None)
+            if key is not None and member is given[key]:
+                continue
+            place = (*path, f"{kind.__qualname__}.{name}")
+            if key is None and field.is_withheld:
+                if is_data(member):
+                    warn_of_member(place, value)
+            elif key is None:
+                # An alias path or a validator may have taken it from elsewhere in the JSON.
+                is_moved = name in getattr(value, "model_fields_set", ()) and not _has_more(member, given)
+                if not is_moved and not is_blank(member, field.default):
+                    yield _Added(place, member, given, field.keys[0])
+            elif given[key] in (None, "", 0) and is_data(member) and _has_more(member, given[key]):
+                yield _Added(place, member, given, key)
+            else:
+                yield from _added(member, given[key], place)
+    elif type(given) is list and isinstance(value, list | tuple | deque) and len(value) == len(given):
+        for index, (item, source) in enumerate(zip(value, given, strict=True)):
+            if type(item) not in SCALARS:
+                yield from _added(item, source, (*path, index))
+    elif type(given) is dict and isinstance(value, dict) and value.keys() <= given.keys():
+        yield from _added(list(value.values()), [given[key] for key in value], path)
+    elif type(given) is dict and isinstance(value, dict) and len(value) == len(given) and str not in map(type, value):
+        # Converted keys keep their order.
+        yield from _added(list(value.values()), list(given.values()), path)
+    elif isinstance(value, Set) and type(given) is list and all(type(each) in SCALARS for each in given):
+        return
+    elif (isinstance(value, _CONTAINERS) or _fields(kind)) and _has_more(value, given):
+        yield _Added(path, value)
 
 
-def _may_differ(member: Any, factory: object) -> bool:
-    if factory is None or factory in (str, int, float, bool, bytes):
-        return False
-    if factory is type(member) and (fields := list(_fields(member))):
-        return any(_may_differ(getattr(member, name, None), inner) for name, _, inner in fields)
-    return not isinstance(member, list | tuple | dict | set | frozenset | deque) or len(member) > 0
+def is_blank(member: Any, default: object) -> bool:
+    """Whether a member is empty, or is a declared zero. A factory's zero may be another number next time."""
+    if isinstance(member, (str, bytes, *_CONTAINERS)):
+        return not member
+    return member is None or (type(member) in SCALARS and member is default and not member)
 
 
-def _fields(value: Any) -> Iterator[tuple[str, list[str], object]]:
-    """Yields the name, the possible JSON keys and the default factory of each field of a dataclass or a model."""
-    kind = type(value)
+def _has_more(value: object, given: Any) -> bool:
+    with contextlib.suppress(*_FAILURES):
+        return not set(_leaves(parse(encode(value)))) <= {None, "", *_leaves(given)}
+    return True
+
+
+def _leaves(plain: Any) -> Iterator[object]:
+    if type(plain) in (dict, list):
+        for item in plain.values() if type(plain) is dict else plain:
+            yield from _leaves(item)
+        return
+    yield plain
+    # pydantic's `Json` holds a value in a string.
+    if type(plain) is str and plain.startswith(("{", "[")):
+        with contextlib.suppress(ValueError):
+            yield from _leaves(json.loads(plain))
+
+
+@functools.lru_cache(maxsize=2_048)
+def _fields(kind: Any) -> dict[str, _Field]:
+    """Returns the fields of a dataclass or a model, with their possible JSON keys."""
+    fields = {}
     if hasattr(kind, "model_validate_json"):
         for name, field in kind.model_fields.items():
             aliases = getattr(field.validation_alias, "choices", [field.validation_alias])
-            yield name, [each for each in aliases if isinstance(each, str)] + [name], field.default_factory
+            keys = [each for each in aliases if isinstance(each, str)] + [name]
+            fields[name] = _Field(keys, field.default, bool(field.exclude) and field.default_factory is None)
     elif dataclasses.is_dataclass(kind):
-        for each in dataclasses.fields(kind):
-            # In a pydantic dataclass, the default may be a `Field`.
-            factory = getattr(each.default, "default_factory", each.default_factory)
-            yield each.name, [each.name], None if factory is dataclasses.MISSING else factory
-
-
-def extends(completed: Any, given: Any) -> bool:
-    """Whether some JSON is the given JSON with members added."""
-    if type(given) is dict and type(completed) is dict:
-        return all(name in completed and extends(completed[name], member) for name, member in given.items())
-    if type(given) is list and type(completed) is list:
-        return len(given) == len(completed) and all(map(extends, completed, given))
-    return bool(completed == given)
+        fields = {each.name: _Field([each.name], each.default) for each in dataclasses.fields(kind)}
+    return fields

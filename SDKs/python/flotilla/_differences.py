@@ -6,13 +6,17 @@ import functools
 import itertools
 from collections import deque
 from collections.abc import Iterator, Set
+from datetime import date, time, timedelta
+from decimal import Decimal
+from pathlib import PurePath
 from typing import Any
+from uuid import UUID
 
 from . import _converters
 from ._codec import has_same_json
 from ._decoding import Decoder, convert, parse
 from ._encoding import warn
-from ._equal_values import Visits
+from ._equal_values import SCALARS, Visits
 
 #: Positions in containers, and members as `Class.name`.
 Path = tuple[int | str, ...]
@@ -20,6 +24,7 @@ Path = tuple[int | str, ...]
 # A type's first value may lack the unstable part, as an empty list does.
 _FIRST_CHECKS = 8
 _CHECK_INTERVAL = 256
+_DATA = (str, bytes, int, float, Decimal, date, time, timedelta, UUID, PurePath)
 
 
 @functools.lru_cache(maxsize=2_048)
@@ -28,16 +33,54 @@ def _uses(decode: Decoder) -> Iterator[int]:
 
 
 def warn_if_unstable(decode: Decoder, payload: bytes, value: object) -> None:
-    """Decodes a sample of each type's values again, and logs the members that a replay would change."""
+    """Decodes a sample of each type's values again, and logs the members that a replay may change."""
     if (count := next(_uses(decode))) >= _FIRST_CHECKS and count % _CHECK_INTERVAL:
         return
     with contextlib.suppress(Exception):
         for path in differences(value, convert(decode, parse(payload))):
-            member = next((each for each in reversed(path) if isinstance(each, str)), type(value).__qualname__)
-            warn(
-                f"{member} differs each time it is decoded, so a replay gets another value; "
-                "if the workflow uses it, pass it in an ordinary field or draw it in a step"
-            )
+            warn_of_member(path, value)
+        # A coarse clock gives both decodings the same time.
+        for path, part in walk(value):
+            for name, item in _unstored(part).items():
+                if is_data(item):
+                    warn_of_member((*path, f"{type(part).__qualname__}.{name}"), value)
+
+
+def warn_of_member(path: Path, value: object) -> None:
+    """Logs once that a replay computes a part of a value again."""
+    member = next((each for each in reversed(path) if isinstance(each, str)), type(value).__qualname__)
+    warn(
+        f"{member} cannot be recorded, so a replay gets another value if it differs each time it is computed; "
+        "pass it in an ordinary field, draw it in a step, or derive it in a property"
+    )
+
+
+def is_data(part: object) -> bool:
+    """Whether something is a single value that may have been drawn, unlike a lock, a flag or a zero."""
+    return (isinstance(part, _DATA) and part is not True and bool(part)) or hasattr(type(part), "get_secret_value")
+
+
+def _unstored(part: Any) -> dict[str, Any]:
+    """Returns the attributes that decoding has computed, and that are not fields."""
+    kind = type(part)
+    if dataclasses.is_dataclass(kind) and not _converters.find(kind):
+        held = getattr(part, "__dict__", {})
+        return {name: item for name, item in held.items() if name not in kind.__dataclass_fields__}
+    declared = getattr(kind, "__private_attributes__", {})
+    private = (part.__pydantic_private__ or {}) if declared else {}
+    return {name: item for name, item in private.items() if item is not getattr(declared.get(name), "default", None)}
+
+
+def walk(value: object) -> Iterator[tuple[Path, Any]]:
+    """Yields a value and its parts. It enters a shared part once."""
+    pending: deque[tuple[Path, Any]] = deque([((), value)])
+    seen = set()
+    while pending:
+        path, part = pending.popleft()
+        yield path, part
+        if type(part) not in SCALARS and id(part) not in seen:
+            seen.add(id(part))
+            pending.extend(((*path, place), item) for place, item in (_parts(part) or {}).items())
 
 
 def differences(one: Any, other: Any, path: Path = (), seen: Visits | None = None) -> Iterator[Path]:

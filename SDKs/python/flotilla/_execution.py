@@ -342,11 +342,9 @@ class Execution(WorkflowLoop):
             if value is given or not has_defaults or type(given) not in (dict, list):
                 return value
             occurrence = self._decoded[what] = self._decoded.get(what, -1) + 1
-            if completed := _defaults.completed(decode, value, given):
+            if completed := _defaults.record(decode, value, given, payload):
                 fixed = await self._fix_defaults(what, occurrence, completed)
-                # After a change of the code, the record may be that of another value.
-                if _defaults.extends(parse(fixed), parse(payload)):
-                    payload, value = fixed, convert(decode, parse(fixed))
+                payload, value = _defaults.restore(decode, fixed, payload, value)
             warn_if_unstable(decode, payload, value)
             return value
         except (ValueError, RecursionError) as error:

@@ -16,7 +16,7 @@ from ._continuation import Continuation
 from ._decoding import convert, parse
 from ._differences import warn_if_unstable
 from ._encoding import Duration, duration, members_of, options, present, warn
-from ._execution import required, running
+from ._execution import Execution, required, running
 from ._logging import logging_execution
 from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
@@ -60,6 +60,8 @@ class Input:
         default = inspect.Parameter.empty if name is None else inspect.signature(function).parameters[name].default
         self._has_default = default is not inspect.Parameter.empty
         self._may_hide_none = self._has_default and default is not None
+        #: The default, if another process may evaluate it to other data.
+        self.recorded_default = default if self._has_default and not _defaults.is_blank(default, default) else None
         self._copied = (default,) if _needs_copies(default, function) else ()
 
     def arguments(self, value: Any, owner: str) -> tuple[Any, ...]:
@@ -122,13 +124,29 @@ class Workflow(Generic[In, Out]):
         execution.workflow = self
         if arguments and given is not None and arguments[0] is not given:
             execution.compare("input", "", payload, arguments[0])
-            if completed := _defaults.completed(decode, arguments[0], given):
-                payload = await execution.call(frames.FIX_INPUT, payload=completed).reply()
-                arguments = (await execution.decode(decode, payload, "the input with its defaults", False),)
-            warn_if_unstable(decode, payload, arguments[0])
+            payload, value = await self._fixed(execution, arguments[0], given, payload)
+            warn_if_unstable(decode, payload, value)
+            arguments = (value,)
+        elif given is None and (default := self._input.recorded_default) is not None:
+            payload, value = await self._fixed(execution, default, given, payload)
+            if value is not default:
+                warn_if_unstable(decode, payload, value)
+            # Code may compare an unchanged default with `is`.
+            arguments = arguments if _defaults.is_same(default, value) else (value,)
         # The frame lives as long as the execution.
         del given
         return await self.function(*arguments)
+
+    async def _fixed(self, execution: Execution, value: object, given: Any, payload: bytes) -> tuple[bytes, Any]:
+        """Returns the JSON and the value of the input as the first execution completed it."""
+        decode = self._input.annotation.decode
+        if (record := _defaults.record(decode, value, given, payload)) is None:
+            return payload, value
+        record = await execution.call(frames.FIX_INPUT, payload=record).reply()
+        try:
+            return _defaults.restore(decode, record, payload, value)
+        except (ValueError, RecursionError) as error:
+            await execution.mismatch("the input with its defaults", error)
 
 
 class _Decorator(Protocol):

@@ -82,7 +82,11 @@ async def test_a_replay_gets_the_defaults_of_the_first_execution(kind: Any, give
 
 @pytest.mark.parametrize(
     ("kind", "given"),
-    [(Order, {"lines": [KEY], "first": KEY}), (Options, {}), (Payment, {"secret": "", "paymentKey": KEY["key"]})],
+    [
+        (Order, {"lines": [KEY], "first": KEY, "options": {"tries": 1}}),
+        (Options, {"tries": 0}),
+        (Payment, {"secret": "", "paymentKey": KEY["key"]}),
+    ],
 )
 async def test_an_input_without_drawn_defaults_is_not_recorded_again(
     kind: Any, given: Any, monkeypatch: pytest.MonkeyPatch
@@ -210,8 +214,8 @@ class Nested(Keyed):
         (Locked, []),
         (Secret, ["Secret.token"]),
         (Private, ["Private._nonce"]),
-        (Mistyped, ["Mistyped.loose"]),
-        (Stamped, ["Stamped.stamp"]),
+        (Mistyped, ["Mistyped.loose", "Mistyped.invalid"]),
+        (Stamped, []),
         (Nested, ["Late.nonce"]),
     ],
 )
@@ -233,6 +237,7 @@ async def test_an_unstable_member_is_logged_once_and_the_default_beside_it_is_ke
         await run.result()
     first, second = seen
     assert first.key == second.key
+    assert kind is not Stamped or first.stamp == second.stamp
     assert kind is not Mistyped or type(second.loose) is UUID
     assert [text.split()[0] for text in caplog.messages if "differs each time" in text] == unstable
 
