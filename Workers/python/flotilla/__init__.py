@@ -214,6 +214,7 @@ class Worker:
         self._abortable: dict[_Connection, str] = {}
         self._given: SimpleQueue[Task | None] = SimpleQueue()
         self._thread_count = 0
+        self._warns_at = 0.0
 
     def task(self, name: str | None = None) -> Callable[[Handler], Handler]:
         """Has a function do the tasks of a name: `f(input)` or `f(input, task)`, also an `async` one.
@@ -362,7 +363,8 @@ class Worker:
         path = f"/v1/tasks/{task._token}"
         try:
             try:
-                self._call(path, report, until=until)
+                # Behind a load balancer, nothing else would end a request to a node that hangs.
+                self._call(path, report, timeout=10 if len(report) < 50_000 else 35, until=until)
             except WorkerError as error:
                 if error.status not in (400, 413, 422):
                     raise
@@ -436,6 +438,9 @@ class Worker:
                     self._leave(address)
             if until():
                 return None
+            if pause >= 2 and time.monotonic() >= self._warns_at:
+                self._warns_at = time.monotonic() + 30
+                _log.warning("no node responds at %s; retrying", ", ".join(self.addresses))
             if self._current == current:
                 self._current += 1
             if is_poll and time.monotonic() - sent_at > 0.2:

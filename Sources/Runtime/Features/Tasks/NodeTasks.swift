@@ -121,9 +121,9 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
                 while !Task.isCancelled {
                     let start = self.loop.now
                     do { try await self.loop.sleep(for: .seconds(1)) } catch { return }
-                    let isCutOff = self.owned.hasSilentWorker ? await self.lacksQuorum() : false
+                    let isCutOff = self.owned.hasSilentWorker ? await self.mayBeUnreachable() : false
                     let elapsed = start.duration(to: self.loop.now)
-                    // No worker could be heard while this node was frozen, and perhaps none while it had no quorum.
+                    // No worker could be heard while this node was frozen, and a load balancer may keep them away.
                     self.owned.sweep(excusing: isCutOff || elapsed > .seconds(3) ? elapsed : .zero)
                     self.kept.sweep()
                     self.watches.sweep(at: self.loop.now)

@@ -88,7 +88,7 @@ extension NodeTasks {
     }
 
     /// Whether a lost quorum may keep workers away, because it fails the readiness check or the check of their tokens.
-    func lacksQuorum() async -> Bool {
+    private func lacksQuorum() async -> Bool {
         if router.directory.refusesTokens.withLock({ $0 }) { return true }
         for group in router.core.hosted.all where group.identity.kind == .workflow {
             if let membership = try? await group.membership(), membership.leader == nil { return true }

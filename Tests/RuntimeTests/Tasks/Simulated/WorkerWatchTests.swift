@@ -146,4 +146,15 @@ import Testing
             try await simulation.finish(try #require(TaskToken(again.token)), .json("1"))
         }
     }
+
+    @Test("a task worker keeps its task while a load balancer may still send it to a removed node")
+    func slowBalancer() async throws {
+        try await withStockFleet(nodes: 4) { simulation in
+            try await simulation.startGraph(Self.graph)
+            let token = try await simulation.take("a").token
+            try await simulation.node(1).removeNode(NodeID(4))
+            await simulation.advance(by: .seconds(30))
+            try await simulation.node(1).forWorkers.finishTask(token, .json("1"))
+        }
+    }
 }
