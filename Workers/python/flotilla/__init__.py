@@ -214,7 +214,7 @@ class Worker:
         self._abortable: dict[_Connection, str] = {}
         self._given: SimpleQueue[Task | None] = SimpleQueue()
         self._thread_count = 0
-        self._warns_at = 0.0
+        self._warns_at = self._wary_until = 0.0
 
     def task(self, name: str | None = None) -> Callable[[Handler], Handler]:
         """Has a function do the tasks of a name: `f(input)` or `f(input, task)`, also an `async` one.
@@ -322,9 +322,12 @@ class Worker:
                     continue
             profile = self._profile()
             # What the worker has may be more soon: the question says only what it is now.
-            wait = longest if profile["resources"] == self.resources else 1
+            # A load balancer may send further polls to a node that hangs, and each would stop all work.
+            is_wary = time.monotonic() < self._wary_until
+            wait = longest if profile["resources"] == self.resources and not is_wary else 1
             path = f"/v1/workers/{self.id}/poll?wait={wait}s"
-            answer = self._call(path, profile, timeout=wait + 15, until=self._stopping.is_set, is_poll=True)
+            until = self._stopping.is_set if is_wary else self._ends_long_poll
+            answer = self._call(path, profile, timeout=wait + (4 if is_wary else 15), until=until, is_poll=True)
             if answer is not None:
                 self._answered_poll = self._sent_poll
             for document in (answer or {}).get("tasks", []):
@@ -335,6 +338,9 @@ class Worker:
                     self._thread_count += 1
                     threading.Thread(target=self._serve, daemon=True).start()
                 self._given.put(task)
+
+    def _ends_long_poll(self) -> bool:
+        return self._stopping.is_set() or time.monotonic() < self._wary_until
 
     def _serve(self) -> None:
         while task := self._given.get():
@@ -455,6 +461,7 @@ class Worker:
     def _leave(self, address: str) -> None:
         """Aborts the requests to an address that has timed out, so that they go to the next one, if there is one."""
         if set(self.addresses) == {address}:
+            self._wary_until = time.monotonic() + 30
             return
         with self._changed:
             while self._is_current(address):

@@ -114,6 +114,16 @@ class WorkerTests(unittest.TestCase):
         numbers = [(sent - start, answered - start) for sent, answered in node.polls[:5]]
         self.assertEqual(numbers, [(1, 0), (2, 1), (3, 1), (4, 1), (5, 4)])
 
+    def test_polls_are_short_after_a_timeout_at_the_only_address(self):
+        with Node([]) as node:
+            answer, registration = node.answer, {"pollSeconds": 20, "heartbeatSeconds": 3}
+            node.answer = lambda path, body: (200, registration) if path == "/v1/workers" else answer(path, body)
+            worker = Worker(node.address)
+            worker.task("size")(lambda text: len(text))
+            worker._leave(node.address)
+            self.run_until(worker, lambda: node.polls)
+        self.assertEqual({path.partition("?")[2] for path, *_ in node.requests if "/poll?" in path}, {"wait=1s"})
+
     def test_results_and_failures_are_told(self):
         tasks = [
             task("a", "double", 21),
