@@ -131,6 +131,8 @@ final class HostLink: Sendable {
             state.works[number]?.hasTimedOut = hasTimedOut
             state.works[number]?.isAborted = true
             pipe.send(Frame(kind: .abort, flags: flags, call: number))
+            // A query has no effect to wait for.
+            if case .query = work.origin { return state.works.removeValue(forKey: number) }
             return nil
         }
         abandoned?.waiter.resume(throwing: CancellationError())

@@ -136,8 +136,23 @@ final class HostedExecution: Sendable {
         execution.executor.wake()
         try await settled.wait()
         guard !execution.isOver else { throw WorkflowError(.unavailable, "the run has stopped on this node") }
-        let answer = try await link.perform(
-            Frame(kind: .query, execution: number, name: name, payload: input), for: .query)
+        // On a worker, a handler that blocks would keep its slot and hold up the exit.
+        let limit: Duration = execution.remoteOwner == nil ? .seconds(60) : .seconds(10)
+        let answer = try await withThrowingTaskGroup(of: Frame.self) {
+            [link, number, loop = execution.environment.loop] group in
+            defer { group.cancelAll() }
+            group.addTask {
+                try await link.perform(Frame(kind: .query, execution: number, name: name, payload: input), for: .query)
+            }
+            group.addTask {
+                try await loop.sleep(for: limit)
+                throw WorkflowError(
+                    .rejected,
+                    "the handler of query '\(name)' has not returned within \(limit); it must not block or take a lock")
+            }
+            guard let frame = try await group.next() else { throw CancellationError() }
+            return frame
+        }
         return try encodeMessage(try answer.value, "the answer to query '\(name)'")
     }
 }
