@@ -1,3 +1,4 @@
+import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
@@ -26,7 +27,7 @@ extension PollNumbers {
 
 /// The polls whose answers were lost. A node remembers them, because it may get the runs of their tasks later.
 struct MissedPolls {
-    private static let memory: Duration = .seconds(120)
+    static let memory: Duration = .seconds(120)
     private static let workersMax = 10_000
     private static let rangesMax = 128
 
@@ -66,9 +67,37 @@ struct MissPolls: TaskRequest {
     }
 }
 
+/// A report that a node has not acknowledged. After a quick restart, that node still owns its runs.
+struct UnsentReport: Sendable {
+    static let countMax = 1_000
+
+    var node: NodeID
+    var request: MissPolls
+    var expiry: MonotonicTime
+}
+
 extension NodeTasks {
     func report(missed polls: Range<UInt64>, of worker: TaskWorker) async {
-        _ = await askAll(
-            MissPolls(key: .init(worker: worker.id, queue: worker.queue), polls: polls), of: await liveNodes())
+        let request = MissPolls(key: .init(worker: worker.id, queue: worker.queue), polls: polls)
+        let (nodes, expiry) = (
+            router.directory.read { $0.nodes.keys.sorted() }, loop.now.advanced(by: MissedPolls.memory)
+        )
+        await send(nodes.map { UnsentReport(node: $0, request: request, expiry: expiry) })
+    }
+
+    func resendReports() async {
+        let reports = unsentReports.withLock { Swift.exchange(&$0, with: []) }
+        if !reports.isEmpty { await send(reports.filter { loop.now < $0.expiry }) }
+    }
+
+    private func send(_ reports: [UnsentReport]) async {
+        let live = await liveNodes()
+        let left = await concurrently(reports) { report -> UnsentReport? in
+            guard live.contains(report.node), (try? await self.ask(report.request, of: report.node)) != nil else {
+                return report
+            }
+            return nil
+        }
+        unsentReports.withLock { $0 = ($0 + left.compactMap(\.self)).suffix(UnsentReport.countMax) }
     }
 }

@@ -38,8 +38,9 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     let logger: FlotillaLogger
     /// Nodes that did not answer, and until when others are asked in their place.
     private let avoided = Lock<[NodeID: MonotonicTime]>([:])
-    /// The nodes whose last fetch has failed. The rest of a lost node's backlog needs no reports.
-    private let failedOwners = Lock<Set<NodeID>>([])
+    /// The nodes that have failed a fetch and offered nothing since. The rest of a lost node's backlog needs no reports.
+    let failedOwners = Lock<Set<NodeID>>([])
+    let unsentReports = Lock<[UnsentReport]>([])
     /// When nodes last answered for their queues.
     private let answeredAt = Lock<[NodeID: MonotonicTime]>([:])
     /// Who owns the runs of assignments whose tokens name another owner.
@@ -131,7 +132,12 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
                     self.workerChanges.ring()
                 }
             }
-            group.addTask { for await _ in second.rings { await self.reconcile() } }
+            group.addTask {
+                for await _ in second.rings {
+                    await self.reconcile()
+                    await self.resendReports()
+                }
+            }
             group.addTask { await self.withdrawAbandonedPolls() }
             group.addTask { await self.probeAvoidedNodes() }
             group.addTask { await self.serveStreams() }
@@ -234,16 +240,15 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         // The owner needs to know only about this task.
         var worker = worker
         (worker.tasks, worker.pinned) = ([], worker.pinned?.filter { $0 == waiting.offer.task })
-        if !worker.runsWorkflows, waiting.node != node { worker.fetch = router.random() >> 12 }
+        if !worker.runsWorkflows { worker.fetch = router.random() >> 12 }
         let wasDown = failedOwners.withLock { $0.contains(waiting.node) }
         do {
-            let work = try await ask(FetchTask(number: waiting.offer.number, worker: worker), of: waiting.node).work
-            if wasDown { failedOwners.withLock { _ = $0.remove(waiting.node) } }
-            return work
+            return try await ask(FetchTask(number: waiting.offer.number, worker: worker), of: waiting.node).work
         } catch {
             // That node offers it again, unless it has recorded the assignment.
-            failedOwners.withLock { _ = $0.insert(waiting.node) }
-            if let fetch = worker.fetch, !wasDown { await report(missed: fetch..<fetch + 1, of: worker) }
+            let isDown = (error as? WorkflowError)?.code != .conflict && !Task.isCancelled
+            if isDown { failedOwners.withLock { _ = $0.insert(waiting.node) } }
+            if let fetch = worker.fetch, !wasDown || !isDown { await report(missed: fetch..<fetch + 1, of: worker) }
             logger.debug("a task could not be fetched", ["node": "\(waiting.node)", "error": "\(error)"])
             return nil
         }

@@ -229,7 +229,10 @@ package final class OwnerTasks: Sendable {
             leave(number)
             return nil
         }
-        return try await taker.work.wait()
+        guard let work = try await taker.work.wait() else {
+            throw WorkflowError(.conflict, "the task's run has stopped here, and its assignment may be recorded")
+        }
+        return work
     }
 
     /// - Returns: whether somebody here waits for it.

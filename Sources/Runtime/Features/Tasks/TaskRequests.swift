@@ -28,6 +28,7 @@ struct OfferTasks: TaskRequest {
     }
 
     func perform(on exchange: NodeTasks) async throws -> Reply {
+        exchange.failedOwners.withLock { _ = $0.remove(node) }
         for number in withdrawn { exchange.kept.withdraw(number, of: node) }
         return Reply(counts: exchange.kept.offer(offers, of: node, isAll: isAll))
     }
