@@ -20,7 +20,8 @@ struct MissedPollTests {
     ) async throws -> Value? {
         try await simulation.world.sleep(for: .milliseconds(5))
         let (nodes, answer) = (simulation.runningNodes, Promise<Value?>())
-        let node = try simulation.node(nodes[Int(simulation.world.random(below: UInt64(nodes.count)))])
+        let number = nodes[Int(simulation.world.random(below: UInt64(nodes.count)))]
+        let node = try simulation.node(number)
         // Not a child, because a node that has crashed never answers.
         let task = Task { answer.fulfill(try? await request(node)) }
         defer { task.cancel() }
@@ -28,7 +29,9 @@ struct MissedPollTests {
             try? await simulation.world.sleep(for: .seconds(4))
             answer.fulfill(nil)
         }()
-        return try await answer.wait()
+        let value = try await answer.wait()
+        // The tasks of a crashed node continue in a simulation, but no answer of theirs could arrive.
+        return simulation.runningNodes.contains(number) ? value : nil
     }
 
     private func work(_ id: String, _ simulation: SimulatedCluster) async throws {
