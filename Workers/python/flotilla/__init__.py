@@ -442,6 +442,9 @@ class Worker:
                 _log.debug("%s: %s", address, error)
                 if isinstance(error, socket.timeout):
                     self._leave(address)
+                    if is_poll:
+                        # A slow node must get the time to answer in the end.
+                        timeout = max(timeout, min(35, 2 * timeout))
             if until():
                 return None
             if pause >= 2 and time.monotonic() >= self._warns_at:
