@@ -47,7 +47,7 @@ final class StreamClient: Sendable {
             pipes[node] = (pipe, 0)
         }
 
-        /// A batch that is too large for the link would time out again and again.
+        /// A batch that is too large for the link would time out on every retry.
         mutating func adaptBudget(toBatchOf size: Int, thatTook time: Duration) {
             if time > StreamBatch.wait * 2 {
                 budget = StreamPipe.segmentBytesMax
