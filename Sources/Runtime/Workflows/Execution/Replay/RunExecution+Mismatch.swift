@@ -93,8 +93,9 @@ extension RunExecution {
         let difference = lines.isEmpty ? "" : "\n" + lines.joined(separator: "\n")
         let text =
             Run.differencePrefix + "this code of \(recorded.type) does not fit what the run recorded: "
-            + "\(error.message); deploy code that does, then resume the run (! recorded as something else, - recorded and not "
-            + "asked for so far, + asked for and not recorded before)"
+            + "\(error.message); deploy code that does, then resume the run. If the code is unchanged, the value never had "
+            + "the declared type (! recorded as something else, - recorded and not asked for so far, + asked for and not "
+            + "recorded before)"
         return text.cut(Self.textMax) + difference.cut(WorkflowLimits.reasonBytesMax - Self.textMax - 64)
     }
 
