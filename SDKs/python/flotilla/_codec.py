@@ -17,7 +17,7 @@ from uuid import UUID
 from . import _converters, _pydantic
 from ._decoding import convert, decoder, is_record, parse
 from ._encoding import encode, encoder, members_of, warn
-from ._equal_values import LOST, SCALARS, Visits, are_same_builtins, retyped
+from ._equal_values import LOST, SCALARS, Visits, are_same_builtins, lost_behaviour, retyped
 from .errors import Unencodable
 
 _PLAIN = SCALARS | {dict, list}
@@ -148,6 +148,9 @@ class Codec:
                 yield _Change(path, "it is not a field", True, is_equal=is_equal)
                 continue
             kind, other = generic_of(type(item)), generic_of(type(new))
+            if kind is other and (loss := lost_behaviour(item, new)):
+                # Logged apart, so that it does not hide a graver change.
+                warn(f"{self._what or 'a value'} comes back changed: {loss}")
             are_rivals = any(kind in classes and other in classes for classes in self._choices)
             is_asked_for = not are_rivals and (kind in _PLAIN or kind in (tuple, set, bytes))
             if is_asked_for or kind is other or not _is_equal(item, new):

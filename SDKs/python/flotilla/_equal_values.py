@@ -4,8 +4,9 @@ import dataclasses
 import functools
 import marshal
 import types
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Set
+from datetime import datetime
 from typing import Any
 
 from . import _converters, _pydantic
@@ -13,6 +14,8 @@ from . import _converters, _pydantic
 SCALARS = frozenset([str, int, float, bool, types.NoneType])
 #: Stands for the decoded form of an attribute that is not stored.
 LOST = object()
+#: The classes that `lost_behaviour` knows.
+LOSSY = (datetime, deque, defaultdict)
 
 
 def are_same_builtins(value: Any, back: Any) -> bool:
@@ -22,6 +25,34 @@ def are_same_builtins(value: Any, back: Any) -> bool:
         return type(value) in (dict, list, tuple) and marshal.dumps(value, 2) == marshal.dumps(back, 2)
     except ValueError:
         return False
+
+
+def has_zone(value: object) -> bool:
+    """Whether a value is a datetime whose offset depends on its date."""
+    return isinstance(value, datetime) and value.tzinfo is not None and value.tzinfo.utcoffset(None) is None
+
+
+def lost_behaviour(value: object, back: object) -> str | None:
+    """Explains what a decoded value lacks although it may be equal."""
+    if isinstance(value, datetime):
+        if has_zone(value) and not has_zone(back):
+            return (
+                "a datetime loses its time zone and keeps only its offset, so adding days ignores daylight saving "
+                "time; pass it in UTC, and call astimezone() where it is read"
+            )
+        if value.fold and value.tzinfo is None and not getattr(back, "fold", 0):
+            return "a naive datetime loses its fold, and so means an earlier time; pass it in UTC"
+    elif isinstance(value, deque) and value.maxlen not in (None, getattr(back, "maxlen", None)):
+        return "a deque loses its maxlen; pass a list, and build the deque where it is read"
+    elif isinstance(value, defaultdict) and value.default_factory and _factory(value) != _factory(back):
+        return "a defaultdict loses its factory; pass a dict, and build the defaultdict where it is read"
+    return None
+
+
+def _factory(mapping: object) -> object:
+    # `__post_init__` makes a new lambda each time.
+    factory = getattr(mapping, "default_factory", None)
+    return getattr(factory, "__qualname__", type(factory))
 
 
 class Visits:
@@ -40,8 +71,8 @@ class Visits:
 
 
 def retyped(value: Any, back: Any, seen: Visits | None = None) -> Iterator[tuple[str, Any, Any]]:
-    """Yields the path and both forms of each part that decoding gives another class."""
-    if type(value) is not type(back):
+    """Yields the path and both forms of each part that decoding gives another class or behaviour."""
+    if type(value) is not type(back) or (isinstance(value, LOSSY) and lost_behaviour(value, back)):
         yield "", value, back
     seen = seen or Visits()
     if not seen.is_first(value, back):

@@ -8,7 +8,7 @@ from typing import Any, get_args
 from ._codec import ANY, Codec, fields_of
 from ._decoding import name_of
 from ._encoding import encode, members_of, warn
-from ._equal_values import SCALARS
+from ._equal_values import LOSSY, SCALARS, lost_behaviour
 
 
 def codec_of(value: object) -> Codec:
@@ -29,11 +29,20 @@ def _codec(hint: Any) -> Codec:
     return Codec(hint, f"a value of type {name_of(hint)}")
 
 
+def _items(value: Any) -> Any:
+    return value.values() if type(value) is dict else value if type(value) in (list, tuple) else ()
+
+
+def _losses(value: object) -> list[str]:
+    parts = (value, *_items(value))
+    return [loss for part in parts if type(part) in LOSSY and (loss := lost_behaviour(part, None))]
+
+
 def _typed_parts(value: Any) -> list[tuple[Codec, object]]:
     """Returns a value with its type, or else the records that a mixed container holds."""
     if (codec := codec_of(value)) is not ANY:
         return [(codec, value)]
-    items = value.values() if type(value) is dict else value if type(value) in (list, tuple) else ()
+    items = _items(value)
     kinds = set(map(type, items)) - SCALARS - {dict, list}
     records = [each for each in items if type(each) in kinds and members_of(each) is not None] if kinds else []
     if records and type(value) is list:
@@ -48,10 +57,12 @@ class _Undeclared(Codec):
     """Only warns of a change, because the reader may want just the JSON."""
 
     def _is_safe(self, value: object) -> bool:
-        return not _typed_parts(value)
+        return not _typed_parts(value) and not _losses(value)
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         payload = encode(value)
+        for loss in _losses(value):
+            warn(f"a value without a declared type comes back changed: {loss}")
         for codec, part in _typed_parts(value):
             if (codec.hint, False) in _reported:
                 continue

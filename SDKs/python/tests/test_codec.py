@@ -497,11 +497,13 @@ def composites(kinds):
 
 
 def with_classes(value):
-    """Returns a form whose `==` also compares classes, at any depth."""
+    """Returns a form whose `==` also compares classes and folds, at any depth."""
     if dataclasses.is_dataclass(value) or isinstance(value, pydantic.BaseModel):
         return type(value), with_classes(vars(value))
     if isinstance(value, dict | list | tuple):
         return type(value), tuple(map(with_classes, value.items() if isinstance(value, dict) else value))
+    if isinstance(value, datetime) and value.tzinfo is None:
+        return type(value), value, value.fold
     return type(value), frozenset(map(with_classes, value)) if isinstance(value, set | frozenset) else value
 
 

@@ -1,10 +1,15 @@
 """Changes that released programs may rely on, and that are therefore only logged."""
 
+from collections import defaultdict, deque
+from datetime import UTC, datetime
+from zoneinfo import ZoneInfo
+
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, create_model
 
 import flotilla
 from flotilla._codec import Codec
+from flotilla._saved_values import UNDECLARED
 from support import node_with
 
 pytestmark = pytest.mark.flotilla
@@ -70,3 +75,29 @@ def test_functions_of_one_name_each_log_the_change_of_their_own_type(caplog):
     for hint in dict, dict[str, int], dict[str, int]:
         Codec(hint, "counts").encode({1: 2})
     assert caplog.text.count("<key>: int becomes str") == 2
+
+
+@pytest.mark.parametrize("place", ["list", "model", "undeclared"])
+@pytest.mark.parametrize(
+    ("hint", "value", "lost"),
+    [
+        (datetime, datetime(2026, 3, 28, tzinfo=ZoneInfo("Europe/Berlin")), "time zone"),
+        (datetime, datetime(2026, 10, 25, 2, 30, fold=1), "fold"),
+        (deque[int], deque([1], 3), "maxlen"),
+        (defaultdict[str, int], defaultdict(lambda: 5), "factory"),
+        (datetime, datetime(2026, 3, 28, tzinfo=ZoneInfo("UTC")), None),
+        (datetime, datetime(2026, 3, 28, tzinfo=UTC, fold=1), None),
+        (deque[int], deque([1]), None),
+    ],
+)
+def test_a_loss_that_equality_ignores_is_logged_once(hint, value, lost, place, caplog):
+    flotilla._encoding.warn.cache_clear()
+    model = create_model("Holder", item=(hint, ...))
+    codec, whole = {
+        "list": (Codec(list[hint], "it"), [value, value]),
+        "model": (Codec(model, "it"), model.model_construct(item=value)),
+        "undeclared": (UNDECLARED, {"item": value}),
+    }[place]
+    for _ in range(2):
+        codec.plain(whole)
+    assert [f"loses its {lost}" in text for text in caplog.messages] == [True] * bool(lost)
