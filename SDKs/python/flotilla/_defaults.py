@@ -7,18 +7,21 @@ default that each process evaluates at import.
 import contextlib
 import copy
 import dataclasses
+import enum
 import functools
 import hashlib
 import json
 from collections import deque
-from collections.abc import Iterator, Set
+from collections.abc import Hashable, Iterator, Set
+from datetime import datetime
 from typing import Any, NamedTuple
 
 from . import _converters
 from ._decoding import Decoder, convert, parse
 from ._differences import Path, differences, is_data, walk, warn_of_member
+from ._digits import Digits
 from ._encoding import encode, encoder
-from ._equal_values import SCALARS
+from ._equal_values import SCALARS, has_zone, lost_behaviour
 from .errors import Unencodable
 
 _CONTAINERS = (list, tuple, deque, dict, Set)
@@ -47,13 +50,13 @@ def record(decode: Decoder, value: object, given: Any, payload: bytes) -> bytes 
     added = [_Added((), value)] if given is None else list(_added(value, given, ()))
     if not added:
         return None
-    completed = _completed(decode, value, given, added)
+    omitted = {place: names for place, part in _records(value) if (names := _omitted(part))}
+    completed = _completed(_restorer(decode, value, omitted), value, given, added)
     for each in _added(value, parse(completed), ()) if completed else added:
         if any(is_data(part) for _, part in walk(each.member)):
             warn_of_member(each.path, value)
     if completed is None:
         return None
-    omitted = {place: names for place, part in _records(value) if (names := _omitted(part))}
     return encode({"of": _digest(payload), "json": completed.decode(), "omitted": omitted})
 
 
@@ -64,17 +67,50 @@ def restore(decode: Decoder, recorded: bytes, payload: bytes, value: object) -> 
     if type(fixed) is not dict or fixed.get("of") != _digest(payload):
         return payload, value
     payload = fixed["json"].encode()
-    value = convert(decode, parse(payload))
-    for place, part in list(_records(value)):
-        fields, is_model = _fields(part.__class__), hasattr(part, "model_fields_set")
-        for name in fields.keys() & fixed["omitted"].get(place, ()):
-            if is_model:
-                part.model_fields_set.discard(name)
-            # An unchanged default keeps what JSON loses, such as its identity or its time zone.
-            if is_same(default := fields[name].default, getattr(part, name, None)):
-                is_copied = is_model and type(default).__hash__ is None
-                object.__setattr__(part, name, copy.deepcopy(default) if is_copied else default)
-    return payload, value
+    return payload, convert(_restorer(decode, value, fixed["omitted"]), parse(payload))
+
+
+def _restorer(decode: Decoder, own: object, omitted: dict[str, list[str]]) -> Decoder:
+    """Returns a decoder of completed JSON that puts back what JSON loses. `own` was decoded from the payload."""
+    zones = {path: part.tzinfo for path, part in walk(own) if has_zone(part)}
+
+    def restored(given: Any) -> Any:
+        value = decode(given)
+        for path, part in [each for each in walk(value) if _fields(each[1].__class__)]:
+            fields, is_model = _fields(part.__class__), hasattr(part, "model_fields_set")
+            for name in fields if zones else ():
+                zone, member = zones.get((*path, f"{type(part).__qualname__}.{name}")), _member(part, name)
+                if zone and isinstance(member, datetime) and member.tzinfo and not has_zone(member):
+                    _set_member(part, name, member.astimezone(zone))
+            for name in fields.keys() & omitted.get(_place(path), ()):
+                if is_model:
+                    part.model_fields_set.discard(name)
+                # An unchanged default keeps its identity and its class.
+                default, member = fields[name].default, _member(part, name)
+                if default is not member and is_same(default, member):
+                    is_copied = is_model and type(default).__hash__ is None
+                    _set_member(part, name, copy.deepcopy(default) if is_copied else default)
+        return value
+
+    return restored
+
+
+def _member(part: Any, name: str) -> Any:
+    # The descriptor of a deprecated field warns of reads, and refuses writes.
+    if name in (held := getattr(part, "__dict__", {})):
+        return held[name]
+    return extra[name] if name in (extra := _extra(part)) else getattr(part, name, None)
+
+
+def _extra(part: Any) -> dict[str, Any]:
+    return (part.model_extra or {}) if hasattr(type(part), "model_extra") else {}
+
+
+def _set_member(part: Any, name: str, member: object) -> None:
+    if name in getattr(part, "__dict__", ()):
+        vars(part)[name] = member
+    else:
+        object.__setattr__(part, name, member)
 
 
 def is_same(one: object, other: object) -> bool:
@@ -87,10 +123,13 @@ def _digest(payload: bytes) -> str:
 
 
 def _records(value: object) -> Iterator[tuple[str, Any]]:
-    """Yields the dataclasses and models in a value. Their places name no class, which a deploy may rename."""
-    for path, part in walk(value):
-        if _fields(part.__class__):
-            yield ".".join(str(each).rpartition(".")[2] for each in path), part
+    """Yields the dataclasses and models in a value."""
+    return ((_place(path), part) for path, part in walk(value) if _fields(part.__class__))
+
+
+def _place(path: Path) -> str:
+    """Names no class, which a deploy may rename."""
+    return ".".join(str(each).rpartition(".")[2] for each in path)
 
 
 def _omitted(part: Any) -> list[str]:
@@ -129,28 +168,47 @@ def _completed(decode: Decoder, value: object, given: Any, added: list[_Added]) 
 def _if_faithful(decode: Decoder, value: object, payload: bytes) -> bytes | None:
     """Returns JSON if it decodes to the value, apart from what differs in each decoding anyway."""
     back = convert(decode, parse(payload))
-    changed = set(differences(value, back))
-    for _ in range(_COMPARISONS):
-        if changed:
-            changed -= set(differences(back, convert(decode, parse(payload))))
-    return None if changed or _behaviours(value) != _behaviours(back) else payload
+    changed = unstable = set(differences(value, back))
+    repeats = 0
+    while changed and repeats < _COMPARISONS:
+        remaining = changed - set(differences(back, convert(decode, parse(payload))))
+        # Many members do not all repeat themselves by chance.
+        repeats += len(changed) if remaining == changed else 1
+        changed = remaining
+    return payload if not changed and _behaves_alike(value, back, unstable) else None
 
 
-def _behaviours(value: object) -> list[object]:
-    """Returns what `==` ignores of the containers in a value."""
-    return [
-        (type(part), getattr(part, "maxlen", None), getattr(part, "default_factory", None) is None)
-        for _, part in walk(value)
-        if isinstance(part, dict | deque) and type(part) is not dict
-    ]
+def _behaves_alike(value: object, back: object, unstable: set[Path]) -> bool:
+    """Compares what `==` ignores, including which mutable parts are one object, as in a list and its index."""
+    returned = dict(walk(back))
+    twins: dict[int, object] = {}
+    for path, part in walk(value):
+        kind: Any = type(part)
+        if kind in SCALARS or path in unstable or path not in returned:
+            continue
+        if kind is not type(new := returned[path]) or lost_behaviour(part, new):
+            return False
+        has_identity = not isinstance(part, Hashable) or bool(_fields(part.__class__))
+        if has_identity and twins.setdefault(id(part), new) is not new:
+            return False
+    return True
 
 
 def _encode_with(given: Any, added: list[_Added]) -> bytes:
-    copies: dict[int, Any] = {}
-    extended = copy.deepcopy(given, copies)
+    """Returns parsed JSON with further members. Its numbers keep their digits."""
+    further: dict[int, dict[str, bytes]] = {}
     for each in added:
-        copies[id(each.owner)][each.key] = each.member
-    return encode(extended)
+        further.setdefault(id(each.owner), {})[each.key] = encode(each.member)
+
+    def written(plain: Any) -> bytes:
+        if type(plain) is dict:
+            members = {str(key): written(item) for key, item in plain.items()} | further.get(id(plain), {})
+            return b"{%b}" % b",".join(b"%b:%b" % (encode(key), item) for key, item in members.items())
+        if type(plain) is list:
+            return b"[%b]" % b",".join(map(written, plain))
+        return plain.text.encode() if type(plain) is Digits else encode(plain)
+
+    return written(given)
 
 
 def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
@@ -163,9 +221,9 @@ def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
         return
     if getattr(kind, "__pydantic_root_model__", False):
         yield from _added(value.root, given, (*path, f"{kind.__qualname__}.root"))
-    elif type(given) is dict and (fields := _fields(kind)):
+    elif type(given) is dict and (fields := _fields_with_extra(value)):
         for name, field in fields.items():
-            member, key = getattr(value, name, None), next(filter(given.__contains__, field.keys), None)
+            member, key = _member(value, name), next(filter(given.__contains__, field.keys), None)
             if key is not None and member is given[key]:
                 continue
             place = (*path, f"{kind.__qualname__}.{name}")
@@ -173,11 +231,10 @@ def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
                 if is_data(member):
                     warn_of_member(place, value)
             elif key is None:
-                # An alias path or a validator may have taken it from elsewhere in the JSON.
-                is_moved = name in getattr(value, "model_fields_set", ()) and not _has_more(member, given)
+                is_moved = name in getattr(value, "model_fields_set", ()) and _is_moved(member, given, fields)
                 if not is_moved and not is_blank(member, field.default):
                     yield _Added(place, member, given, field.keys[0])
-            elif given[key] in (None, "", 0) and is_data(member) and _has_more(member, given[key]):
+            elif given[key] in (None, "", 0) and _is_filled(member) and _has_more(member, given[key]):
                 yield _Added(place, member, given, key)
             else:
                 yield from _added(member, given[key], place)
@@ -191,9 +248,20 @@ def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
         # Converted keys keep their order.
         yield from _added(list(value.values()), list(given.values()), path)
     elif isinstance(value, Set) and type(given) is list and all(type(each) in SCALARS for each in given):
-        return
+        if len(value) > len(given):
+            yield _Added(path, value)
     elif (isinstance(value, _CONTAINERS) or _fields(kind)) and _has_more(value, given):
         yield _Added(path, value)
+
+
+def _is_moved(member: object, given: dict[str, Any], fields: dict[str, _Field]) -> bool:
+    """Whether an alias path or a validator may have taken a member from a key that belongs to no field."""
+    claimed = {key for field in fields.values() for key in field.keys}
+    return not _has_more(member, [item for key, item in given.items() if key not in claimed])
+
+
+def _is_filled(member: object) -> bool:
+    return is_data(member) or isinstance(member, bool | enum.Enum)
 
 
 def is_blank(member: Any, default: object) -> bool:
@@ -219,6 +287,11 @@ def _leaves(plain: Any) -> Iterator[object]:
     if type(plain) is str and plain.startswith(("{", "[")):
         with contextlib.suppress(ValueError):
             yield from _leaves(json.loads(plain))
+
+
+def _fields_with_extra(value: Any) -> dict[str, _Field]:
+    fields, extra = _fields(value.__class__), _extra(value)
+    return {name: _Field([name], None) for name in extra} | fields if extra else fields
 
 
 @functools.lru_cache(maxsize=2_048)

@@ -6,7 +6,7 @@ import functools
 import itertools
 from collections import deque
 from collections.abc import Iterator, Set
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
 from typing import Any
@@ -86,12 +86,14 @@ def walk(value: object) -> Iterator[tuple[Path, Any]]:
 def differences(one: Any, other: Any, path: Path = (), seen: Visits | None = None) -> Iterator[Path]:
     """Yields the places where data differs. Locks, clients and the like are not data."""
     seen = seen or Visits()
-    if one is other or not seen.is_first(one, other):
+    if one is other or (type(one) in SCALARS and type(other) in SCALARS and one == other):
         return
     parts, others = _parts(one), _parts(other)
     if parts is None or others is None or type(one) is not type(other):
         if _differs(one, other):
             yield path
+    elif not seen.is_first(one, other):
+        return
     elif parts.keys() != others.keys() or (isinstance(one, dict) and list(one) != list(other)):
         yield path
     else:
@@ -99,13 +101,21 @@ def differences(one: Any, other: Any, path: Path = (), seen: Visits | None = Non
             yield from differences(part, others[place], (*path, place), seen)
 
 
+@functools.lru_cache(maxsize=2_048)
+def _layout(kind: Any) -> tuple[list[str] | None, bool]:
+    """Returns the fields of a dataclass, and whether a class is a model. Asking a model's class is slow."""
+    names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else None
+    return names, hasattr(kind, "model_validate_json")
+
+
 def _parts(value: Any) -> dict[int | str, Any] | None:
-    kind = type(value)
+    kind: Any = type(value)
     if isinstance(value, list | tuple | deque | dict):
         return dict(enumerate(value.values() if isinstance(value, dict) else value))
-    if dataclasses.is_dataclass(kind):
-        members = {field.name: getattr(value, field.name, None) for field in dataclasses.fields(kind)}
-    elif hasattr(kind, "model_validate_json"):
+    names, is_model = _layout(kind)
+    if names is not None:
+        members = {name: getattr(value, name, None) for name in names}
+    elif is_model:
         members = (getattr(value, "model_extra", None) or {}) | (getattr(value, "__pydantic_private__", None) or {})
     else:
         return None
@@ -114,6 +124,9 @@ def _parts(value: Any) -> dict[int | str, Any] | None:
 
 def _differs(one: Any, other: Any) -> bool:
     kind: Any = type(one)
+    # `==` is false across zones for the hour that the end of summer time repeats.
+    if kind is type(other) is datetime and one.isoformat() == other.isoformat():
+        return False
     may_compare_identity = kind.__eq__ is object.__eq__ or callable(one) or isinstance(one, Set)
     # An array's `==` gives no boolean, and NaN differs from itself.
     with contextlib.suppress(Exception):
