@@ -17,10 +17,11 @@ type listedError struct {
 	Cause *recordedError `json:"cause,omitempty"`
 }
 
-func (f errorField) isList() bool {
-	t := f.Type
+func (f errorField) isList() bool { return isErrorList(f.Type) && f.Tag.Get("json") != "-" }
+
+func isErrorList(t reflect.Type) bool {
 	isContainer := t.Kind() == reflect.Slice || t.Kind() == reflect.Map && t.Key().Kind() == reflect.String
-	return isContainer && t.Elem() == typeOf[error]() && f.Tag.Get("json") != "-"
+	return isContainer && t.Elem() == typeOf[error]()
 }
 
 // errorLists returns the fields of an error that are lists of errors. A map of errors is its own list, without a name.
@@ -82,17 +83,35 @@ func listed(key string, value reflect.Value, sizeMax int) listedError {
 		return element
 	}
 	message := cut(fmt.Sprint(err), sizeMax)
-	element.Message = &message
+	element.Message, element.Cause = &message, recordOutermost(err, sizeMax)
+	return element
+}
+
+// recordOutermost records the first registered error in err's chain, if any. It prefers a sentinel to its type, and a
+// type to a sentinel that only an Is method matches.
+func recordOutermost(err error, sizeMax int) *recordedError {
+	defer func() { _ = recover() }() // The user's methods may panic.
+	var best registeredError
+	var found error
 	findError(err, func(link error) bool {
 		for _, entry := range registered() {
-			if entry.matches(link) {
-				element.Cause = &recordedError{entry.name, entry.record(link, nil, sizeMax)}
-				return true
+			if isSame(link, entry.sentinel) {
+				best, found = entry, link
+				break
+			} else if entry.matches(link) && (found == nil || best.sentinel != nil && entry.sentinel == nil) {
+				best, found = entry, link
 			}
 		}
-		return false
+		return found != nil
 	})
-	return element
+	if found == nil {
+		return nil
+	}
+	value := best.record(found, nil, sizeMax)
+	if best.mistakenFor(found, value) != "" {
+		return nil
+	}
+	return &recordedError{best.name, value}
 }
 
 func (l listedError) restore() (restored, problem error) {

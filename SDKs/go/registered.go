@@ -40,11 +40,19 @@ type annex struct {
 	Timeouts map[string]bool `json:"$timeouts,omitempty"`
 	// Lists are the elements of its fields that are slices or maps of errors.
 	Lists map[string][]listedError `json:"$lists,omitempty"`
+	// Held are the registered errors in its fields of type error.
+	Held map[string]heldErrors `json:"$held,omitempty"`
+	// Nested are the errors deeper in it, by path.
+	Nested map[string]listedError `json:"$nested,omitempty"`
+	// Elements is the JSON of a slice with nested errors, which has no place for an annex.
+	Elements json.RawMessage `json:"$elements,omitempty"`
 	// IsPointer says that the error was a pointer to the registered type.
 	IsPointer bool `json:"$pointer,omitempty"`
 }
 
-func (a annex) isEmpty() bool { return len(a.Causes)+len(a.Messages)+len(a.Lists) == 0 && !a.IsPointer }
+func (a annex) isEmpty() bool {
+	return len(a.Causes)+len(a.Messages)+len(a.Lists)+len(a.Nested) == 0 && !a.IsPointer
+}
 
 type recordedError struct {
 	Type  string          `json:"type"`
@@ -85,7 +93,12 @@ func RegisterError[E error](name string) {
 			restored, err := decodeRecord[E](withoutAnnex(value))
 			if err == nil {
 				target, extra := reflect.ValueOf(&restored).Elem(), annexOf(value)
-				fillErrorFields(target, extra, inner)
+				if err := fillNested(target, extra.Nested); err != nil {
+					return nil, err
+				}
+				if err := fillErrorFields(target, extra, inner); err != nil {
+					return nil, err
+				}
 				if err := fillErrorLists(target, extra.Lists); err != nil {
 					return nil, err
 				}
@@ -179,7 +192,7 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 				isDue := usesIs || entry.sentinel == nil || isSame(link, entry.sentinel)
 				if isDue && len(links) < wrappedMax && !seen[entry.name] && entry.matches(link) {
 					seen[entry.name] = true
-					if other := entry.mistakenFor(link); other != "" {
+					if other := entry.mistakenFor(link, entry.record(link, nil, causeSizeMax)); other != "" {
 						dropped = entry.name
 						warnings = append(warnings, "the error '"+entry.name+"' is recorded without its fields, because "+
 							"its copy would match '"+other+"'; export the fields that its Is method compares"+ifForeign)
@@ -217,12 +230,12 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 }
 
 // mistakenFor returns the name of a sentinel that the recorded copy of an error would match, and the error does not.
-func (r registeredError) mistakenFor(err error) (name string) {
+func (r registeredError) mistakenFor(err error, value []byte) (name string) {
 	defer func() { _ = recover() }() // The user's methods may panic.
 	if r.sentinel != nil {
 		return ""
 	}
-	restored, _ := r.restore(r.record(err, nil, causeSizeMax), nil)
+	restored, _ := r.restore(value, nil)
 	for _, entry := range registered() {
 		if restored != nil && entry.sentinel != nil && entry.matches(restored) && !entry.matches(err) {
 			return entry.name
@@ -257,6 +270,10 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 	if r.sentinel != nil || restored == nil {
 		return nil
 	}
+	original, nested := splitNested(err)
+	copied, kept := splitNested(restored)
+	tooLarge := fmt.Sprintf("the error does not fit into %d bytes, so this comes back as zero; shorten it", sizeMax)
+	lacksNested := len(kept) < len(nested)
 	check := func(path string, a, b reflect.Value) {
 		data, err := encode(a.Interface(), "an error")
 		if err != nil {
@@ -266,13 +283,13 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 			return
 		}
 		if d := (comparison{}).values(a, b); d.severity != unchanged {
-			if b.IsZero() && len(value)+len(path)+len(data) > sizeMax {
-				d.text = fmt.Sprintf("the error does not fit into %d bytes, so this comes back as zero; shorten it", sizeMax)
+			if isEmpty(b) && (lacksNested || len(value)+len(path)+len(data) > sizeMax) {
+				d.text = tooLarge
 			}
 			found = append(found, difference{d.severity, path, d.text})
 		}
 	}
-	a, b := reflect.Indirect(reflect.ValueOf(err)), reflect.Indirect(reflect.ValueOf(restored))
+	a, b := reflect.Indirect(original), reflect.Indirect(copied)
 	lists := errorLists(a)
 	if a.Kind() != reflect.Struct && len(lists) == 0 {
 		check("", a, b)
@@ -285,6 +302,11 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 		}
 		if back, err := b.FieldByIndexErr(field.Index); err == nil {
 			check("."+field.Name, field.value, back)
+		}
+	}
+	for path, inner := range nested {
+		if len(found) == 0 && isDiminished(inner, kept[path]) {
+			found = append(found, difference{retyped, "", "an error nested in it is too large, or has a field that JSON lacks"})
 		}
 	}
 	for _, path := range lostFields(a, b) {
@@ -313,21 +335,31 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		return len(value) <= sizeMax && restored != nil && problem == nil
 	}
 	extra, members := annex{Causes: inner}, map[string]json.RawMessage{}
+	var held map[string]heldErrors
 	if r.sentinel == nil {
 		if isNilPointer(err) {
 			return nil
 		}
-		fields := exportedFields(reflect.ValueOf(err))
+		var rest reflect.Value
+		rest, extra.Nested = recordNested(err, sizeMax/2)
 		wrapped := errorFields(addressable(reflect.ValueOf(err)))
 		extra.Messages = messagesOf(wrapped, sizeMax/8)
 		extra.IsPointer = reflect.TypeOf(err) == reflect.PointerTo(r.declared)
+		held = heldBy(wrapped, sizeMax*3/4)
 		extra.Timeouts = timeoutsOf(wrapped)
 		extra.Lists = listsOf(errorLists(reflect.ValueOf(err)), sizeMax/4)
-		if whole, _ := encode(faithful(reflect.ValueOf(err)), "an error"); !fits(whole) && fits([]byte("[]")) {
-			// The elements of a list of errors do not decode. The type still matches.
+		whole, _ := encode(faithful(rest), "an error")
+		if len(extra.Nested) > 0 && bytes.HasPrefix(whole, []byte("[")) {
+			extra.Elements = whole
+			if whole, _ = encode(extra, "an error"); fits(whole) {
+				return whole
+			}
+		}
+		if !fits(whole) && fits([]byte("[]")) {
+			// The type still matches without its elements.
 			return []byte("[]")
 		} else if !fits(whole) {
-			members = decodableMembers(fields, fits)
+			members = decodableMembers(exportedFields(rest), fits)
 		} else if extra.isEmpty() || json.Unmarshal(whole, &members) != nil {
 			return whole
 		}
@@ -336,6 +368,13 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 	for {
 		_ = json.Unmarshal(added, &members) // It is an object.
 		if value, _ := encode(members, "an error"); fits(value) {
+			// This mostly repeats the chain, so it must not displace a field.
+			if len(held) > 0 {
+				members["$held"], _ = encode(held, "an error") // Its values are valid JSON.
+				if full, _ := encode(members, "an error"); fits(full) {
+					return full
+				}
+			}
 			return value
 		}
 		largest := ""
@@ -379,7 +418,7 @@ func errorFields(v reflect.Value) (fields []errorField) {
 			continue
 		}
 		if value, err := v.FieldByIndexErr(field.Index); err == nil {
-			fields = append(fields, errorField{field, reflect.NewAt(field.Type, value.Addr().UnsafePointer()).Elem()})
+			fields = append(fields, errorField{field, exposed(value)})
 		}
 	}
 	return fields
@@ -433,14 +472,14 @@ func annexOf(value []byte) (extra annex) {
 // withoutAnnex keeps the annex out of the entries of an error that is a map.
 func withoutAnnex(value []byte) []byte {
 	var members map[string]json.RawMessage
-	if annexOf(value).isEmpty() || json.Unmarshal(value, &members) != nil {
+	if extra := annexOf(value); extra.Elements != nil {
+		return extra.Elements
+	} else if extra.isEmpty() || json.Unmarshal(value, &members) != nil {
 		return value
 	}
-	delete(members, "$causes")
-	delete(members, "$messages")
-	delete(members, "$timeouts")
-	delete(members, "$lists")
-	delete(members, "$pointer")
+	for _, name := range []string{"$causes", "$messages", "$timeouts", "$lists", "$held", "$nested", "$pointer"} {
+		delete(members, name)
+	}
 	value, _ = encode(members, "an error") // Its members are valid JSON.
 	return value
 }
@@ -462,12 +501,18 @@ func withoutPromoted(value []byte, err error) []byte {
 }
 
 // fillErrorFields gives each field of type error the registered error with its message, or else a plain one.
-func fillErrorFields(restored reflect.Value, extra annex, inner []error) {
+func fillErrorFields(restored reflect.Value, extra annex, chain []error) (problem error) {
 	for _, field := range errorFields(restored) {
 		message, ok := extra.Messages[field.Name]
 		// UnmarshalJSON may have set an unexported one.
 		if !ok || !field.IsExported() && !field.value.IsNil() {
 			continue
+		}
+		inner := chain
+		if held, ok := extra.Held[field.Name]; ok {
+			if inner, problem = held.restore(chain); problem != nil {
+				return problem
+			}
 		}
 		var wrapped error = &wrappedError{message, inner}
 		if extra.Timeouts[field.Name] {
@@ -481,6 +526,7 @@ func fillErrorFields(restored reflect.Value, extra annex, inner []error) {
 		}
 		field.value.Set(reflect.ValueOf(wrapped))
 	}
+	return nil
 }
 
 // restore returns the registered errors that a failure describes, outermost first.
