@@ -20,12 +20,32 @@ var closeWithin = 30 * time.Second
 // another server, whose failures must not wait as long.
 const doubtfulWithin = 5 * time.Second
 
-var doubtfulText = regexp.MustCompile(`signal: killed|context canceled`)
+var doubtfulText = anyOf(`signal: killed`, `context canceled`)
 
 // signalText matches an *exec.ExitError for SIGHUP, SIGINT or SIGTERM. A shell exits with 128 plus the signal.
 // Since Go 1.26, signal.NotifyContext cancels with the last of these texts.
-var signalText = regexp.MustCompile(
-	`signal: (hangup|interrupt|terminated)|exit status (129|130|143)\b|(hangup|interrupt|terminated) signal received`)
+var signalText = anyOf(`signal: (hangup|interrupt|terminated)`, `exit status (129|130|143)\b`,
+	`hangup signal received`, `interrupt signal received`, `terminated signal received`)
+
+// patterns each begin with a literal, which regexp finds by substring search. One alternation would take seconds for a
+// message that quotes a large output.
+type patterns []*regexp.Regexp
+
+func anyOf(expressions ...string) (p patterns) {
+	for _, expression := range expressions {
+		p = append(p, regexp.MustCompile(expression))
+	}
+	return p
+}
+
+func (p patterns) match(text string) bool {
+	for _, pattern := range p {
+		if pattern.MatchString(text) {
+			return true
+		}
+	}
+	return false
+}
 
 // signalWithin is how much earlier a subprocess may act on a signal to its group than this process does.
 const signalWithin = 100 * time.Millisecond
@@ -37,7 +57,7 @@ func isFromSignal(err error) bool {
 	if errors.As(err, &exit) {
 		err = exit
 	}
-	return signalText.MatchString(fmt.Sprint(err))
+	return signalText.match(fmt.Sprint(err))
 }
 
 // holdFor returns how long a failure waits for the program to begin its exit.
@@ -49,7 +69,7 @@ func (w *work) holdFor(err error) time.Duration {
 	// A context of the program's may end a step, as that of signal.NotifyContext does just before Close.
 	case isFromSignal(err), isLive && errors.Is(err, context.Canceled):
 		return s.closeWithin
-	case isLive && doubtfulText.MatchString(fmt.Sprint(err)):
+	case isLive && doubtfulText.match(fmt.Sprint(err)):
 		return doubtfulWithin
 	case s.config.Stopping != nil || s.isServing.Load():
 		return signalWithin

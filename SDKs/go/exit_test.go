@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,4 +85,11 @@ func TestAnErrorThatThePredicateDeclinesInADrainRunsAgain(t *testing.T) {
 func TestAPermanentErrorInADrainIsRecorded(t *testing.T) {
 	workflow := withStep(failing(Permanent(errors.New("sold out"))))
 	fails(t, second(workflow.Run(limited(t), openNode(t, draining(t), workflow), "run", none)), ErrFailed, "sold out")
+}
+
+func TestAHugeMessageDoesNotTurnAFailureIntoATimeout(t *testing.T) {
+	huge := errors.New(strings.Repeat("this is the output ", 2<<20))
+	fails(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
+		return none, Do(w, "call", failing(huge), Retry{Attempts: 1, AttemptTimeout: 3 * time.Second})
+	})), ErrFailed, "this is the output")
 }
