@@ -175,7 +175,7 @@ type Retry struct {
 	// If reports whether an error of a step is retryable. Nil retries all errors but those marked with Permanent.
 	// It is also asked after a panic or runtime.Goexit, and gets the panic's value if that is an error. If it panics
 	// itself, that is logged, and the step fails with its own error and is not retried.
-	// During a shutdown, it is asked only for an AtMostOnce step.
+	// During a shutdown, it is asked only for an AtMostOnce step. An attempt that times out is retried whatever it says.
 	If func(error) bool
 }
 

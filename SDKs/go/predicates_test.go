@@ -51,3 +51,13 @@ func TestThePolicyOfAStepOrAnUndoStepAppliesHoweverItFails(t *testing.T) {
 		})
 	}
 }
+
+func TestAnAttemptThatTimesOutIsRetriedWhateverThePredicateSays(t *testing.T) {
+	var attempts journal
+	policy := Retry{Attempts: 2, AttemptTimeout: 50 * time.Millisecond, If: func(error) bool { return false }}
+	_, err := runOnce(t, Config{}, func(w *Context) (None, error) {
+		return none, Do(w, "slow", func(ctx context.Context) error { attempts.add("ran"); <-ctx.Done(); return ctx.Err() }, policy)
+	})
+	fails(t, err, ErrFailed, "took longer")
+	equal(t, attempts.String(), "ran ran")
+}

@@ -74,7 +74,10 @@ public final class Retry {
         return with("cancelWithRun", true);
     }
 
-    /** Retries only the exceptions that a predicate accepts. */
+    /**
+     * Retries only the exceptions that a predicate accepts. It does not decide about an attempt that exceeds its
+     * attempt or heartbeat timeout, which is retried while attempts remain.
+     */
     public Retry retryIf(Predicate<Throwable> predicate) {
         return new Retry(json, Objects.requireNonNull(predicate, "predicate"));
     }
