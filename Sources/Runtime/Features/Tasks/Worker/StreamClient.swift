@@ -51,7 +51,7 @@ final class StreamClient: Sendable {
         mutating func adaptBudget(toBatchOf size: Int, thatTook time: Duration) {
             if time > StreamBatch.wait * 2 {
                 budget = StreamPipe.segmentBytesMax
-            } else if size >= budget, time < StreamBatch.wait {
+            } else if size >= budget, time < StreamBatch.wait / 2 {
                 budget = min(2 * budget, StreamBatch.budget)
             }
         }
