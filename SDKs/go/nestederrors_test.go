@@ -109,3 +109,9 @@ func TestANestedErrorThatLosesAFieldIsLogged(t *testing.T) {
 	_, logged := carried(t, &importError{First: rowProblem{Err: large}})
 	equal(t, strings.Contains(logged, "an error nested in it"), true)
 }
+
+func TestASliceThatOlderWorkersDecodeStaysAnArrayAndLogsItsLoss(t *testing.T) {
+	back, logged := carried(t, rowProblems{{Line: 7, cause: errSoldOut}})
+	equal(t, back, rowProblems{{Line: 7}})
+	equal(t, strings.Contains(logged, "a field that JSON lacks"), true)
+}

@@ -350,6 +350,10 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		extra.Lists = listsOf(errorLists(reflect.ValueOf(err)), sizeMax/4)
 		whole, _ := encode(faithful(rest), "an error")
 		if len(extra.Nested) > 0 && bytes.HasPrefix(whole, []byte("[")) {
+			// Older workers decode only an array.
+			if array, _ := encode(faithful(reflect.ValueOf(err)), "an error"); fits(array) {
+				return array
+			}
 			extra.Elements = whole
 			if whole, _ = encode(extra, "an error"); fits(whole) {
 				return whole
