@@ -92,7 +92,7 @@ public struct NodeEnvironment: Sendable {
         environment.spanSender = spanSender
         environment.load = { MachineLoad.share() }
         environment.memory = { MachineMemory.used() }
-        environment.capacity = (MachineLoad.processors * 1_000, UInt64(MachineMemory.available() ?? 0))
+        environment.capacity = (MachineProcessors.available(), UInt64(MachineMemory.available() ?? 0))
         environment.renewWorkTable = { WorkTable.renew($0) }
         return environment
     }

@@ -11,6 +11,29 @@ import Testing
             ["/bin/sh", "-c", command], input: input, environment: ["GREETING": "hello", "HOME": nil], limits: limits)
     }
 
+    @Test("a command is looked up in the program's own PATH first")
+    func path() async throws {
+        let made = try await shell(#"d=$(mktemp -d) && ln -s /bin/false "$d/true" && printf %s "$d""#)
+        let folder = String(decoding: made.output, as: UTF8.self)
+        defer { rmdir(folder) }
+        let own = try? await ChildProgram.run(["true"], input: [], environment: ["PATH": folder])
+        unlink(folder + "/true")
+        let inherited = try await ChildProgram.run(["true"], input: [], environment: ["PATH": folder])
+        #expect(own?.status == 1 && inherited.status == 0)
+    }
+
+    @Test("a program inherits neither the raised limit of open files nor ignored signals")
+    func surroundings() async {
+        await #expect(processExitsWith: .success) {
+            var limit = rlimit(rlim_cur: 200, rlim_max: 400)
+            setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+            #expect(OpenFiles.raiseLimit() == 400 && OpenFiles.raiseLimit() == 400)
+            signal(SIGHUP, SIG_IGN)
+            let end = try await ChildProgram.run(["/bin/sh", "-c", "ulimit -S -n; kill -HUP $$"], input: [])
+            #expect(end.output == Array("200\n".utf8) && end.signal == SIGHUP)
+        }
+    }
+
     @Test("it reads its input, and what it writes and how it ended is told")
     func output() async throws {
         let input = [UInt8](repeating: UInt8(ascii: "x"), count: 1_000_000)

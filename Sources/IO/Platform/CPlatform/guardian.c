@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/timerfd.h>
@@ -48,6 +49,29 @@ static char **strings(char **text, uint32_t count) {
     return list;
 }
 
+/// Replaces the process, without what the supervisor has set up for itself. Returns only if that fails.
+static void execute(char **arguments, char **environment, uint64_t file_limit) {
+    // select(2) cannot take descriptors above the usual limit, and some programs close every possible one.
+    struct rlimit files;
+    if (file_limit && getrlimit(RLIMIT_NOFILE, &files) == 0) {
+        files.rlim_cur = MIN(file_limit, files.rlim_max);
+        setrlimit(RLIMIT_NOFILE, &files);
+    }
+    // An ignored signal stays ignored across exec, and a shell script cannot even trap it.
+    for (int number = 1; number < NSIG; number++) signal(number, SIG_DFL);
+    sigset_t none;
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, NULL);
+
+    // Both calls search the PATH of `environ`, which the guardian does not read again.
+    char **inherited = environ;
+    environ = environment;
+    execvp(arguments[0], arguments);
+    // Stored blueprints may name a command that only the supervisor's PATH has.
+    environ = inherited;
+    if (errno == ENOENT) execvpe(arguments[0], arguments, environment);
+}
+
 /// Reads the request and starts its program in a new process group. Exits if that fails.
 static pid_t start(const int *descriptors, flotilla_orders *orders) {
     int control = descriptors[request_control];
@@ -60,8 +84,6 @@ static pid_t start(const int *descriptors, flotilla_orders *orders) {
     if (!arguments || !environment) fail(control, ENOMEM);
     *orders = header.orders;
 
-    sigset_t none;
-    sigemptyset(&none);
     // The child shares this memory until it calls exec.
     volatile int error = 0;
     pid_t program = vfork();
@@ -70,9 +92,7 @@ static pid_t start(const int *descriptors, flotilla_orders *orders) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         for (int stream = request_input; stream <= request_errors; stream++) dup2(descriptors[stream], stream);
         (void)!fchdir(descriptors[request_directory]);
-        signal(SIGPIPE, SIG_DFL);
-        sigprocmask(SIG_SETMASK, &none, NULL);
-        execvpe(arguments[0], arguments, environment);
+        execute(arguments, environment, header.file_limit);
         error = errno;
         _exit(127);
     }

@@ -9,7 +9,12 @@ struct program_header {
     flotilla_orders orders;
     uint32_t arguments, variables;
     uint64_t bytes;
+    /// The program's soft limit of open files, or 0 to inherit it.
+    uint64_t file_limit;
 };
+
+/// The soft limit before `flotilla_raise_file_limit`, or 0 if it was not raised.
+uint64_t flotilla_original_file_limit(void);
 
 void flotilla_guardian_send(int control, flotilla_event event, int value);
 

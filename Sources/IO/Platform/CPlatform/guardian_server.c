@@ -134,7 +134,8 @@ static int request_guardian(const int *descriptors) {
 
 int flotilla_guardian_start(
     char *const *arguments, char *const *environment, const char *path, const int *streams, flotilla_orders orders) {
-    struct program_header header = {orders, (uint32_t)length(arguments), (uint32_t)length(environment), 0};
+    struct program_header header = {
+        orders, (uint32_t)length(arguments), (uint32_t)length(environment), 0, flotilla_original_file_limit()};
     for (char *const *next = arguments; *next; next++) header.bytes += strlen(*next) + 1;
     for (char *const *next = environment; *next; next++) header.bytes += strlen(*next) + 1;
     char *request = malloc(sizeof header + header.bytes);

@@ -49,6 +49,10 @@ package struct ProgramBody: Sendable {
     private func environment(_ service: FleetServiceContext, _ port: UInt16) -> [String: String?] {
         var variables: [String: String?] = [:]
         for name in Terminal.environmentNames where name.hasPrefix("FLOTILLA_") { variables[name] = .some(nil) }
+        // These describe the node's systemd unit. A program would report its own readiness as the node's.
+        for name in ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "JOURNAL_STREAM"] {
+            variables[name] = .some(nil)
+        }
         variables["FLOTILLA_SERVICE"] = name
         variables["FLOTILLA_INSTANCE"] = "\(service.number)"
         // The inherited value would name the node's directory.

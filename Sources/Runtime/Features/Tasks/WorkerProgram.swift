@@ -238,8 +238,9 @@ struct WorkerProgram: Sendable {
             CallerToken.environmentName: nil,
         ]
         do {
+            // A shell's `read` fails on a line without a newline.
             let end = try await ChildProgram.run(
-                sandbox?.words(around: shell) ?? shell, input: task.input.bytes,
+                sandbox?.words(around: shell) ?? shell, input: task.input.bytes + [UInt8(ascii: "\n")],
                 environment: variables.merging(sandbox?.environment ?? [:]) { own, _ in own }, limits: limits,
                 grace: killAfter)
             guard end.limit == nil, end.status == 0 else { return ["failure": failure(end)] }

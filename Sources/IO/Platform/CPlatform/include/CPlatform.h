@@ -11,6 +11,13 @@ int flotilla_socket(int family, int type, int protocol);
 /// accept(2) with close-on-exec set atomically.
 int flotilla_accept(int listener);
 
+/// Raises the soft limit of open files to the hard limit. Programs still get the original limit.
+/// - Returns: the new limit, or 0 if it is unknown.
+uint64_t flotilla_raise_file_limit(void);
+
+/// The number of CPUs in the affinity mask, which a cpuset restricts too; 0 if it is unknown.
+int flotilla_allowed_processors(void);
+
 /// Declares that this process belongs to a program in another language. See `Embedding`.
 void flotilla_platform_embed(void);
 int flotilla_platform_is_embedded(void);
