@@ -24,10 +24,10 @@ package struct OptionFile: Sendable {
     package mutating func read(_ text: String, path: String) throws(UsageError) {
         for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
             let place = "\(path), line \(index + 1)"
-            let line = Self.trimmed(Self.withoutComment(line))
+            let line = OptionValue.trimmed(OptionValue.withoutComment(line))
             guard !line.isEmpty else { continue }
             let parts = line.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            let name = String(Self.trimmed(parts[0]))
+            let name = String(OptionValue.trimmed(parts[0]))
             guard parts.count == 2 else { throw UsageError(command.name, "\(place): expected NAME = VALUE") }
             guard let option = command.option(named: name) else {
                 let advice = command.nearestOption(to: name).map { "; did you mean '\($0)'?" } ?? ""
@@ -36,7 +36,7 @@ package struct OptionFile: Sendable {
             if let former = settings[option.name] {
                 throw UsageError(command.name, "\(place): \(name) is already set in \(former.place)")
             }
-            try set(option, String(Self.trimmed(parts[1])), place)
+            try set(option, String(OptionValue.trimmed(parts[1])), place)
         }
     }
 
@@ -55,13 +55,19 @@ package struct OptionFile: Sendable {
     }
 
     private mutating func set(
-        _ option: CommandDescription.Option, _ value: String, _ place: String
+        _ option: CommandDescription.Option, _ text: String, _ place: String
     ) throws(UsageError) {
+        guard let value = OptionValue.read(text[...], for: option) else {
+            throw UsageError(
+                command.name,
+                "\(place): \(option.name) has unmatched quotes, or brackets around a list; expected "
+                    + (option.placeholder ?? "true or false"))
+        }
         guard let placeholder = option.placeholder else {
-            guard value == "true" || value == "false" else {
+            guard ["true", "false"].contains(value.lowercased()) else {
                 throw UsageError(command.name, "\(place): \(option.name) must be true or false, not '\(value)'")
             }
-            settings[option.name] = Setting(value: value, place: place)
+            settings[option.name] = Setting(value: value.lowercased(), place: place)
             return
         }
         guard !value.isEmpty else {
@@ -80,20 +86,5 @@ package struct OptionFile: Sendable {
             parsed.add(option.name, isSwitch ? "" : setting.value, from: setting.place)
         }
         return parsed
-    }
-
-    /// A # begins a comment at the beginning of a line and behind a blank: paths may contain one.
-    private static func withoutComment(_ line: Substring) -> Substring {
-        var last: Character = " "
-        for index in line.indices {
-            if line[index] == "#", last.isWhitespace { return line[..<index] }
-            last = line[index]
-        }
-        return line
-    }
-
-    private static func trimmed(_ text: Substring) -> Substring {
-        guard let last = text.lastIndex(where: { !$0.isWhitespace }) else { return "" }
-        return text[...last].drop(while: \.isWhitespace)
     }
 }

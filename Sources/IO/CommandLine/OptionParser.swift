@@ -112,9 +112,9 @@ package struct CommandDescription: Sendable {
             return
         }
         if parts.count == 2 {
-            parsed.values[option.name] = String(parts[1])
+            parsed.values[option.name] = option.normalized(String(parts[1]))
         } else if let value = rest.first, !value.hasPrefix("--") {
-            parsed.values[option.name] = value
+            parsed.values[option.name] = option.normalized(value)
             rest.removeFirst()
         } else {
             throw UsageError(name, "\(spelled) needs a value: \(spelled) \(placeholder)")

@@ -1,3 +1,4 @@
+import Glibc
 import Testing
 
 @testable import FlotillaIO
@@ -9,6 +10,7 @@ struct OptionFileTests {
         options: [
             .value("listen", "HOST:PORT", "where"), .value("keep-finished", "DURATION", "how long"),
             .value("id", "N", "the id"), .flag("memory", "forget"), .flag("bootstrap", "found"),
+            .value("data", "DIR", "where"), .value("labels", "KEY=VALUE,...", "labels"),
         ])
 
     private func options(
@@ -18,6 +20,43 @@ struct OptionFileTests {
         try settings.read(file, path: "f")
         try settings.readVariables(named: { "T_" + $0.uppercased() }, { environment[$0] })
         return settings.complete(try #require(try command.parse(words)))
+    }
+
+    @Test(
+        "quotes and the blanks in a list are no part of a value",
+        arguments: [
+            ("data", #""my #1 store" # it's here"#, "my #1 store"), ("data", "'a, b'", "a, b"), ("id", "“7”", "7"),
+            ("data", "bob's # store", "bob's"), ("labels", "a=1 , b = 2", "a=1,b=2"),
+            ("labels", #""a=1, b=2""#, "a=1,b=2"), ("labels", #""a=1", b="x y""#, "a=1,b=x y"),
+            ("labels", "[::1], [::2]", "[::1],[::2]"), ("memory", "'True'", ""),
+        ])
+    func typed(name: String, text: String, value: String) throws {
+        #expect(try options(file: "\(name) = \(text)").string(name) == value)
+    }
+
+    @Test("variables may have quotes, and a list on the command line may have blanks")
+    func otherSources() throws {
+        let options = try options(["--labels", "a=1, b=2"], environment: ["T_ID": "'7'"])
+        #expect(options.string("labels") == "a=1,b=2" && options.string("id") == "7")
+    }
+
+    @Test(
+        "a value that could be misread is refused",
+        arguments: [
+            "data = 'a", "data = 'a' b", "data = ''", "labels = ['a=1']", "labels = {a=1}", "labels = a='1,b=2'",
+        ])
+    func ambiguous(line: String) {
+        #expect(throws: UsageError.self) { try options(file: line) }
+    }
+
+    @Test("an existing directory with quotes in its name stays in use")
+    func literalPath() async {
+        await #expect(processExitsWith: .success) {
+            let name = "'flotilla-quoted-\(getpid())'"
+            #expect(chdir("/tmp") == 0 && mkdir(name, 0o700) == 0)
+            defer { rmdir(name) }
+            #expect(OptionValue.read(name[...], for: .value("data", "DIR", "")) == name)
+        }
     }
 
     @Test("the command line goes before variables, and those before the file")
