@@ -14,9 +14,13 @@ package struct HTTPAPI: Sendable {
     package let node: any NodeOperations
     package let table: RouteTable
     package let access: AccessControl
+    let inputBytesMax: Int
 
-    package init(node: any NodeOperations, table: RouteTable, access: AccessControl) {
-        (self.node, self.table, self.access) = (node, table, access)
+    package init(
+        node: any NodeOperations, table: RouteTable, access: AccessControl,
+        inputBytesMax: Int = WorkflowLimits.payloadBytesMax
+    ) {
+        (self.node, self.table, self.access, self.inputBytesMax) = (node, table, access, inputBytesMax)
     }
 
     /// Answers one request, and turns every error into a response.

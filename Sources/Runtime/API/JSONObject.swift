@@ -5,6 +5,8 @@ package import FlotillaValues
 /// The members of a request's JSON object.
 package struct JSONObject: Sendable {
     package let documents: [String: JSONText]
+    /// The size above which `value` refuses a member without parsing it.
+    var valueBytesMax = Int.max
 
     package var values: [String: JSONValue] { documents.compactMapValues { try? JSONValue(parsing: $0.bytes) } }
 
@@ -31,8 +33,14 @@ package struct JSONObject: Sendable {
     }
 
     /// A member for code that keeps numbers as a `Double`.
-    /// - Throws: 400 where that would change one.
-    package func value(_ name: String) throws(Problem) -> JSONValue {
+    /// - Throws: 400 where that would change one; 413 above the node's input limit, or above `bytesMax`.
+    package func value(_ name: String, bytesMax: Int? = nil) throws(Problem) -> JSONValue {
+        let (size, limit) = (document(name).bytes.count, bytesMax ?? valueBytesMax)
+        guard size <= limit else {
+            var problem = Problem.tooLarge("the \(name) takes \(size) bytes, the limit is \(limit)")
+            problem.code = WorkflowError.Code.inputTooLarge.rawValue
+            throw problem
+        }
         do throws(JSONError) {
             return try (documents[name] ?? .null).value
         } catch {

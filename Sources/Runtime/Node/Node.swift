@@ -119,7 +119,8 @@ public final class Node: Sendable {
         // Before the data is read, which may take long.
         let http = try await HTTPFront.start(
             on: address, loop: environment.loop, tls: security?.http,
-            api: HTTPAPI(node: self, table: .all, access: access.control))
+            api: HTTPAPI(
+                node: self, table: .all, access: access.control, inputBytesMax: configuration.limits.inputBytesMax))
         do {
             try await serve(environment, security, http)
         } catch {

@@ -1,10 +1,15 @@
 package import FlotillaAPI
 import FlotillaIO
 import FlotillaRouting
+import FlotillaValues
 
 extension Node {
     /// The HTTP API for the program that this node is part of, which may do everything.
-    package var ownAPI: HTTPAPI { HTTPAPI(node: self, table: .all, access: AccessControl(directory: nil)) }
+    package var ownAPI: HTTPAPI {
+        HTTPAPI(
+            node: self, table: .all, access: AccessControl(directory: nil),
+            inputBytesMax: configuration.limits.inputBytesMax)
+    }
 
     /// Gives this node's runs to other nodes while its workflow code does not respond. Repeat the call meanwhile.
     package func setStalled(_ isStalled: Bool) { current?.engines.setStalled(isStalled) }

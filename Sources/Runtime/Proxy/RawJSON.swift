@@ -52,7 +52,8 @@ struct RawJSON: Sendable {
     private func parts(_ open: Unicode.Scalar, _ close: Unicode.Scalar) -> [RawJSON]? {
         guard bytes.first == UInt8(ascii: open), bytes.last == UInt8(ascii: close) else { return nil }
         let inner = RawJSON(bytes.dropFirst().dropLast()).bytes
-        return inner.isEmpty ? [] : Self.split(inner, at: ",")
+        let parts = inner.isEmpty ? [] : Self.split(inner, at: ",")
+        return parts.count > JSONSize.valuesMax ? nil : parts
     }
 
     /// Splits at the separators that are outside of strings and brackets.
@@ -69,6 +70,8 @@ struct RawJSON: Sendable {
             case UInt8(ascii: "]"), UInt8(ascii: "}"): depth -= 1
             case UInt8(ascii: separator) where depth == 0:
                 parts.append(RawJSON(bytes[start..<index]))
+                // A shard would refuse so many.
+                if parts.count > JSONSize.valuesMax { return parts }
                 start = index + 1
             default: break
             }

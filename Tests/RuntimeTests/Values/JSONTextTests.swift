@@ -10,6 +10,29 @@ import Testing
 @testable import RuntimeTestSupport
 
 @Suite("Documents that keep all they say") struct JSONTextTests {
+    @Test("a list of digits is read in a few times its size")
+    func memory() async {
+        await #expect(processExitsWith: .success) {
+            func peak() throws -> Int {
+                let status = String(decoding: try InputFile.read("/proc/self/status"), as: UTF8.self)
+                let line = status.split(separator: "\n").first { $0.hasPrefix("VmHWM") } ?? ""
+                return (Int(line.filter(\.isNumber)) ?? 0) << 10
+            }
+            // Sanitizers keep freed memory.
+            guard dlsym(nil, "__sanitizer_print_stack_trace") == nil else { return }
+            let bytes = Array(("[" + String(repeating: "0,", count: 1_000_000) + "0]").utf8)
+            let before = try peak()
+            let sizes = try [JSONText(verbatim: bytes).bytes.count, JSONText(parsing: bytes).bytes.count]
+            let growth = try peak() - before
+            #expect(sizes == [bytes.count, bytes.count] && growth < 12 * bytes.count)
+        }
+    }
+
+    @Test("the lowest exponent does not trap")
+    func lowestExponent() throws {
+        #expect(try JSONText(parsing: Array("1e\(Int.min)".utf8)) == .integer(0))
+    }
+
     @Test("a number, a flag or a text alone has the bytes that it has in a list")
     func plainValues() throws {
         func check(_ value: some Encodable) throws {

@@ -21,7 +21,10 @@ package struct Call: Sendable {
             body = JSONObject(documents: [:])
             return
         }
-        body = try request.object(route.members)
+        // A low input limit must not restrict other members, such as attributes.
+        body = JSONObject(
+            documents: try request.object(route.members).documents,
+            valueBytesMax: max(api.inputBytesMax, WorkflowLimits.messageBytesMax))
     }
 
     package var node: any NodeOperations { api.node }

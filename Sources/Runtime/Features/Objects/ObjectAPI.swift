@@ -48,7 +48,7 @@ enum ObjectRoutes {
             resend: .withID, query: ["wait?": .duration], body: ["input?": .any, "id?": .text],
             answers: [200: .json(["id": .text, "output": .any]), 202: .json(["id": .text])]
         ) { call in
-            _ = try call.body.value("input")
+            _ = try call.body.value("input", bytesMax: WorkflowLimits.messageBytesMax)
             let (id, answer) = try await call.node.feature((any ObjectOperations).self).callObject(
                 call[0], call[1], call[2], input: call.body.document("input"), callID: call.body.string("id"),
                 wait: call.wait(default: .seconds(10)))

@@ -15,8 +15,11 @@ package struct BlueprintFile: Hashable, Sendable {
     /// Where a new version of one comes to nothing, all go back.
     package var isAtomic: Bool
 
-    /// - Throws: `WorkflowError` with `invalidInput` and a line for each fault, with its place.
+    /// - Throws: `WorkflowError` with `invalidInput` and a line for each fault, with its place; or with `inputTooLarge`.
     package init(parsing bytes: [UInt8]) throws(WorkflowError) {
+        guard JSONSize.values(in: bytes) <= JSONSize.valuesMax else {
+            throw WorkflowError(.inputTooLarge, "the blueprint has more than \(JSONSize.valuesMax) values; split it")
+        }
         let document: BlueprintDocument
         do throws(JSONError) {
             var parser = JSONParser<BlueprintDocument>(bytes: bytes)

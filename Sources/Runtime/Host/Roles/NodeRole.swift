@@ -55,7 +55,7 @@ final class NodeRole: HostRole, RequestTarget {
         guard ErrorJSON.code(of: response) == WorkflowError.Code.unknownWorkflow.rawValue,
             let route = request.route, let segments = try? request.http.segments
         else { return false }
-        let body = try? JSONValue(parsing: request.body)
+        let body = try? request.http.object(nil)
         let object = route.shard == .object ? route.arguments(in: segments).first.map(ObjectID.type) : nil
         let name = object ?? (body?["type"] ?? body?["workflow"])?.text
         return workflows.contains {

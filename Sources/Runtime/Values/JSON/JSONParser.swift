@@ -42,12 +42,23 @@ extension JSONValue {
 
 /// What a document is read into.
 package protocol JSONOutput {
+    /// Collects the elements of an array while they are read.
+    associatedtype Elements: JSONElements<Self>
+
     /// - Parameter digits: a number as it is written, unless it is a whole one that 64 bits hold.
     init(_ scalar: JSONValue, digits: String?)
-    init(elements: [Self])
+    init(elements: Elements)
     /// - Throws: for a key that stands twice.
     init(members: [(key: String, value: Self)]) throws(JSONError)
 }
+
+package protocol JSONElements<Element> {
+    associatedtype Element
+    init()
+    mutating func append(_ element: Element)
+}
+
+extension Array: JSONElements {}
 
 package struct JSONParser<Output: JSONOutput> {
     private let bytes: [UInt8]
@@ -83,7 +94,7 @@ package struct JSONParser<Output: JSONOutput> {
     package mutating func elements() throws(JSONError) -> [Output]? {
         skipSpace()
         guard peek == UInt8(ascii: "[") else { return nil }
-        return try array(depth: 0)
+        return try array([Output].self, depth: 0)
     }
 
     private mutating func value(depth: Int) throws(JSONError) -> Output {
@@ -94,7 +105,7 @@ package struct JSONParser<Output: JSONOutput> {
         skipSpace()
         switch peek {
         case UInt8(ascii: "{"): return try Output(members: try object(depth: depth))
-        case UInt8(ascii: "["): return Output(elements: try array(depth: depth))
+        case UInt8(ascii: "["): return Output(elements: try array(Output.Elements.self, depth: depth))
         case UInt8(ascii: "\""): return Output(.string(try string()), digits: nil)
         case UInt8(ascii: "t"): return try word("true", .bool(true))
         case UInt8(ascii: "f"): return try word("false", .bool(false))
@@ -123,9 +134,11 @@ package struct JSONParser<Output: JSONOutput> {
         return members
     }
 
-    private mutating func array(depth: Int) throws(JSONError) -> [Output] {
+    private mutating func array<Elements: JSONElements<Output>>(_: Elements.Type, depth: Int) throws(JSONError)
+        -> Elements
+    {
         position += 1
-        var members: [Output] = []
+        var members = Elements()
         skipSpace()
         if take("]") { return members }
         repeat {

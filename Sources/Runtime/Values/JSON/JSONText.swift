@@ -28,7 +28,9 @@ package struct JSONText: Hashable, Sendable {
     package static func integer(_ value: Int64) -> JSONText { JSONText(.integer(value)) }
     package static func unsigned(_ value: UInt64) -> JSONText { JSONText(.unsigned(value)) }
     package static func string(_ text: String) -> JSONText { JSONText(.string(text)) }
-    package static func array(_ elements: [JSONText]) -> JSONText { JSONText(elements: elements) }
+    package static func array(_ elements: [JSONText]) -> JSONText {
+        JSONText(elements: elements.reduce(into: Elements()) { $0.append($1) })
+    }
 
     package static func object(_ members: [String: JSONText]) -> JSONText {
         JSONText(ordered: members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) })
@@ -103,13 +105,20 @@ extension JSONText: JSONOutput {
         }
     }
 
-    package init(elements: [JSONText]) {
-        var bytes: [UInt8] = [UInt8(ascii: "[")]
-        bytes.reserveCapacity(elements.reduce(2) { $0 + $1.bytes.count + 1 })
-        for (position, element) in elements.enumerated() {
-            if position > 0 { bytes.append(UInt8(ascii: ",")) }
+    /// An array that is written while it is read. Separate elements would take 30 times the size of a list of digits.
+    package struct Elements: JSONElements {
+        fileprivate var bytes = [UInt8(ascii: "[")]
+
+        package init() {}
+
+        package mutating func append(_ element: JSONText) {
+            if bytes.count > 1 { bytes.append(UInt8(ascii: ",")) }
             bytes += element.bytes
         }
+    }
+
+    package init(elements: Elements) {
+        var bytes = elements.bytes
         bytes.append(UInt8(ascii: "]"))
         self.bytes = bytes
     }
@@ -131,12 +140,17 @@ extension JSONText: JSONOutput {
 }
 
 private struct VerbatimJSON: JSONOutput {
+    struct Elements: JSONElements {
+        var text = JSONText.Elements()
+        mutating func append(_ element: VerbatimJSON) { text.append(element.text) }
+    }
+
     let text: JSONText
 
     init(_ scalar: JSONValue, digits: String?) {
         text = digits.map { JSONText(valid: Array($0.utf8)) } ?? JSONText(scalar)
     }
-    init(elements: [VerbatimJSON]) { text = .array(elements.map(\.text)) }
+    init(elements: Elements) { text = JSONText(elements: elements.text) }
 
     init(members: [(key: String, value: VerbatimJSON)]) throws(JSONError) {
         if members.count > 1 { _ = try JSONText.sorted(members) }
@@ -163,7 +177,7 @@ package struct DecimalText: Hashable, CustomStringConvertible {
     package init?(_ text: String) {
         let parts = text.utf8.split(maxSplits: 1) { $0 | 0x20 == UInt8(ascii: "e") }
         let exponent = parts.count > 1 ? Int(Substring(parts[1])) : 0
-        guard let mantissa = parts.first, let exponent, abs(exponent) < 1_000_000 else { return nil }
+        guard let mantissa = parts.first, let exponent, exponent.magnitude < 1_000_000 else { return nil }
         let halves = mantissa.drop { $0 == UInt8(ascii: "-") }.split(
             separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         var digits = halves.flatMap(Array.init)[...]
