@@ -41,6 +41,12 @@ extension NodeConfiguration {
         set { features[JobSettings.self] = newValue }
     }
 
+    /// The allocation strategy, the reconciliation interval and the blueprint timeout of services.
+    public var services: ServiceSettings {
+        get { features[ServiceSettings.self] }
+        set { features[ServiceSettings.self] = newValue }
+    }
+
     /// Whether the node runs the external programs that service blueprints name.
     ///
     /// Anyone who can change a blueprint can then run any program on this machine, with the privileges of this process.

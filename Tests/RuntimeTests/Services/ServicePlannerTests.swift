@@ -10,6 +10,20 @@ import Testing
 struct ServicePlannerTests {
     private typealias World = ServiceWorld
 
+    @Test("bin packing fills one node after another, and empties the last one first")
+    func binPacking() throws {
+        var world = try ServiceWorld(nodes: 3)
+        world.allocation = .binPack
+        for node in world.state.nodes.keys { try world.offer(node, processors: 3_000) }
+        for (instances, spread) in [(5, [3, 2, 0]), (3, [3, 0, 0])] {
+            var spec = ServiceSpec(name: "a", version: 1, instances: instances)
+            spec.placement.processors = 1_000
+            try world.want(spec)
+            try world.pass(steps: 5)
+            #expect(world.spread("a") == spread)
+        }
+    }
+
     @Test("ten instances on three nodes are four, three and three, and the next service goes on where they are fewer")
     func counts() throws {
         var world = try World(nodes: 3)
@@ -120,7 +134,7 @@ struct ServicePlannerTests {
         try world.want(d)
         try world.pass(steps: 2)
         #expect(world.spread("d") == [1, 1, 1])
-        #expect(world.planner?.troubles["d"]?.contains("processors") == true)
+        #expect(world.planner?.troubles["d"]?.contains("free CPU") == true)
     }
 
     @Test("a drained node goes on until others are ready in its place")

@@ -22,6 +22,69 @@ struct ServiceStatusTests {
         return states
     }
 
+    @Test("a crash loop is a problem without gaps, until an instance stays up", arguments: [3, 200] as [Int64])
+    func crashLoop(lifetime: Int64) throws {
+        var world = try ServiceWorld(nodes: 1)
+        try world.want(ServiceSpec(name: "a", version: 1, instances: 1))
+        func report(_ phase: ServiceInstance.Phase, _ reason: String = "", then seconds: Int64) throws {
+            try world.plan()
+            let instance = world.state.services.instances[0]
+            let starts = instance.starts + (phase == .ready ? 1 : 0)
+            try world.apply([
+                .changeServices(
+                    .report(instance: instance.number, phase: phase, address: nil, starts: starts, reason: reason))
+            ])
+            world.now += seconds * 1_000_000_000
+        }
+        for start in 1...12 {
+            try report(.ready, then: lifetime)
+            if start < 3 || start > 5 { #expect(try (status(world).problem != nil) == (start > 5), "start \(start)") }
+            try report(lifetime < 10 && start.isMultiple(of: 3) ? .failed : .starting, "it exited with 1", then: 30)
+            try world.plan()
+            #expect(try status(world).problem != nil)
+        }
+        try report(.ready, then: 300)
+        #expect(try status(world).problem == nil)
+        try report(.starting, CrashLoop.nodeRestarted, then: 1)
+        try report(.ready, then: 1)
+        #expect(try status(world).problem == nil)
+    }
+
+    @Test("a healthy node that allows no programs is not called lost")
+    func noPrograms() throws {
+        var world = try ServiceWorld(nodes: 1)
+        var spec = ServiceSpec(name: "a", version: 1, instances: 1)
+        spec.program = ServiceProgram(words: ["true"])
+        try world.want(spec)
+        var state = world.state
+        state.services.offers = [:]
+        let problem = ServiceStatus.all(of: state, world.observation).first?.problem
+        #expect(problem == "it cannot be placed: 1 node does not allow programs (see --programs)")
+    }
+
+    @Test("a blueprint gets a warning for what will not fit, and none for a rollout on full nodes")
+    func forecast() throws {
+        var world = try ServiceWorld(nodes: 1)
+        try world.offer(NodeID(1), processors: 2_000)
+        func warnings() -> [String] {
+            PlacementForecast.warnings(for: Blueprint.defaultName, world.state, world.observation)
+        }
+        var (first, second) = (
+            ServiceSpec(name: "a", version: 1, instances: 2), ServiceSpec(name: "b", version: 1, instances: 1)
+        )
+        (first.placement.processors, first.placement.near) = (1_000, ["b"])
+        try world.want(first, second)
+        #expect(warnings().isEmpty)
+        try world.pass(steps: 10)
+        (first.version, second.version) = (2, 2)
+        try world.want(first, second)
+        #expect(warnings().isEmpty)
+        first.instances = 3
+        try world.want(first, second)
+        #expect(
+            warnings() == ["a: 2 of 3 instances fit; it cannot be placed: 1 node has too little free CPU or memory"])
+    }
+
     @Test("the state follows a start, a restart, a failed rollout and scaling to zero", arguments: [1, 3])
     func lifecycle(instances: Int) throws {
         var world = try ServiceWorld(nodes: 3)

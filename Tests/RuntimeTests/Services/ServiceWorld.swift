@@ -20,6 +20,7 @@ struct ServiceWorld {
     var broken: Set<WorkflowType> = []
     /// What instances say of themselves.
     var outcomes: [UInt64: ServiceOutcome] = [:]
+    var allocation = ServiceSettings.Allocation.roundRobin
     private(set) var planner: ServicePlanner?
     private(set) var changeCount = 0
 
@@ -86,7 +87,7 @@ struct ServiceWorld {
         let leased = state.services.instances.filter { $0.lease != nil && lost.contains($0.node) }
         var observation = ServiceObservation(
             now: now, lost: lost, givenUp: Set(leased.map(\.number)), failureTimeout: .seconds(1))
-        observation.outcomes = outcomes
+        (observation.outcomes, observation.allocation) = (outcomes, allocation)
         return observation
     }
 

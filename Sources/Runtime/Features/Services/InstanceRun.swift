@@ -94,7 +94,7 @@ final class InstanceRun: Sendable {
         guard body != nil else { return }
         var (starts, failures) = (instance.starts, 0)
         // Before this node ended it was there, and is no more.
-        if instance.phase == .ready { report(.starting, starts: starts, "its node was restarted") }
+        if instance.phase == .ready { report(.starting, starts: starts, CrashLoop.nodeRestarted) }
         while !Task.isCancelled, let body {
             if let lease = instance.lease {
                 do { try await node.leases.untilHeld(instance.number, lease) } catch { break }
@@ -104,7 +104,7 @@ final class InstanceRun: Sendable {
             guard !Task.isCancelled else { break }
             // Without its lease it has to wait, and has done nothing wrong.
             guard let trouble else {
-                report(.starting, starts: starts, "this node has lost contact with the management group")
+                report(.starting, starts: starts, CrashLoop.leaseLost)
                 continue
             }
             // Otherwise a version that crashes slowly would neither finish its rollout nor be rolled back.

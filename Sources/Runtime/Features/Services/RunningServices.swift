@@ -2,11 +2,11 @@ import FlotillaAPI
 import FlotillaActors
 package import FlotillaFeatures
 import FlotillaFleet
-package import FlotillaIO
+import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
 import FlotillaValues
-package import FlotillaWorkflows
+import FlotillaWorkflows
 
 extension Feature {
     /// What a fleet keeps running.
@@ -15,39 +15,17 @@ extension Feature {
         start: { RunningServices($0) })
 }
 
-package struct ServiceSettings: FeatureSetting {
-    package static let options = [
-        CommandDescription.Option.flag(
-            "programs",
-            "allow services that run programs; anybody who may apply blueprints can then run any command with this "
-                + "node's privileges"
-        ).under("Execution")
-    ]
-
-    /// The Swift functions that this node can run.
-    package var registered: [FleetService] = []
-    package var runsPrograms = false
-
-    package init() {}
-
-    package var problem: String? {
-        var types: Set<WorkflowType> = []
-        return registered.first { !types.insert($0.type).inserted }.map { "service \($0.type) is registered twice" }
-    }
-
-    package mutating func apply(_ options: ParsedOptions) { runsPrograms = options.has("programs") }
-    package func limit(_ admission: inout AdmissionLimits) {}
-}
-
 /// A node's part in services: it runs its instances, and plans for all if it leads the management group.
 struct RunningServices: RunningFeature {
     private let router: WorkflowRouter
     private let failureTimeout: Duration
+    private let settings: ServiceSettings
     private let manager: ServiceManager
     private let keeper: ServiceKeeper
 
     init(_ context: FeatureContext) {
         (router, failureTimeout) = (context.router, context.failureTimeout)
+        settings = context.settings[ServiceSettings.self]
         manager = ServiceManager(context)
         keeper = ServiceKeeper(context)
     }
@@ -120,10 +98,27 @@ extension RunningServices: ServiceOperations {
         var observation = ServiceObservation(now: seen.now, failureTimeout: failureTimeout)
         // Nodes that share no group exchange only one heartbeat a second, and must not look lost in between.
         observation.lost = Set(state.nodes.keys.filter { seen.isSilent($0, for: failureTimeout + .seconds(1)) })
+        observation.allocation = settings.allocation
         return (state, observation)
     }
 
     func applyBlueprint(_ file: BlueprintFile) async throws -> Blueprint {
+        try await withThrowingTaskGroup(of: Blueprint?.self) { tasks in
+            tasks.addTask { try await commit(file) }
+            tasks.addTask {
+                try await core.loop.sleep(for: settings.blueprintTimeout)
+                return nil
+            }
+            defer { tasks.cancelAll() }
+            if case let blueprint?? = try await tasks.next() { return blueprint }
+            throw GroupError(
+                .timedOut,
+                "the blueprint was not processed within \(DurationText.text(settings.blueprintTimeout)), and may "
+                    + "still take effect; applying it again is safe")
+        }
+    }
+
+    private func commit(_ file: BlueprintFile) async throws -> Blueprint {
         // Such a member would stop at the command.
         guard core.featureLevel.agreed >= FeatureLevel.release2 else {
             throw NodeError(.refused, "some nodes do not support services: upgrade them, and try again")

@@ -124,7 +124,7 @@ enum ServiceRoutes {
     }
 
     private static let blueprint = Schema.named(
-        "Blueprint", ["name": .text, "revision": .whole, "changedAt?": .moment])
+        "Blueprint", ["name": .text, "revision": .whole, "changedAt?": .moment, "warnings?": .list(.text)])
 
     private static let service = Schema.named(
         "Service",
@@ -172,7 +172,9 @@ enum ServiceRoutes {
             file.revision = revision
         }
         let blueprint = try await call.node.serviceOperations.applyBlueprint(file)
-        return .json(ServiceJSON.value(blueprint)).with("ETag", "\"\(blueprint.revision)\"")
+        let known = try? await call.node.serviceOperations.fleetServices()
+        let warnings = known.map { PlacementForecast.warnings(for: file.name, $0.state, $0.observation) } ?? []
+        return .json(ServiceJSON.value(blueprint, warnings: warnings)).with("ETag", "\"\(blueprint.revision)\"")
     }
 
     /// - Throws: 404 unless the path names one of them.
@@ -187,10 +189,11 @@ enum ServiceRoutes {
 
 /// Services as HTTP shows them.
 enum ServiceJSON {
-    static func value(_ blueprint: Blueprint) -> JSONValue {
+    static func value(_ blueprint: Blueprint, warnings: [String] = []) -> JSONValue {
         var members: [String: JSONValue] = [
             "name": .string(blueprint.name), "revision": .whole(blueprint.revision),
         ]
+        if !warnings.isEmpty { members["warnings"] = .array(warnings.map(JSONValue.string)) }
         if blueprint.revision > 0 { members["changedAt"] = .time(blueprint.changedAt) }
         return .object(members)
     }

@@ -35,6 +35,9 @@ enum ServiceCommands {
                     ? "Removed \(name). Its services are stopping."
                     : "Applied revision \(number) of \(name), with \(file.services.count) services.")
         }
+        for warning in blueprint["warnings"]?.elements ?? [] {
+            Terminal.writeLine("Warning: \(warning.cell)", to: .error)
+        }
         guard let limit else { return }
         let former = before.filter { $0["blueprint"]?.text == name }.compactMap { $0["name"]?.text }
         var wait = RolloutWait(services: file.services, removed: Set(former).subtracting(file.services))

@@ -21,6 +21,7 @@ final class ServiceManager: Sendable {
     private let core: NodeCore
     private let directory: FleetDirectory
     private let failureTimeout: Duration
+    private let settings: ServiceSettings
     private let logger: FlotillaLogger
     /// Rings when the management state says something else of services or nodes.
     let attention = Bell()
@@ -28,8 +29,6 @@ final class ServiceManager: Sendable {
     private let watch = Lock(Watch())
     private let work = Lock(ServiceWork())
 
-    /// It looks so often also where nothing has happened that it knows of.
-    static let interval: Duration = .seconds(300)
     /// Not below that of the node's ticks.
     private static let tickInterval: Duration = .milliseconds(100)
     /// How often instances are asked how they fare, where something depends on it.
@@ -43,6 +42,7 @@ final class ServiceManager: Sendable {
     init(_ context: FeatureContext) {
         (core, directory) = (context.router.core, context.router.directory)
         (failureTimeout, logger) = (context.failureTimeout, context.logger)
+        settings = context.settings[ServiceSettings.self]
     }
 
     typealias Question = @Sendable (NodeID) async throws -> InspectServices.Reply
@@ -99,12 +99,12 @@ final class ServiceManager: Sendable {
         let state = directory.state
         guard !state.services.isEmpty else { return }
         var (observation, leaseEnd) = await observe(state)
-        observation.outcomes = outcomes
+        (observation.outcomes, observation.allocation) = (outcomes, settings.allocation)
         let start = core.loop.now
         let planner = ServicePlanner(state, observation)
         work.withLock { $0.note(planner.changes, start.duration(to: core.loop.now)) }
         try await carryOut(planner.changes, state, term: membership.lastTerm)
-        var next = core.loop.now.advanced(by: Self.interval)
+        var next = core.loop.now.advanced(by: settings.reconciliationInterval)
         if let time = planner.nextLook {
             next = min(next, core.loop.now.advanced(by: .nanoseconds(max(0, time - observation.now))))
         }

@@ -15,6 +15,7 @@ package struct ServiceObservation: Sendable {
     package var outcomes: [UInt64: ServiceOutcome] = [:]
     /// For how long a single instance may run without hearing from the leader, and keeps others from being placed.
     package var failureTimeout: Duration
+    package var allocation = ServiceSettings.Allocation.roundRobin
 
     /// Of an instance, since when it is in its phase; with number zero, any other moment.
     package struct Moment: Hashable, Sendable {

@@ -86,6 +86,8 @@ public struct ServiceStatus: Hashable, Sendable {
     public var instances: [Instance]
 
     /// The reason why the service is not in its desired state, or nil if it is.
+    ///
+    /// A crash loop remains a problem until the instance has stayed ready for one to five minutes.
     public var problem: String?
 }
 
@@ -110,6 +112,10 @@ extension ServiceStatus {
                 status.problem = troubled.map { "on node \($0.node): \($0.trouble)" }
             }
             status.state = state.isHeld ? .held : status.state(of: release, now: observation.now)
+            // After the state, so that `--wait` does not take minutes for a service that has recovered.
+            for instance in services.instances(of: name) where status.problem == nil {
+                status.problem = CrashLoop.problem(of: instance, now: observation.now)
+            }
             return status
         }
     }

@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 import FlotillaRaft
 import FlotillaSimulation
@@ -51,6 +52,28 @@ extension SimulatedCluster {
 /// Services on whole nodes, in virtual time.
 @Suite("Services of a fleet", .timeLimit(.minutes(5)))
 struct ServiceSimulationTests {
+    @Test("a node's settings select the allocation strategy, and limit the time to apply a blueprint")
+    func settings() async throws {
+        let witness = Witness()
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            $0.services.allocation = .binPack
+            $0.services.blueprintTimeout = .seconds(2)
+        }
+        try await withSimulation(seed: 1, services: [witness.service("web")], configure: configure) { simulation in
+            let (services, blueprint) = (
+                try simulation.node(1).services, ["services": ["web": ["instances": 3]]] as JSONValue
+            )
+            let revision = try await services.apply(blueprint)
+            try await simulation.until("web", isReady: 3)
+            #expect(try await services.apply(blueprint) == revision)
+            #expect(witness.all.count == 3 && Set(witness.running.map(\.node)).count == 1)
+            simulation.crash(2)
+            simulation.crash(3)
+            let error = await #expect(throws: GroupError.self) { try await services.apply(["services": [:]]) }
+            #expect(error?.message.contains("within 2s") == true)
+        }
+    }
+
     @Test("what is applied runs, spread over the nodes, and others find it")
     func applies() async throws {
         let witness = Witness()

@@ -18,6 +18,9 @@ struct PlacementBoard {
     /// Ascending by node.
     private var places: [Place]
     private let positions: [NodeID: Int]
+    /// Healthy nodes that have no registered service and do not allow programs.
+    private let nodesWithoutOffer: Int
+    private let allocation: ServiceSettings.Allocation
     /// How many instances of each service that stay are in each place.
     private var counts: [String: [Int]] = [:]
     /// Those that do not stay, and are still there.
@@ -34,9 +37,9 @@ struct PlacementBoard {
     }
 
     init(_ state: ManagementState, _ observation: ServiceObservation) {
-        let usable = state.nodes.values.filter { node in
-            !node.isDraining && !observation.lost.contains(node.node) && state.services.offers[node.node] != nil
-        }
+        let healthy = state.nodes.values.filter { !$0.isDraining && !observation.lost.contains($0.node) }
+        let usable = healthy.filter { state.services.offers[$0.node] != nil }
+        (nodesWithoutOffer, allocation) = (healthy.count - usable.count, observation.allocation)
         places = usable.sorted { $0.node < $1.node }.map { node in
             let offer = state.services.offers[node.node] ?? ServiceOffer()
             return Place(node: node.node, offer: offer, services: Set(offer.services), labels: node.labels)
@@ -70,7 +73,15 @@ struct PlacementBoard {
         places[position].memory &+= UInt64(truncatingIfNeeded: count) &* spec.placement.memory
     }
 
+    /// The instances of a service that stay on usable nodes.
+    func count(of service: String) -> Int { counts[service]?.reduce(0, +) ?? 0 }
+
     // MARK: Choosing
+
+    /// Aggressive reconciling would spread packed instances again.
+    private func packs(_ spec: ServiceSpec) -> Bool {
+        allocation == .binPack && spec.placement.reconciling == .conservative
+    }
 
     /// Why a place is no place for a service.
     enum Obstacle: Int, CaseIterable {
@@ -104,24 +115,28 @@ struct PlacementBoard {
     }
 
     /// Where another instance of a service is best: few of its kind under one value of the label that it is spread over,
-    /// then on one node, then few instances of all kinds.
+    /// then on one node, then few instances of all kinds. Bin packing prefers many instances instead of the last two.
     /// - Parameters:
     ///   - failures: nodes where it failed, the last one at the end: they come last.
     ///   - target: the only node that is looked at; nil for all.
     mutating func place(
         for spec: ServiceSpec, failures: [NodeID] = [], on target: NodeID? = nil
     ) -> (node: NodeID, reason: String)? {
-        let own = counts[spec.name]
+        let packs = packs(spec)
+        let own = packs ? nil : counts[spec.name]
         let groups = spec.placement.spread.map { self.groups(of: spec.name, by: $0) }
         var best: (rank: (Int, Int, Int, Int), position: Int)?
         for position in places.indices where target.map({ $0 == places[position].node }) ?? true {
             let failed = failures.isEmpty ? 0 : 1 + (failures.lastIndex(of: places[position].node) ?? -1)
-            let rank = (failed, groups?[position] ?? 0, own?[position] ?? 0, places[position].total)
+            let rank = (failed, groups?[position] ?? 0, own?[position] ?? 0, (packs ? -1 : 1) * places[position].total)
             if let best, best.rank <= rank { continue }
             if obstacle(spec, at: position, isThere: false) == nil { best = (rank, position) }
         }
         guard let (rank, position) = best else { return nil }
-        var reason = "it has the fewest: \(rank.2) of \(spec.name), \(rank.3) of all services"
+        var reason =
+            packs
+            ? "it is the fullest with room: \(-rank.3) of all services"
+            : "it has the fewest: \(rank.2) of \(spec.name), \(rank.3) of all services"
         if let spread = spec.placement.spread {
             let value = value(of: spread, at: position)?.text ?? "none"
             reason += ", \(rank.1) of \(spec.name) in \(spread)=\(value)"
@@ -133,6 +148,7 @@ struct PlacementBoard {
     mutating func crowd(of spec: ServiceSpec, on node: NodeID) -> (group: Int, node: Int, total: Int) {
         guard let position = positions[node] else { return (.max, 0, 0) }
         let group = spec.placement.spread.map { self.groups(of: spec.name, by: $0)[position] } ?? 0
+        if packs(spec) { return (group, 0, -places[position].total) }
         return (group, counts[spec.name]?[position] ?? 0, places[position].total)
     }
 
@@ -190,21 +206,26 @@ struct PlacementBoard {
 
     /// Why there is no place, in words.
     func whyNone(_ spec: ServiceSpec) -> String {
-        guard !places.isEmpty else { return "no node can take anything: all are lost, drained or too old" }
-        let found = places.indices.map { obstacle(spec, at: $0, isThere: false) }
+        let found =
+            places.indices.map { obstacle(spec, at: $0, isThere: false) }
+            + [Obstacle?](repeating: .notOffered, count: nodesWithoutOffer)
+        guard !found.isEmpty else { return "no node is available: all are lost or drained" }
         let words = Obstacle.allCases.compactMap { obstacle -> String? in
             let count = found.count { $0 == obstacle }
             guard count > 0 else { return nil }
-            let nodes = count == 1 ? "1 node" : "\(count) nodes"
+            func nodes(_ singular: String, _ plural: String) -> String {
+                count == 1 ? "1 node \(singular)" : "\(count) nodes \(plural)"
+            }
             return switch obstacle {
-            case .notOffered where spec.program != nil: "\(nodes) may run no programs"
-            case .notOffered: "\(nodes) have not registered \(spec.name) version \(spec.version)"
-            case .labels: "\(nodes) lack \(spec.placement.labels.map(\.description).joined(separator: " or "))"
-            case .near: "\(nodes) do not run \(spec.placement.near.joined(separator: " and "))"
-            case .apart: "\(nodes) run what it is to be apart from"
-            case .full: "\(nodes) have too little left of their processors or memory"
+            case .notOffered where spec.program != nil: "\(nodes("does", "do")) not allow programs (see --programs)"
+            case .notOffered: "\(nodes("has", "have")) not registered \(spec.name) version \(spec.version)"
+            case .labels:
+                "\(nodes("lacks", "lack")) \(spec.placement.labels.map(\.description).joined(separator: " or "))"
+            case .near: "\(nodes("does", "do")) not run \(spec.placement.near.joined(separator: " and "))"
+            case .apart: "\(nodes("runs", "run")) a service that it must be apart from"
+            case .full: "\(nodes("has", "have")) too little free CPU or memory"
             }
         }
-        return "there is no place for it: " + words.joined(separator: ", ")
+        return "it cannot be placed: " + words.joined(separator: ", ")
     }
 }
