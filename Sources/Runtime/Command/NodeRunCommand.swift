@@ -28,7 +28,7 @@ enum NodeRunCommand {
             .value(
                 "executor-timeout", "DURATION",
                 "in clusters that this node leads, reassign a node's workflows after it has been unreachable for this "
-                    + "long (default: 1s)"
+                    + "long (default: 1s, or --election-timeout if that is longer)"
             ).under("Fleet membership"),
             .value(
                 "step-grace-period", "DURATION",
@@ -88,7 +88,7 @@ enum NodeRunCommand {
             ).under("Observability"),
             NodeSettings.option,
         ] + AccessOptions.options + PayloadOptions.options + AdmissionOptions.options
-            + RetentionOptions.options + Feature.settings.flatMap { $0.options }
+            + ConsensusOptions.options + RetentionOptions.options + Feature.settings.flatMap { $0.options }
             + PolicyCommands.options.under("Placement policy (only with --bootstrap)"))
 
     static func subcommand(workflows: [any RegisterableWorkflow], services: [FleetService]) -> Subcommand {
@@ -176,6 +176,7 @@ enum NodeRunCommand {
         } else if options.has("accept-plain") {
             throw options.fail("--accept-plain requires --certs")
         }
+        try ConsensusOptions.apply(options, to: &configuration)
         try AccessOptions.apply(options, to: &configuration)
         return configuration
     }

@@ -36,8 +36,8 @@ enum PayloadOptions {
     /// - Parameter text: a line for each key; what follows a # is a remark.
     static func codec(keys text: String) throws(PayloadError) -> AESGCMCodec {
         var keys: [(id: String, key: [UInt8])] = []
-        for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
-            let words = line.prefix { $0 != "#" }.split { $0 == " " || $0 == "\t" || $0 == "\r" }
+        for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
+            let words = line.prefix { $0 != "#" }.split { $0 == " " || $0 == "\t" }
             guard !words.isEmpty else { continue }
             // What stands there is not repeated: it is a secret.
             guard words.count == 2, let key = Self.bytes(words[1]) else {

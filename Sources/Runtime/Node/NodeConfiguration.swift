@@ -186,6 +186,11 @@ public struct NodeConfiguration: Sendable {
         guard payloadFileLimit >= 0 else {
             throw NodeError(.invalidConfiguration, "the limit for payloads in the log is \(payloadFileLimit) bytes")
         }
+        guard groups.tickInterval > .zero, groups.electionTicks > 1, groups.snapshotThreshold > 0 else {
+            throw NodeError(
+                .invalidConfiguration,
+                "in groups, tickInterval and snapshotThreshold must be positive, and electionTicks at least 2")
+        }
         try validateAccess()
         if let problem = executionClusterPolicy?.problem {
             throw NodeError(

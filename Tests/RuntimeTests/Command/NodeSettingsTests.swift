@@ -1,8 +1,10 @@
 import FlotillaAPI
+import FlotillaActors
 import FlotillaFeatures
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
+import FlotillaServices
 import Glibc
 import Testing
 
@@ -22,6 +24,53 @@ struct NodeSettingsTests {
         fclose(stream)
         let options = try #require(try NodeRunCommand.description.parse(["--config", path] + words))
         return try NodeRunCommand.configuration(try NodeSettings.complete(options) { environment[$0] })
+    }
+
+    private func configuration(_ line: String) throws -> NodeConfiguration {
+        try configuration(
+            line.split(separator: " ").map(String.init), file: Array("id=1\nlisten=a:1\nmemory=true".utf8))
+    }
+
+    @Test("failure detection follows the election timeout and the heartbeat interval")
+    func consensus() throws {
+        let fast = "--election-timeout 150ms --heartbeat-interval 50ms"
+        for (line, preset) in [("", GroupSettings()), (fast, .fastElections)] {
+            let groups = try configuration(line).groups
+            #expect(groups.tickInterval == preset.tickInterval && groups.electionTicks == preset.electionTicks)
+            #expect(groups.failureTimeout == preset.failureTimeout)
+        }
+        let slow = try configuration("--election-timeout 5s --heartbeat-interval 300ms")
+        #expect(slow.groups.electionTicks == 17 && slow.groups.failureTimeout == .milliseconds(1_500))
+        #expect(slow.executorFailureTimeout == .seconds(5))
+        let groups = try configuration("--snapshot-threshold 50 --compress-snapshots").groups
+        #expect(groups.snapshotThreshold == 50 && groups.snapshotFiles.isCompressed)
+    }
+
+    @Test("the settings of services have defaults and options")
+    func services() throws {
+        let usual = try configuration("").services
+        #expect(usual.reconciliationInterval == .seconds(300) && usual.blueprintTimeout == .seconds(120))
+        let set = try configuration(
+            "--services-allocation bin-pack --services-reconcile-interval 9s --services-blueprint-timeout 3s"
+        ).services
+        #expect(set.reconciliationInterval == .seconds(9) && set.blueprintTimeout == .seconds(3))
+        #expect(usual.allocation == .roundRobin && set.allocation == .binPack)
+    }
+
+    @Test(
+        "settings that cannot work are refused",
+        arguments: [
+            "--election-timeout 150ms", "--heartbeat-interval 0s", "--election-timeout 1000", "--snapshot-threshold 0",
+            "--heartbeat-interval 300ms --executor-timeout 300ms", "--services-allocation best",
+            "--services-reconcile-interval 0s",
+        ])
+    func unworkable(line: String) {
+        #expect(throws: UsageError.self) { try configuration(line) }
+    }
+
+    @Test("a file of payload keys may have Windows line endings")
+    func keysWithCRLF() throws {
+        _ = try PayloadOptions.codec(keys: "# keys\r\nk1 \(String(repeating: "a", count: 64))\r\n")
     }
 
     @Test("a file says what the command line and variables don't")
