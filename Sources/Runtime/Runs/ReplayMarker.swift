@@ -22,6 +22,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case dropped
         /// The run was paused because no call took this record in time.
         case passed
+        /// The run was paused because code without a patch gave this record, which follows that patch, to another call.
+        case replaced
         /// The step may have had its effect under an earlier owner, so a cancellation does not end its attempts.
         case inDoubt = "in-doubt"
         /// The function has waited for the end of this child.

@@ -14,6 +14,16 @@ extension Run {
     /// Whether an operator has accepted a difference in the code. A retry and a fork redo calls of unchanged code.
     package var isBaselineOfOperator: Bool { steps[Self.baselineKey]?.value == Array("true".utf8) }
 
+    /// Whether the latest acceptance belongs to the pause at `time`, because the run has made no step in between.
+    package func hasAccepted(pauseAt time: Int64) -> Bool {
+        let baseline = replayBaseline
+        var isAccepted = isBaselineOfOperator && time < baseline
+        steps.visit { key, step in
+            if RecordKey(.step, key).isEffect, time < step.startedAt, step.recordedAt < baseline { isAccepted = false }
+        }
+        return isAccepted
+    }
+
     /// The time before which records count despite the baseline, because only retries have set that.
     package var checkedUntil: Int64 {
         steps[Self.baselineKey].map { Int64(String(decoding: $0.value, as: UTF8.self)) ?? .min } ?? .max
@@ -57,4 +67,9 @@ extension ReplayMarker {
     package static func retried(at time: Int64) -> ReplayMarker {
         ReplayMarker(.retried, RecordKey(.step, StepKey("failure", UInt64(clamping: time))))
     }
+}
+
+extension Run.Step {
+    /// No earlier than the start of the last attempt.
+    var startedAt: Int64 { recordedAt &- effort.duration }
 }

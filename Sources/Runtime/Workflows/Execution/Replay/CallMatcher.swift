@@ -67,6 +67,8 @@ struct CallMatcher {
     private let orderedUntil: Int64
     /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
     private var hasAcceptedPassing = false
+    /// The records inside a patch whose rollback an operator has accepted. No call takes them by position.
+    private var replaced: Set<RecordKey> = []
     /// The times of each retried failure and of its retry.
     private var retries: [(failedAt: Int64, retriedAt: Int64)] = []
 
@@ -103,6 +105,9 @@ struct CallMatcher {
             (Int64(clamping: $0.key.call.key.occurrence), $0.value)
         }
         hasAcceptedPassing = markers.contains { $0.key.kind == .passed && $0.value < run.replayBaseline }
+        for (marker, time) in markers where marker.kind == .replaced && run.hasAccepted(pauseAt: time) {
+            replaced.insert(marker.call)
+        }
         Self.visitRecords(of: run) { key, record in if record.fingerprint != 0 { names.insert(key.key.name) } }
         guard !names.isEmpty else { return }
         hasRecords = true
@@ -335,7 +340,8 @@ extension CallMatcher {
 
     /// Whether a record may go to a call with another fingerprint.
     private func isOpen(_ key: RecordKey, _ record: Record, to call: UInt64) -> Bool {
-        (!has(.reserved, key) || isReleased(key)) && Fingerprint.isUndo(record.fingerprint) == Fingerprint.isUndo(call)
+        (!has(.reserved, key) || isReleased(key)) && !replaced.contains(key)
+            && Fingerprint.isUndo(record.fingerprint) == Fingerprint.isUndo(call)
     }
 
     /// Whether the calls that were inserted before a reserved record have taken theirs. The next call is then at its

@@ -229,13 +229,14 @@ extension RunExecution {
     }
 
     /// Pauses the run because a call that differs from the history stands where the run took a patch.
-    func pause(passing marker: StepKey, at call: RecordKey) throws {
+    func pause(passing marker: StepKey, at call: RecordKey, keepsRecord: Bool = false) throws {
         guard !mutated(.ignoresPatchMarkers) else { return }
         let patch = marker.name.text.dropFirst(StepKey.patchPrefix.count)
         throw pause(
             "the run took the patch '\(patch)', and this code starts \(call.kind) \(call.key) without asking for it",
             remedy: "deploy the code that has the patch",
-            accepting: "starts the call, so that the run may take both sides of the patch")
+            accepting: (keepsRecord ? "gives the call the patch's timer" : "starts the call")
+                + ", so that the run may take both sides of the patch, and drops the patch's undo steps")
     }
 
     /// Call this when a step takes a record from before the replay's position. That record may lie inside a patch.

@@ -192,7 +192,8 @@ extension RunExecution {
             throw pause(
                 "\(isStrict ? "in strict mode, " : "")the recorded \(record.kind) \(record.key) had "
                     + "\(kind == .sleep ? "another duration" : "another function or other arguments") than this code's call",
-                remedy: "roll back, or guard the change with 'patched'", accepting: "gives the call that record")
+                remedy: "roll back, or guard the change with 'patched'",
+                accepting: "gives the call that record, unless a later call matches it: this one then counts as added")
         case .misused(let record):
             throw pause(
                 "another call has taken the recorded step \(record.key), which belongs to a later call, and new steps "
@@ -237,7 +238,10 @@ extension RunExecution {
     /// Call this before the function does something that is not in the history.
     /// - Throws: `CancellationError` if a call took the record of a patch, or the timer of a sleep that the code has dropped.
     func checkMatches() throws {
-        if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) { try pause(passing: patch, at: call) }
+        if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) {
+            if call.kind == .step { record(ReplayMarker(.replaced, call), beforeStop: true) }
+            try pause(passing: patch, at: call, keepsRecord: call.kind != .step)
+        }
         if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
         try checkFailedBranch()
         try checkOutlastedWait()

@@ -83,4 +83,30 @@ import Testing
         }
         #expect(world.effects == ["old charge"])
     }
+
+    @Test("accepting a rollback starts the call that stood at the record of the patch")
+    func accepted() async throws {
+        let child = Workflow("child", version: 1) { (name: String, context: WorkflowContext) in
+            try await world.step(name, context)
+            return name
+        }
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasPatch, try await context.patched("verify") {
+                    for name in ["check", "recheck"] { _ = try await context.child(child, input: name).result() }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+                let receipt = try await context.child(child, input: "charge").result()
+                try await world.step("ship after \(receipt)", context)
+            }
+            return [workflow, child]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await deploy(code(hasPatch: false), simulation)
+            try #require(try await pauseReason(simulation).contains("starts the call"))
+            try await accept(simulation)
+            #expect(try await pauseReason(simulation) == "completed")
+        }
+        #expect(world.effects == ["check", "recheck", "charge", "ship after charge"])
+    }
 }
