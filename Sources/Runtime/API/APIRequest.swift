@@ -73,10 +73,12 @@ extension HTTPRequest {
     package func filter() throws(Problem) -> WorkflowFilter {
         var filter = WorkflowFilter(type: text("type"))
         var statuses: [WorkflowStatus] = []
-        for name in text("status")?.split(separator: ",", omittingEmptySubsequences: false) ?? [] {
+        let flagName = text("status").flatMap { QueueAttribute.flags[$0] }
+        for name in text("status")?.split(separator: ",", omittingEmptySubsequences: false) ?? [] where flagName == nil
+        {
             guard let status = WorkflowStatus(name: String(name)) else {
                 let known = WorkflowStatus.allCases.map(\.description).joined(separator: ", ")
-                throw .badRequest("status=\(name): expected one of \(known)")
+                throw .badRequest("status=\(name): expected one of \(known), or only queued or timed-out")
             }
             if !statuses.contains(status) { statuses.append(status) }
         }
@@ -87,6 +89,9 @@ extension HTTPRequest {
         filter.idPrefix = text("idPrefix")
         (filter.version, filter.build) = (try number("version", in: 1...UInt32.max), text("build"))
         filter.attributes = try attributes()
+        if let flagName, filter.attributes.updateValue("true", forKey: flagName) ?? "true" != "true" {
+            throw .badRequest("the attribute \(flagName) contradicts the status")
+        }
         filter.startedFrom = try moment("startedFrom")
         filter.startedBefore = try moment("startedBefore")
         return filter
@@ -117,7 +122,7 @@ extension HTTPRequest {
 
     /// The body as a JSON object. A member that is null counts as missing, unless it may be any JSON value.
     /// - Parameter schema: the allowed members; nil allows any.
-    /// - Throws: 400, naming what is wrong.
+    /// - Throws: 400, naming what is wrong; 413 for too many values.
     package func object(_ schema: [String: Schema]?) throws(Problem) -> JSONObject {
         if let encoding = list("content-encoding"), encoding.lowercased() != "identity" {
             throw .unsupportedMedia("the body is encoded with \(encoding); send it without a content encoding")
@@ -136,6 +141,9 @@ extension HTTPRequest {
                     + error.message)
         }
         guard let members else { throw .badRequest("the body is not a JSON object") }
+        if body.count > JSONSize.valuesMax, JSONSize.values(in: body) > JSONSize.valuesMax {
+            try BodySize.check(members, schema ?? [:])
+        }
         var documents: [String: JSONText] = [:]
         for (name, document) in members {
             if let schema, schema[name] == nil {

@@ -1,4 +1,5 @@
 package import FlotillaFleet
+import FlotillaValues
 
 // What alert rules need: the fleet's problems and queues, and this node's disk and failed runs.
 
@@ -28,9 +29,21 @@ extension Metrics {
         page.gauges(
             "flotilla_queue_workers", "Workers in the fleet that were seen within the last minute, by queue.",
             queues.map { (["queue": $0.name], UInt64($0.workers)) })
+        let all = facts.workflowQueues
+        let shown = all.sorted { ($1.oldestSeconds, $0.name) < ($0.oldestSeconds, $1.name) }.prefix(subjectLimit)
+        page.gauges(
+            "flotilla_workflow_queue_depth", "Runs in the fleet that wait for a slot, by workflow queue.",
+            shown.map { (["queue": $0.name], UInt64(clamping: $0.queued)) })
+        page.gauges(
+            "flotilla_workflow_queue_oldest_age_seconds",
+            "The longest time that a run has waited for a slot, by workflow queue.",
+            shown.map { (["queue": $0.name], UInt64(clamping: $0.oldestSeconds)) })
+        page.gauges(
+            "flotilla_workflow_queue_running", "Runs in the fleet that hold a slot, by workflow queue.",
+            shown.map { (["queue": $0.name], UInt64(clamping: $0.running)) })
         page.gauge(
             "flotilla_queues_omitted", "Queues omitted from the per-queue metrics.",
-            UInt64(facts.queues.count - queues.count))
+            UInt64(facts.queues.count - queues.count + all.count - shown.count))
     }
 
     static func addMachine(_ figures: FleetFigures, to page: inout MetricsPage) {

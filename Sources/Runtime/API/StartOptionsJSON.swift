@@ -5,7 +5,7 @@ package import FlotillaValues
 package enum StartOptionsJSON {
     private static let members: [String: Schema] = [
         "queue?": .text, "key?": .text, "priority?": .number, "delay?": .duration, "debounce?": .duration,
-        "timeout?": .duration, "gracePeriod?": .duration,
+        "debounceMax?": .duration, "timeout?": .duration, "gracePeriod?": .duration,
         "reuseId?": .choice(StartOptions.IDReuse.allCases.map(\.rawValue)),
     ]
     private static let signalMembers: [String: Schema] = ["name": .text, "value?": .any]
@@ -20,11 +20,8 @@ package enum StartOptionsJSON {
             queue: try object.string("queue"), key: try object.string("key"), delay: try duration("delay", in: object),
             debounce: try duration("debounce", in: object), timeout: try duration("timeout", in: object),
             gracePeriod: try duration("gracePeriod", in: object))
-        switch object["priority"] {
-        case nil: break
-        case .integer(let priority)?: options.priority = Int(priority)
-        case _?: throw .badRequest("priority is not a whole number")
-        }
+        options.debounceMax = try duration("debounceMax", in: object)
+        options.priority = try priority(in: object) ?? 0
         if let name = try object.string("reuseId") {
             guard let policy = StartOptions.IDReuse(rawValue: name) else {
                 throw .badRequest("reuseId \(name): expected never, ifUnsuccessful or always")
@@ -48,7 +45,7 @@ package enum StartOptionsJSON {
         if options.reuseID != .never { object["reuseId"] = .string(options.reuseID.rawValue) }
         for (name, duration) in [
             ("delay", options.delay), ("debounce", options.debounce), ("timeout", options.timeout),
-            ("gracePeriod", options.gracePeriod),
+            ("gracePeriod", options.gracePeriod), ("debounceMax", options.debounceMax),
         ] {
             object[name] = duration.map { JSONValue.string(DurationText.text($0)) }
         }
@@ -78,7 +75,15 @@ package enum StartOptionsJSON {
         return JSONObject(documents: documents.filter { $0.value != .null })
     }
 
-    private static func duration(_ name: String, in object: JSONObject) throws(Problem) -> Duration? {
+    package static func priority(in object: JSONObject) throws(Problem) -> Int? {
+        switch object["priority"] {
+        case nil: return nil
+        case .integer(let priority)?: return Int(priority)
+        case _?: throw .badRequest("priority is not a whole number")
+        }
+    }
+
+    package static func duration(_ name: String, in object: JSONObject) throws(Problem) -> Duration? {
         guard let text = try object.string(name) else { return nil }
         guard let duration = DurationText.parse(text, limit: DurationText.ageLimit) else {
             throw .badRequest("\(name) \(text): expected a duration such as 30s, 5m or 2d, of at most ten years")

@@ -28,6 +28,8 @@ package enum WorkflowJSON {
             "count": .integer(Int64(count.total)), "asOf": time(count.asOf),
             "byStatus": .object(Dictionary(uniqueKeysWithValues: statuses)),
         ]
+        if count.queued > 0 { object["queued"] = .integer(Int64(count.queued)) }
+        if count.timedOut > 0 { object["timedOut"] = .integer(Int64(count.timedOut)) }
         if !count.unavailable.isEmpty {
             object["unavailable"] = .array(count.unavailable.map(JSONText.string))
         }

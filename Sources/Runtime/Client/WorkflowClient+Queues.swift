@@ -1,3 +1,4 @@
+public import FlotillaRuns
 public import FlotillaValues
 public import FlotillaWorkflows
 
@@ -66,6 +67,14 @@ extension WorkflowClient {
     /// - Throws: `WorkflowError` with `notFound`, or with `wrongState` if the queue has open runs.
     public func deleteQueue(_ name: String, force: Bool = false) async throws {
         _ = try await perform(Requests.DeleteQueue(name: name, isForced: force))
+    }
+
+    /// Changes the priority or the delay of a run that has not left its queue.
+    /// - Parameter delay: counts from now. Zero ends a delay, and nil keeps it.
+    /// - Throws: `WorkflowError` with `notFound`, `invalidInput`, or `wrongState` if the run has started.
+    @discardableResult
+    public func requeue(_ id: String, priority: Int? = nil, delay: Duration? = nil) async throws -> WorkflowInfo {
+        try await perform(Requests.Requeue(id: id, priority: priority, delay: delay))
     }
 
     private func start<Input, Output>(

@@ -80,6 +80,10 @@ enum ClientTables {
         var table = TextTable(["STATUS", "WORKFLOWS"], rightAligned: [1])
         for status in WorkflowStatus.allCases { table.add(["\(status)", cell(count["byStatus"], "\(status)")]) }
         table.add(["all", cell(count, "count")])
+        for (label, name) in [("of them queued", "queued"), ("of them timed out", "timedOut")] where count[name] != nil
+        {
+            table.add([label, cell(count, name)])
+        }
         return table.text + "As of \(cell(count, "asOf")).\n"
     }
 

@@ -19,6 +19,8 @@ package final class LeaderDuties: Sendable {
         /// As of the last tick.
         var members: Set<NodeID> = []
         var silent: Set<NodeID> = []
+        /// The hold that the groups are to record. Nil while it is unknown, or older members could not record it.
+        var isHeld: Bool?
         /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
         var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
@@ -41,8 +43,13 @@ package final class LeaderDuties: Sendable {
 
     /// With every tick of the node, on its loop.
     /// - Parameter members: the nodes that belong to the fleet; none where that is not known yet.
-    /// - Parameter retentionTime: what retention takes for the current time; nil if it must delete nothing.
+    /// - Parameter retentionTime: what retention takes for the current time; nil during a hold.
     package func tick(_ core: NodeCore, members: Set<NodeID>, retentionTime: WallTime?) {
+        let isHeld = members.isEmpty || core.featureLevel.agreed < FeatureLevel.release4 ? nil : retentionTime == nil
+        if state.withLock({ exchange(&$0.isHeld, with: isHeld) }) != isHeld {
+            let groups = core.hosted.all.map(\.identity.group).sorted()
+            state.withLock { $0.noted.add(groups) }
+        }
         for node in losses(core, members) + restarts(core, members) {
             let groups = core.groups(on: node)
             state.withLock { $0.noted.add(groups) }
@@ -111,8 +118,10 @@ package final class LeaderDuties: Sendable {
     /// No run can clean up during a hold, so none may time out.
     private func queueDuty(in machine: WorkflowStateMachine, _ core: NodeCore, isHeld: Bool) -> LeaderDuty {
         let wallNow = core.loop.wallNow
-        guard isHeld else { return machine.queueDuty(now: core.loop.now, wallNow: wallNow) }
-        // A hold ends without any change in the group.
+        guard isHeld, state.withLock({ $0.isHeld == nil }) else {
+            return machine.queueDuty(now: core.loop.now, wallNow: wallNow, isHeld: isHeld)
+        }
+        // An unrecorded hold ends without any change in the group.
         return machine.state.queuesDueAt.map { .later(max($0, wallNow.nanoseconds &+ 1_000_000_000)) } ?? .nothing
     }
 

@@ -1,6 +1,6 @@
 import FlotillaActors
 import FlotillaFeatures
-import FlotillaFleet
+package import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
@@ -8,7 +8,7 @@ import FlotillaRouting
 // Gathers the facts from which problems are derived. Nothing here waits for a quorum.
 
 extension Node {
-    func facts(maxAge: Duration) async throws -> FleetFacts {
+    package func facts(maxAge: Duration) async throws -> FleetFacts {
         let running = try await running()
         let start = running.core.loop.now
         if let last = running.lastFacts.withLock({ $0 }), last.time.duration(to: start) < maxAge { return last.facts }

@@ -4,6 +4,7 @@ public import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -79,8 +80,16 @@ extension NodeServices {
     }
 
     var holdAnswer: NodeAnswer {
-        NodeAnswer(to: InspectHold.self) { [engines, features] _ in
-            engines.isHeld && engines.executionCount == 0 && features.allSatisfy(\.isIdle)
+        NodeAnswer(to: InspectHold.self) { [core, engines, features] _ in
+            guard engines.isHeld, engines.runsOnlyBulkOperations, features.allSatisfy(\.isIdle) else { return false }
+            guard core.featureLevel.agreed >= FeatureLevel.release4 else { return true }
+            return await core.onLoop {
+                core.hosted.all.allSatisfy { group in
+                    group.assumeIsolatedOnLeader { machine, _ in
+                        ([], (machine as? WorkflowStateMachine)?.state.timeoutClock.isHeld != false)
+                    }?.result ?? true
+                }
+            }
         }
     }
 

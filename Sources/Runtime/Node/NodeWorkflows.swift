@@ -28,8 +28,15 @@ extension Node: NodeOperations {
         try Self.checkNamespace(namespace)
         let reply = try await router.startWithInfo(start, id: id)
         if let info = reply.info { return (info, true) }
-        let info = try await describe(reply.started.workflowID).info
-        return (info, !reply.started.existed)
+        let run = reply.started
+        if let info = try await describeWorkflow(run.workflowID, namespace: namespace)?.info, info.runID == run.runID {
+            return (info, !run.existed)
+        }
+        // The run has finished since, and was pruned or replaced. The start has succeeded all the same.
+        let info = WorkflowInfo(
+            workflowID: run.workflowID, runID: run.runID, type: run.type.name, version: run.type.version,
+            status: .running, startedAt: run.runID.milliseconds &* 1_000_000)
+        return (info, !run.existed)
     }
 
     func describeWorkflow(_ id: String, namespace: String) async throws -> WorkflowDescription? {

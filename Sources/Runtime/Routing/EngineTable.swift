@@ -122,6 +122,12 @@ package final class EngineTable: Sendable {
     /// How many workflow functions are in memory on this node.
     package var executionCount: Int { engines.reduce(0) { $0 + $1.state.withLock { $0.running.count } } }
 
+    package var runsOnlyBulkOperations: Bool {
+        engines.allSatisfy { engine in
+            engine.state.withLock { $0.running.keys.allSatisfy { InternalID.isBulkOperation($0.workflowID.text) } }
+        }
+    }
+
     /// Gives running steps their grace period before the node stops. Everything else on the node still works meanwhile.
     /// - Parameter isKilled: ends the wait early.
     package func drain(hasPeers: Bool, unless isKilled: @Sendable () -> Bool) async {

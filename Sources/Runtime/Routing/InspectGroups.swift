@@ -1,5 +1,6 @@
 import FlotillaActors
 package import FlotillaFleet
+import FlotillaIO
 package import FlotillaRaft
 package import FlotillaRuns
 import FlotillaValues
@@ -17,7 +18,15 @@ package struct InspectGroups: NodeLevelRequest {
         for id in groups {
             guard let group = node.core.hosted[id], let membership = try? await group.membership() else { continue }
             let report = try? await group.report()
-            let holdings = try? await group.withState { ($0 as? WorkflowStateMachine)?.holdings }
+            let now = node.core.loop.wallNow.nanoseconds
+            let holdings = try? await group.withState { machine -> GroupHoldings? in
+                guard let machine = machine as? WorkflowStateMachine else { return nil }
+                var holdings = machine.holdings
+                let (queues, schedules) = (machine.state.queueHealth(in: id, at: now), machine.state.failingSchedules)
+                if !queues.isEmpty { holdings.queues = queues }
+                if !schedules.isEmpty { holdings.failingSchedules = schedules }
+                return holdings
+            }
             inspections.append(
                 GroupInspection(
                     group: id, membership: membership, holdings: holdings ?? nil,

@@ -35,6 +35,7 @@ package struct KnownRequests: Sendable {
         known.add(ForkRunRequest.self)
         known.add(DescribeQueue.self)
         known.add(SetQueue.self)
+        known.add(RequeueRun.self)
         known.add(FreeID.self)
         known.add(ReadStream.self)
         known.add(ListVersions.self)

@@ -24,7 +24,7 @@ extension WorkflowRouter {
         return try await perform(MoveRunRequest(id: id, target: target), on: id)
     }
 
-    func requireRelease4(for feature: String) async throws {
+    package func requireRelease4(for feature: String) async throws {
         // The level is known once the node has heard of the fleet.
         try await directory.untilHeard(on: core.loop, patience: Self.patience)
         guard core.featureLevel.agreed >= FeatureLevel.release4 else {

@@ -84,9 +84,31 @@ extension WorkflowRouter {
         return page
     }
 
+    private typealias Crossings = [GroupID: Set<[RunCensus.Moves.Link]>]
+
+    /// Counts each run once, also while it moves. Otherwise the count names the run's cluster as unavailable.
     package func count(_ filter: WorkflowFilter) async throws -> WorkflowCount {
         let filter = filter.resolved(at: core.loop.wallNow.nanoseconds)
-        let groups = try await workflowGroups(for: filter)
+        var (earlier, attemptsLeft) = (Crossings(), 20)
+        while true {
+            let groups = try await workflowGroups(for: filter)
+            var (count, crossed) = try await count(filter, in: groups)
+            // A difference that stays comes from a forced recovery, and not from a move.
+            let moving = crossed.filter { !$1.isSubset(of: earlier[$0] ?? []) }.keys
+            let unsettled = Set(try await workflowGroups()).symmetricDifference(groups).union(moving)
+            if unsettled.isEmpty { return count }
+            guard attemptsLeft > 0, count.unavailable.isEmpty || moving.isEmpty else {
+                count.unavailable += unsettled.sorted().map(directory.name(of:)).filter {
+                    !count.unavailable.contains($0)
+                }
+                return count
+            }
+            (earlier, attemptsLeft) = (crossed, attemptsLeft - 1)
+        }
+    }
+
+    private func count(_ filter: WorkflowFilter, in groups: [GroupID]) async throws -> (WorkflowCount, Crossings) {
+        var moves: [GroupID: RunCensus.Moves] = [:]
         let answers = await inPortions(groups) { group in try? await self.perform(CountRuns(filter: filter), in: group)
         }
         var count = WorkflowCount(asOf: .max)
@@ -96,6 +118,9 @@ extension WorkflowRouter {
                 continue
             }
             count.asOf = min(count.asOf, reply.asOf)
+            count.queued += reply.queued ?? 0
+            count.timedOut += reply.timedOut ?? 0
+            moves[group] = reply.moves
             for (name, number) in reply.counts {
                 guard let status = WorkflowStatus(name: name) else { continue }
                 count.byStatus[status, default: 0] += number
@@ -104,7 +129,10 @@ extension WorkflowRouter {
         guard count.unavailable.count < groups.count else {
             throw WorkflowError(.unavailable, "none of the \(groups.count) clusters responds; try again")
         }
-        return count
+        // An older node does not say which of the moving runs it has counted.
+        guard moves.count + count.unavailable.count == groups.count else { return (count, [:]) }
+        let crossed = RunCensus.Moves.settle(moves, in: &count)
+        return (count, crossed)
     }
 
     /// - Parameter keepingLast: removes only what `retention` has no place for and what is none of the last ones.
@@ -136,6 +164,13 @@ extension WorkflowRouter {
         let groups = try await workflowGroups()
         if filter.version != nil || filter.build != nil {
             try await requireRelease4(for: "filtering by version or build")
+        }
+        for name in QueueAttribute.flags.values.sorted() {
+            guard let value = filter.attributes[name] else { continue }
+            guard Bool(value) != nil else { throw WorkflowError(.invalidInput, "\(name) must be true or false") }
+            if value == "false" || name != QueueAttribute.queued.text {
+                try await requireRelease4(for: "filtering by \(name)=\(value)")
+            }
         }
         // An older node would ignore the prefix and answer with all of its runs.
         guard filter.idPrefix == nil || core.featureLevel.agreed >= FeatureLevel.release3 else {

@@ -89,10 +89,7 @@ extension WorkflowRouter {
             search: Search(deadline: core.loop.now.advanced(by: Self.patience)))
         guard let id else { return try await startGenerated(&placed) }
         try WorkflowLimits.checkID(id)
-        let queueHome = start.options?.queue.map { directory.home(of: InternalID.queue($0)) }
-        if queueHome.map({ $0 == directory.home(of: id) })
-            ?? directory.startsAtHome(start.type, version: newest, id: id)
-        {
+        if goesHome(start, version: newest, id: id) {
             // Naming the version spares the home a read, by which it would look for an earlier run of the ID.
             var request = StartRunRequest(start, id: id, runID: runID)
             (request.start.version, request.placement) = (newest, .atHome)
@@ -105,6 +102,12 @@ extension WorkflowRouter {
         }
         placed.search.deadline = core.loop.now.advanced(by: Self.patience)
         return try await startReserved(&placed, id: id, runID: runID)
+    }
+
+    /// Whether the run is placed at the home of its ID.
+    func goesHome(_ start: WorkflowStart, version: UInt32, id: String) -> Bool {
+        start.options?.queue.map { directory.home(of: InternalID.queue($0)) == directory.home(of: id) }
+            ?? directory.startsAtHome(start.type, version: version, id: id)
     }
 
     /// A run as this node's replica has it, which needs no word from the leader where its start has just made the run.

@@ -32,8 +32,9 @@ extension WorkflowEngine {
         let key = RunKey(defaultNamespace, started.workflowID)
         let info = try? await environment.withMachine { machine -> WorkflowInfo? in
             let info = machine.state.runs.read(key) { WorkflowInfo($0, key: key) }
-            // Only the whole state knows why a run is queued.
-            return info?.isQueued == true ? machine.state.visibleRun(key).map { WorkflowInfo($0, key: key) } : info
+            // Only the whole state knows why a run is queued, and when it times out.
+            return info?.isQueued == true || info?.timeoutAt != nil
+                ? machine.state.visibleRun(key).map { WorkflowInfo($0, key: key) } : info
         }
         return info?.runID == started.runID ? info : nil
     }

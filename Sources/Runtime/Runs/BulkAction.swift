@@ -48,6 +48,18 @@ package struct BulkOrder: Codable, Sendable {
         package init(name: String, value: [UInt8]) { (self.name, self.value) = (name, value) }
     }
 
+    /// A signal or a move. It leaves a run in the filter, so each later execution would be listed again.
+    package struct Change: Codable, Hashable, Sendable {
+        var signal: String?
+        var sender: String
+        var target: WorkflowTarget?
+
+        func isApplied(to run: Run) -> Bool {
+            target?.isReached(by: run)
+                ?? (signal.flatMap { run.messages?.senders[Mailbox(.signal, $0).sender(sender)] } != nil)
+        }
+    }
+
     package enum Verdict: Sendable {
         case due
         /// The run is as the action would leave it.
@@ -71,19 +83,29 @@ package struct BulkOrder: Codable, Sendable {
         (self.action, self.filter, self.reason, self.signal) = (action, filter, reason, signal)
     }
 
+    package var change: Change { Change(signal: signal?.name, sender: sender, target: target) }
+
+    /// Whether it frees the slots of runs, which would start the queued ones.
+    package var endsRuns: Bool { action == .cancel || action == .terminate }
+
+    /// Whether it puts runs back into their queues, where the first one gets a free slot.
+    package var requeuesRuns: Bool { target == nil && (action == .resume || action == .retry) }
+
     package func verdict(on run: Run, _ key: RunKey) -> Verdict {
+        let began = filter.createdBefore ?? .max
         let isDone =
             switch action {
             case .cancel: run.cancellation != nil
             case .terminate: run.status == .terminated
             case .pause: run.status == .paused
-            case .resume: run.status != .paused
-            // A run that has failed again is not retried a second time.
-            case .retry: run.status != .failed || run.finishedAt ?? 0 >= filter.createdBefore ?? .max
-            case .signal: run.messages?.senders[Mailbox(.signal, signal?.name ?? "").sender(sender)] != nil
+            // A run that has paused or failed again is not changed a second time.
+            case .resume: run.status != .paused || run.intervention?.requestedAt ?? 0 > began
+            case .retry: !run.isRetainedAsFailure || run.finishedAt ?? .max >= began
+            case .signal: change.isApplied(to: run)
             case .prune: false
             }
         if target?.isReached(by: run) ?? isDone { return .alreadyDone }
+        if action == .prune, run.finishedAt ?? 0 > began { return .notSelected }
         return filter.includes(run, key, status: run.status) ? .due : .notSelected
     }
 }

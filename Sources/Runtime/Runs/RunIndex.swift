@@ -13,7 +13,8 @@ package struct RunIndex: Sendable {
         init(type: String) { self.init(kind: 1, type, "") }
         init(attribute: String, _ value: String) { self.init(kind: 2, attribute, value) }
 
-        fileprivate static let queued = Term(attribute: QueueAttribute.queued.text, QueueAttribute.yes.text)
+        static let queued = Term(attribute: QueueAttribute.queued.text, QueueAttribute.yes.text)
+        static let timedOut = Term(attribute: QueueAttribute.timedOut.text, QueueAttribute.yes.text)
 
         fileprivate init?(queueOf run: Run) {
             guard let gate = run.gate, gate.hasQueue else { return nil }
@@ -82,10 +83,13 @@ package struct RunIndex: Sendable {
         new.visit { put(Entry(Term(attribute: $0.text, $1.text), sequence)) }
     }
 
-    /// Adds or removes the term of a run that is queued.
-    mutating func changeQueued(_ run: Run, to isListed: Bool) {
-        guard run.isQueued else { return }
-        if isListed { put(Entry(.queued, run.sequence)) } else { entries.remove(Entry(.queued, run.sequence)) }
+    /// Adds or removes the terms of a run that is queued or has timed out.
+    mutating func changeFlags(of run: Run, to isListed: Bool) {
+        func change(_ term: Term) {
+            if isListed { put(Entry(term, run.sequence)) } else { entries.remove(Entry(term, run.sequence)) }
+        }
+        if run.isQueued { change(.queued) }
+        if run.isTimedOut { change(.timedOut) }
     }
 
     /// Two attributes of one run may have the same hash.

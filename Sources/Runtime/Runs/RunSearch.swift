@@ -23,7 +23,10 @@ package struct RunSearch: Sendable {
     /// Chooses the candidates. Loop only.
     package init(_ filter: WorkflowFilter, in state: WorkflowState) {
         self.filter = filter
-        var unions: [Set<RunIndex.Term>] = filter.attributes.sorted { $0.key < $1.key }.map {
+        let indexed = filter.attributes.filter {
+            $1 != QueueAttribute.no.text || !QueueAttribute.flags.values.contains($0)
+        }
+        var unions: [Set<RunIndex.Term>] = indexed.sorted { $0.key < $1.key }.map {
             [RunIndex.Term(attribute: $0.key, $0.value)]
         }
         if let type = filter.type {

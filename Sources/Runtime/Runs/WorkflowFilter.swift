@@ -34,6 +34,8 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     private var withoutInternal: Bool?
     /// Only runs that existed before this moment. Unlike `startedBefore`, it holds on to a run that continues as new.
     package var createdBefore: Int64?
+    /// Leaves out the executions since `createdBefore` that a bulk operation is done with. Older nodes ignore it.
+    package var unlessChanged: BulkOrder.Change?
 
     /// All runs, but for what is named.
     public init(status: WorkflowStatus? = nil, type: String? = nil, attributes: [String: String] = [:]) {
@@ -76,6 +78,7 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
             && version ?? run.type.version == run.type.version && (build.map { run.isPinned(to: $0) } ?? true)
             && (idPrefix.map { key.workflowID.text.utf8.starts(with: $0.utf8) } ?? true)
             && (startedFrom.map { $0 <= run.startedAt } ?? true) && (startedBefore.map { $0 > run.startedAt } ?? true)
+            && (run.startedAt < createdBefore ?? .max || unlessChanged?.isApplied(to: run) != true)
             && attributes.allSatisfy { run.attribute(ByteText($0.key)) == ByteText($0.value) }
     }
 }
@@ -118,6 +121,10 @@ public struct WorkflowCount: Hashable, Sendable {
     public var asOf: Int64
     /// The execution clusters that did not answer: what they have is not counted.
     public var unavailable: [String] = []
+    /// How many of the runs wait for a delay or for a slot. They are in `byStatus` too.
+    public var queued = 0
+    /// How many of the runs have timed out. They are in `byStatus` too.
+    public var timedOut = 0
 
     /// All of them.
     public var total: Int { byStatus.values.reduce(0, +) }
@@ -143,23 +150,5 @@ extension WorkflowState {
             }
         }
         return counts
-    }
-}
-
-/// A group's runs as they were at one moment, to be looked through away from the loop.
-package enum RunCensus: Sendable {
-    case known([WorkflowStatus: Int])
-    case toCount(WorkflowState, RunSearch)
-
-    package init(_ state: WorkflowState, _ filter: WorkflowFilter) {
-        self = state.knownCount(filter).map(Self.known) ?? .toCount(state, RunSearch(filter, in: state))
-    }
-
-    /// The number of runs by status. Unless it is known, this takes time in proportion to the candidates.
-    package var count: [WorkflowStatus: Int] {
-        switch self {
-        case .known(let counts): counts
-        case .toCount(let state, let search): search.resolved().count(in: state)
-        }
     }
 }

@@ -15,6 +15,7 @@ package struct WorkflowSnapshot: SnapshotView {
     private let startCount: UInt64
     private let transfers: Transfers
     private let rememberedIDs: RememberedIDs
+    private let timeoutClock: TimeoutClock
     private let checkpoints: CheckpointJournal
 
     package init(_ state: WorkflowState, _ checkpoints: CheckpointJournal) {
@@ -25,6 +26,7 @@ package struct WorkflowSnapshot: SnapshotView {
         startCount = state.startCount
         transfers = state.transfers
         rememberedIDs = state.rememberedIDs
+        timeoutClock = state.timeoutClock
     }
 
     package func prepare() throws(LogError) { try checkpoints.sync() }
@@ -57,6 +59,7 @@ package struct WorkflowSnapshot: SnapshotView {
         writer.varint(4, startCount)
         writer.message(5) { transfers.write(to: &$0) }
         if !rememberedIDs.isBlank { writer.message(6) { rememberedIDs.write(to: &$0) } }
+        if timeoutClock != TimeoutClock() { writer.message(7) { timeoutClock.write(to: &$0) } }
         return writer.bytes
     }
 
@@ -105,6 +108,9 @@ extension WorkflowState {
             case 6:
                 var inner = try reader.message()
                 rememberedIDs = try RememberedIDs(from: &inner)
+            case 7:
+                var inner = try reader.message()
+                timeoutClock = try TimeoutClock(from: &inner)
             default: throw reader.unknownField(in: "the state")
             }
         }

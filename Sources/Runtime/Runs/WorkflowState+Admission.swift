@@ -30,9 +30,9 @@ extension WorkflowState {
 
     /// The version for a start that names none: that of the id's run, else `newest`, else the highest that a live node
     /// has, else the highest that one ever had.
-    package func type(named name: String, for key: RunKey, newest: UInt32? = nil) throws(Refused) -> WorkflowType {
+    package func type(named name: String, for key: RunKey?, newest: UInt32? = nil) throws(Refused) -> WorkflowType {
         let bytes = ByteText(name)
-        if let type = runs.read(key, { $0.type }), ByteText(type.name) == bytes { return type }
+        if let key, let type = runs.read(key, { $0.type }), ByteText(type.name) == bytes { return type }
         if let newest { return WorkflowType(name, version: newest) }
         let versions = knownTypes.lazy.filter { ByteText($0.name) == bytes }
         if versions.count == 1, let only = versions.first { return only }

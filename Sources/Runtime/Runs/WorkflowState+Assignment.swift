@@ -193,6 +193,7 @@ extension WorkflowState {
     /// A run with the status and the owner that users see.
     package func visibleRun(_ key: RunKey) -> Run? {
         guard var run = runs[key] else { return nil }
+        run.shiftTimeout(by: timeoutClock.lag)
         if let gate = run.gate, run.isQueued {
             let obstacle = obstacle(of: run, gate)
             run.gate?.obstacle = obstacle

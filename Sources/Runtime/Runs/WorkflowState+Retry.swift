@@ -4,12 +4,20 @@ import FlotillaValues
 // An operator's retry of a failed run, and of the children that failed or were closed with it.
 
 extension WorkflowState {
-    /// Reopens a run that failed, or that its parent's end terminated.
+    /// Reopens a run that failed or timed out, or that its parent's end terminated.
     mutating func retry(_ key: RunKey, _ context: ApplyContext) throws(Refused) {
-        guard let (sequence, plan) = runs.read(key, { ($0.sequence, $0.retryPlan) }) else { throw absence(of: key) }
+        guard let (sequence, plan) = runs.read(key, { ($0.sequence, $0.planAfterTimeout ?? $0.retryPlan) }) else {
+            throw absence(of: key)
+        }
         if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
         transition(key) { run in
-            if let plan {
+            if let plan, run.status != .failed, run.isTimedOut {
+                // The steps that it has interrupted stay in doubt.
+                let time = run.steps.remove(.endRequest)?.recordedAt
+                if time != nil { run.acceptHistory(afterFailureAt: time, redoing: plan.interruptedSteps, context) }
+                (run.cancellation, run.intervention) = (nil, nil)
+                run.forget(plan, context)
+            } else if let plan {
                 if run.hasRecords(after: plan) {
                     run.acceptHistory(
                         afterFailureAt: run.firstFailure(of: plan), redoing: plan.steps + plan.interruptedSteps, context

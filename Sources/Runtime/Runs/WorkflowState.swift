@@ -16,6 +16,7 @@ package struct WorkflowState: Sendable {
     package var transfers = Transfers()
     /// The IDs of runs that retention has removed.
     package var rememberedIDs = RememberedIDs()
+    package internal(set) var timeoutClock = TimeoutClock()
 
     // MARK: Computed
 
@@ -111,6 +112,8 @@ package struct WorkflowChanges: Sendable {
     package var outbox = false
     /// The next expiry or the number of remembered IDs may have changed.
     package var rememberedIDs = false
+    /// A hold has begun or ended, which moves the deadlines of timeouts.
+    package var hold = false
     /// Changes to the history of checkpoints, in their order.
     package var checkpoints: [CheckpointChange] = []
 
@@ -183,14 +186,14 @@ extension WorkflowState {
         typeCounts[run.type, default: [:]][run.status, default: 0] += 1
         if run.gate != nil || run.queueRecord != nil {
             queues.insert(run, key)
-            index.changeQueued(run, to: true)
+            index.changeFlags(of: run, to: true)
         }
         switch run.status {
         case .running, .parked: assignments.insert(run, key)
         case .paused: if run.traps != nil { setAside.insert(run.sequence) }
         case .completed, .failed, .terminated, .cancelled, .continued:
             guard let position = FinishPosition(run) else { break }
-            finished.insert(key, run.status, at: position)
+            finished.insert(key, isFailure: run.isRetainedAsFailure, at: position)
             let bytes = run.archivableBytes
             guard bytes > 0 else { break }
             archivable.insert((key, bytes), for: position)
@@ -205,11 +208,11 @@ extension WorkflowState {
         assignments.remove(run, key)
         if run.gate != nil || run.queueRecord != nil {
             queues.remove(run, key)
-            index.changeQueued(run, to: false)
+            index.changeFlags(of: run, to: false)
         }
         setAside.remove(run.sequence)
         guard let position = FinishPosition(run) else { return }
-        finished.remove(run.status, at: position)
+        finished.remove(isFailure: run.isRetainedAsFailure, at: position)
         forgetArchivable(position)
     }
 
@@ -229,10 +232,7 @@ extension WorkflowState {
             if run.status != .paused { run.pausedOwner = nil }
             if run.status != .running { run.wakeAt = 0 }
             run.checkLease(sinceEpoch: epoch)
-            if run.gate != nil, run.status.isFinished {
-                run.gate?.phase = .waiting
-                run.gate?.dueAt = 0
-            }
+            if run.gate != nil, case let status = run.status { run.gate?.follow(status) }
         }
         guard let before, let changed = runs.shared(key) else { preconditionFailure("run \(key) is gone") }
         index.changeStatus(of: changed.value.sequence, from: before, to: changed.value.status)

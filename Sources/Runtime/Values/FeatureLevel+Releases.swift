@@ -25,6 +25,7 @@ extension FeatureLevel {
     /// - concurrent calls on one stream, checkpoint or mailbox;
     /// - fingerprints of calls, cleanup at `continueAsNew`, successors, and forks that keep children;
     /// - check values of payload keys;
+    /// - holds that stop queues and timeouts, retries of timed-out runs, reuse of an ID in one command, and `requeue`;
     /// - votes that leave lost, draining and diskless nodes, drains that move runs, and a record of removed nodes;
     /// - inputs and messages that are recorded as they were written, and a short memory for the IDs of client libraries.
     package static let release4: UInt32 = 10

@@ -16,6 +16,8 @@ package enum InternalID {
             || id.utf8.starts(with: queuePrefix.utf8) || id.utf8.starts(with: bulkPrefix.utf8)
     }
 
+    package static func isBulkOperation(_ id: String) -> Bool { id.utf8.starts(with: bulkPrefix.utf8) }
+
     /// The name that a user gave to the schedule or job; the ID itself for any other run.
     package static func givenName(of id: String) -> String {
         let name = ExecutionID.run(of: id) ?? id

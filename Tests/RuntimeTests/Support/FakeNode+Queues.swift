@@ -1,6 +1,7 @@
 import FlotillaIO
 
 @testable import FlotillaFeatures
+@testable import FlotillaRuns
 @testable import FlotillaValues
 
 extension FakeNode: QueueOperations {
@@ -20,5 +21,11 @@ extension FakeNode: QueueOperations {
 
     func deleteQueue(_ name: String, isForced: Bool) async throws {
         calls.withLock { $0.changes.append("delete queue \(name)") }
+    }
+
+    func requeue(_ id: String, priority: Int?, delay: Duration?) async throws -> WorkflowInfo {
+        calls.withLock { $0.changes.append("requeue \(id)") }
+        return WorkflowInfo(
+            workflowID: id, runID: RunID(high: 1, low: 1), type: "order", version: 1, status: .running, startedAt: 0)
     }
 }

@@ -7,7 +7,7 @@ package enum FilterOptions {
         .value(
             "status", "STATUS,...",
             "only workflows with one of these statuses: "
-                + WorkflowStatus.allCases.map(\.description).joined(separator: ", ")),
+                + WorkflowStatus.allCases.map(\.description).joined(separator: ", ") + "; or only queued or timed-out"),
         .value("type", "TYPE", "only workflows of this type"),
         .value("version", "N", "only workflows of this version"),
         .value("build", "BUILD", "only workflows that are pinned to this build"),

@@ -8,7 +8,8 @@ package enum StartOptionFlags {
         .value("key", "KEY", "key in the queue, such as a customer"),
         .value("priority", "N", "order within the key, from -1000 to 1000, highest first (default: 0)"),
         .value("delay", "DURATION", "wait this long before starting"),
-        .value("debounce", "DURATION", "a delay that also cancels the key's previous debounced run"),
+        .value("debounce", "DURATION", "a delay that also cancels the previous debounced run of this workflow and key"),
+        .value("debounce-max", "DURATION", "the longest time for which later debounced starts can postpone the work"),
         .value("timeout", "DURATION", "cancel the run this long after it has left the queue"),
         .value("grace-period", "DURATION", "terminate the run this long after its timeout (default: 1m)"),
         .value("reuse-id", "POLICY", "take the ID of a finished run: never (default), if-unsuccessful or always"),
@@ -28,6 +29,7 @@ package enum StartOptionFlags {
             priority: try flags.number("priority", in: StartOptions.priorities) ?? 0, delay: try duration("delay"),
             debounce: try duration("debounce"), timeout: try duration("timeout"),
             gracePeriod: try duration("grace-period"))
+        options.debounceMax = try duration("debounce-max")
         switch flags.string("reuse-id") {
         case nil, "never"?: break
         case "if-unsuccessful"?: options.reuseID = .ifUnsuccessful

@@ -75,7 +75,10 @@ enum WorkflowRoutes {
         Route(
             "GET /v1/workflow-count", .reader, "countRuns", "Counts runs by status.", shard: .all(isPaged: false),
             query: filter,
-            returns: ["count": .whole, "byStatus": .map(.whole), "asOf": .moment, "unavailable?": .list(.text)]
+            returns: [
+                "count": .whole, "byStatus": .map(.whole), "queued?": .whole, "timedOut?": .whole, "asOf": .moment,
+                "unavailable?": .list(.text),
+            ]
         ) { call in
             let count = try await call.node.countWorkflows(namespace: call.namespace, call.request.filter())
             return .json(WorkflowJSON.value(count).bytes)

@@ -1,5 +1,6 @@
 import FlotillaFeatures
 import FlotillaRouting
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -46,6 +47,19 @@ extension Requests {
         func perform(on node: some ServingNode) async throws -> Nothing {
             try await node.router.deleteQueue(name, isForced: isForced)
             return Nothing()
+        }
+    }
+
+    struct Requeue: WorkflowRequest {
+        static let routes = ["requeueRun"]
+        var id: String
+        var priority: Int?
+        var delay: Duration?
+
+        var subject: String? { id }
+
+        func perform(on node: some ServingNode) async throws -> WorkflowInfo {
+            try await node.router.requeue(id, priority: priority, delay: delay)
         }
     }
 }

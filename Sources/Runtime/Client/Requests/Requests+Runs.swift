@@ -207,12 +207,19 @@ extension Requests {
             var byStatus: [WorkflowStatus: Int]
             var asOf: Int64
             var unavailable: [String]
+            /// Both are nil from earlier versions.
+            var queued, timedOut: Int?
 
             init(_ count: WorkflowCount) {
+                (queued, timedOut) = (count.queued, count.timedOut)
                 (byStatus, asOf, unavailable) = (count.byStatus, count.asOf, count.unavailable)
             }
 
-            var count: WorkflowCount { WorkflowCount(byStatus: byStatus, asOf: asOf, unavailable: unavailable) }
+            var count: WorkflowCount {
+                var count = WorkflowCount(byStatus: byStatus, asOf: asOf, unavailable: unavailable)
+                (count.queued, count.timedOut) = (queued ?? 0, timedOut ?? 0)
+                return count
+            }
         }
 
         var subject: String? { nil }

@@ -47,7 +47,7 @@ package enum Requests {
         Signal.self, Update.self, Query.self, Complete.self, Heartbeat.self, Stream.self,
         CreateSchedule.self, DescribeSchedule.self, ListSchedules.self, ChangeSchedule.self, DeleteSchedule.self,
         CallObject.self, ReadObject.self,
-        SetQueue.self, ReadQueue.self, ListQueues.self, DeleteQueue.self,
+        SetQueue.self, ReadQueue.self, ListQueues.self, DeleteQueue.self, Requeue.self,
         CountBulk.self, StartBulk.self, DescribeBulk.self, ListBulk.self, ControlBulk.self,
     ]
 

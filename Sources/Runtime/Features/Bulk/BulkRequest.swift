@@ -62,7 +62,12 @@ public struct BulkRequest: Codable, Sendable {
     /// The name of a move in routes and in output.
     package static let moveVerb = "move"
     var verb: String { target == nil ? action.rawValue : Self.moveVerb }
-    private var allowedStatuses: [WorkflowStatus] { target == nil ? action.statuses : WorkflowTarget.statuses }
+    private var allowedStatuses: [WorkflowStatus] {
+        if action == .retry, filter.attributes[QueueAttribute.timedOut.text] == QueueAttribute.yes.text {
+            return [.failed, .cancelled, .terminated]
+        }
+        return target == nil ? action.statuses : WorkflowTarget.statuses
+    }
 
     /// Creates a request that sends a signal to each open run.
     /// - Throws: `WorkflowError` with `unencodable`.

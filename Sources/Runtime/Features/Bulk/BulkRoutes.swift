@@ -43,7 +43,10 @@ package enum BulkRoutes {
             Route(
                 "GET /v1/bulk/\(subject)/{action}", .reader, "countBulk\(name)",
                 "Counts the \(subject) that a bulk operation would act on.", query: query, traits: .selects,
-                returns: ["count": .whole, "byStatus": .map(.whole), "asOf": .moment, "unavailable?": .list(.text)]
+                returns: [
+                    "count": .whole, "byStatus": .map(.whole), "queued?": .whole, "timedOut?": .whole, "asOf": .moment,
+                    "unavailable?": .list(.text),
+                ]
             ) { .json(WorkflowJSON.value(try await $0.bulk.count(request($0))).bytes) },
             Route(
                 "POST /v1/bulk/\(subject)/{action}", .operator, "startBulk\(name)",

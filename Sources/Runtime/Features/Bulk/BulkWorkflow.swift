@@ -45,6 +45,20 @@ struct BulkState: Codable, Sendable {
     var cursor: String?
     /// `WorkflowRouter.departures` at the start of the pass.
     var departures: String?
+    /// Whether the pass is still at the queued runs. Nil if they need not come first, and below `FeatureLevel.release4`.
+    var takesQueued: Bool?
+    /// Whether `ids` must be changed one at a time.
+    var isSerial: Bool?
+}
+
+extension [WorkflowInfo] {
+    /// Queued runs first, and then by priority and age.
+    func inQueueOrder() -> [WorkflowInfo] {
+        func rank(_ run: WorkflowInfo) -> (Int, Int, Int64) {
+            (run.isQueued ? 0 : 1, -(run.queue?.priority ?? 0), run.startedAt)
+        }
+        return sorted { rank($0) < rank($1) }
+    }
 }
 
 private struct BulkRunner {
@@ -60,6 +74,8 @@ private struct BulkRunner {
         var listedAt: Int64
         /// The fencing token of the owner that listed it.
         var token: UInt64
+        /// Whether its runs must be changed one at a time.
+        var isSerial: Bool?
     }
 
     private enum Outcome: Sendable {
@@ -127,7 +143,11 @@ private struct BulkRunner {
             if state.ids == [] { return false }
         } else {
             state.cursor = batch.next
-            if batch.next == nil, try await endPass(isPartial: batch.isPartial) { return false }
+            if batch.next == nil, state.takesQueued == true {
+                state.takesQueued = false
+            } else if batch.next == nil, try await endPass(isPartial: batch.isPartial) {
+                return false
+            }
         }
         let pause = Int64(batch.targets.count) * 1_000_000_000 / Int64(state.rate)
         try await context.sleep(until: WallTime(nanoseconds: batch.listedAt + pause), name: "rate")
@@ -142,6 +162,7 @@ private struct BulkRunner {
         }
         if departures == state.departures, !isPartial { return true }
         state.departures = departures
+        state.takesQueued? = true
         state.pass += 1
         // Runs that refused still match, so the next pass counts them again.
         (state.counts.failed, state.counts.failures) = (0, [])
@@ -158,7 +179,13 @@ private struct BulkRunner {
         if let ids = state.ids {
             batch.targets = ids.prefix(size).map { Target(id: $0) }
         } else {
-            let page = try await router.list(state.order.filter, after: state.cursor, limit: size)
+            var filter = state.order.filter
+            filter.unlessChanged = state.order.change
+            if state.takesQueued == true { filter.attributes[QueueAttribute.queued.text] = QueueAttribute.yes.text }
+            var page = try await router.list(filter, after: state.cursor, limit: size)
+            if state.order.requeuesRuns, page.runs.contains(where: { $0.queue != nil }) {
+                (page.runs, batch.isSerial) = (page.runs.inQueueOrder(), true)
+            }
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
                 Target(id: $0.workflowID, runID: $0.runID)
             }
@@ -173,8 +200,9 @@ private struct BulkRunner {
         // After a failure or a failover, what is found done is most likely this batch's own work.
         let isRepetition = step.attempt > 1 || step.fencingToken != batch.token
         var counts = state.counts
-        for start in stride(from: 0, to: batch.targets.count, by: Self.breadth) {
-            let targets = batch.targets[start...].prefix(Self.breadth)
+        let breadth = batch.isSerial ?? state.isSerial == true ? 1 : Self.breadth
+        for start in stride(from: 0, to: batch.targets.count, by: breadth) {
+            let targets = batch.targets[start...].prefix(breadth)
             for (target, outcome) in zip(targets, try await outcomes(of: targets)) {
                 switch outcome {
                 case .reply(.changed): counts.done += 1

@@ -67,7 +67,8 @@ struct RunningBulk: RunningFeature, BulkCalls {
         attributes["bulk.version"] = request.target?.version.map { "\($0)" }
         attributes["bulk.build"] = request.target?.build.map(Self.shortened)
         if !principal.isEmpty { attributes["bulk.principal"] = Self.shortened(principal) }
-        let state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
+        var state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
+        if router.core.featureLevel.agreed >= FeatureLevel.release4 { await arrangeForQueues(&state) }
         var isNew = false
         do {
             isNew = try await !router.start(
@@ -81,6 +82,23 @@ struct RunningBulk: RunningFeature, BulkCalls {
             throw WorkflowError(.conflict, "bulk operation '\(id)' already exists and does something else")
         }
         return (BulkOperation(run), isNew)
+    }
+
+    /// Orders the work so that it starts no run that it is about to end, and none ahead of its turn.
+    private func arrangeForQueues(_ state: inout BulkState) async {
+        let order = state.order
+        guard order.endsRuns || order.requeuesRuns else { return }
+        guard let ids = state.ids else {
+            if order.endsRuns, order.filter.attributes[QueueAttribute.queued.text] == nil { state.takesQueued = true }
+            return
+        }
+        let runs = await concurrently(ids) {
+            try? await router.perform(DescribeRun(id: $0, isBrief: true), on: $0).info
+        }
+        guard runs.contains(where: { $0?.queue != nil }) else { return }
+        let unknown = zip(ids, runs).filter { $1 == nil }.map(\.0)
+        state.ids = runs.compactMap(\.self).inQueueOrder().map(\.workflowID) + unknown
+        state.isSerial = true
     }
 
     func operation(_ id: String, wait: Duration?) async throws -> BulkOperation {

@@ -45,6 +45,16 @@ enum QueueRoutes {
             try await call.queues.deleteQueue(call[0], isForced: call.request.flag("force"))
             return .done
         },
+        Route(
+            "POST /v1/workflows/{id}/requeue", .operator, "requeueRun",
+            "Changes the priority or the delay of a queued run.", shard: .run,
+            body: ["priority?": .number, "delay?": .duration], returns: .run
+        ) { call in
+            let info = try await call.queues.requeue(
+                call[0], priority: StartOptionsJSON.priority(in: call.body),
+                delay: StartOptionsJSON.duration("delay", in: call.body))
+            return .json(WorkflowJSON.value(info).bytes)
+        },
     ]
 
     private static func limits(in body: JSONObject) throws(Problem) -> WorkflowQueueLimits {

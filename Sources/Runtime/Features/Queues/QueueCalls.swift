@@ -1,7 +1,7 @@
 import FlotillaActors
 import FlotillaIO
 package import FlotillaRouting
-import FlotillaRuns
+package import FlotillaRuns
 package import FlotillaValues
 import FlotillaWorkflows
 
@@ -10,6 +10,7 @@ package protocol QueueOperations: Sendable {
     func queue(_ name: String) async throws -> WorkflowQueue
     func listQueues() async throws -> (queues: [WorkflowQueue], unavailable: [String])
     func deleteQueue(_ name: String, isForced: Bool) async throws
+    func requeue(_ id: String, priority: Int?, delay: Duration?) async throws -> WorkflowInfo
 }
 
 extension WorkflowRouter: QueueOperations {
@@ -25,6 +26,13 @@ extension WorkflowRouter: QueueOperations {
 
     package func deleteQueue(_ name: String, isForced: Bool) async throws {
         _ = try await ask(SetQueue(name, runID: newRunID(), limits: nil, isForced: isForced), aboutQueue: name)
+    }
+
+    package func requeue(_ id: String, priority: Int?, delay: Duration?) async throws -> WorkflowInfo {
+        guard priority != nil || delay != nil else { throw WorkflowError(.invalidInput, "give a priority or a delay") }
+        try StartOptions(queue: "any", priority: priority ?? 0, delay: delay).check()
+        try await requireRelease4(for: "changing a queued run")
+        return try await perform(RequeueRun(id: id, priority: priority, delay: delay), on: id)
     }
 
     /// - Throws: `WorkflowError` with `unavailable` if a cluster does not respond.

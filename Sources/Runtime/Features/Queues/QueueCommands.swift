@@ -4,7 +4,7 @@ import FlotillaValues
 
 /// `flotilla queue`: limits on how many workflows run at a time.
 enum QueueCommands {
-    static let all = [set, list, describe, delete]
+    static let all = [set, list, describe, delete, requeue]
 
     private static let set = Subcommand(
         description: CommandDescription(
@@ -59,6 +59,28 @@ enum QueueCommands {
     ) { options in
         _ = try APIClient(options).send("DELETE", path(options), query: [("force", options.has("force") ? "1" : nil)])
         Terminal.writeLine("Deleted \(options.arguments[0]).")
+    }
+
+    private static let requeue = Subcommand(
+        description: CommandDescription(
+            "flotilla workflow requeue", summary: "Changes the priority or the delay of a queued run.",
+            arguments: ["ID"],
+            options: [
+                .value("priority", "N", "order within the key, from -1000 to 1000, highest first"),
+                .value("delay", "DURATION", "wait this long from now on; 0s ends a delay"), APIClient.option,
+                SharedOptions.json,
+            ])
+    ) { options in
+        var body: [String: JSONValue] = [:]
+        body["priority"] = try options.number("priority", in: StartOptions.priorities).map {
+            JSONValue.integer(Int64($0))
+        }
+        body["delay"] = options.string("delay").map(JSONValue.string)
+        guard !body.isEmpty else { throw options.fail("give --priority or --delay") }
+        let path = "/v1/workflows/\(PercentEncoding.encode(options.arguments[0]))/requeue"
+        let run = try APIClient.parse(try APIClient(options).send("POST", path, body: JSONText(.object(body))).body)
+        guard !options.has("json") else { return Terminal.writeJSON(run) }
+        Terminal.writeLine("Requeued \(options.arguments[0]).".printable)
     }
 
     private static func path(_ options: ParsedOptions) -> String {

@@ -36,6 +36,12 @@ extension WorkflowRouter {
     package func beginSchedule(
         _ state: ScheduleState, id: String, attributes: [String: String] = [:]
     ) async throws -> Bool {
+        // The state grows with queued firings and pauses, and is the input of each later execution.
+        let limit = engines.context.limits.inputBytesMax
+        if case let size = try JSONCoding.encode(state).count, size > max(limit / 2, limit - (128 << 10)) {
+            throw WorkflowError(
+                .inputTooLarge, "a schedule of \(size) bytes leaves no room for its state; use a smaller input")
+        }
         do {
             return try await !start(ScheduleWorkflow.workflow, id: id, input: state, attributes: attributes).started
                 .existed
@@ -94,7 +100,11 @@ extension WorkflowRouter {
         // cannot be read can still be changed.
         switch command {
         case .replace(let wanted):
-            if let known = try? await schedule(name), known.schedule == wanted { return known }
+            if let known = try? await schedule(name), known.schedule == wanted,
+                known.problem == nil || wanted.input != .null
+            {
+                return known
+            }
         case .resume:
             if let known = try? await schedule(name), !known.isPaused { return known }
         case .pause, .trigger, .backfill: break
@@ -120,7 +130,7 @@ extension WorkflowRouter {
     private func checkWorkflow(of schedule: Schedule) async throws {
         if let options = schedule.options {
             try options.check()
-            try core.featureLevel.requireStartOptions()
+            try core.featureLevel.requireStartOptions(options)
             if let queue = options.queue { _ = try await group(ofQueue: queue) }
         }
         if engines.hasWorkflow(named: schedule.workflow) { return }

@@ -41,6 +41,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var revision: Int?
     /// The pauses after `last`, in order. Nil if there are none.
     package var pauses: [Pause]?
+    /// The problem that the fleet's status shows.
+    var reported: String?
 
     /// The workflow id of a firing: the same whoever decides about it, so that it is started once.
     package func workflowID(of firing: Int64) -> String {
@@ -160,6 +162,15 @@ package struct ScheduleState: Codable, Hashable, Sendable {
             time = next
         }
         return time
+    }
+
+    /// The description, without an input that would make it too large for a message.
+    var reply: ScheduleDescription {
+        var reply = description
+        guard (try? JSONCoding.encode(reply).count) ?? 0 > WorkflowLimits.messageBytesMax - 1_024 else { return reply }
+        (reply.schedule.input, reply.note) = (.null, String(note.unicodeScalars.prefix(1_000)))
+        reply.problem = reply.problem ?? "the input is too large to be shown; firings still get it"
+        return reply
     }
 
     package var description: ScheduleDescription {

@@ -15,10 +15,10 @@ package enum ScheduleWorkflow {
 
     package static let workflow = Workflow<ScheduleState, ScheduleState>(typeName, version: 1) { state, context in
         let known = context.variable(state)
-        context.answer(description) { _ in known.value.description }
+        context.answer(description) { _ in known.value.reply }
         var keeper = ScheduleKeeper(state: state, published: known, context: context)
         for _ in 0..<eventsMax {
-            try await keeper.handleEvent()
+            try await keeper.handleEventOrBackOff()
             known.set(keeper.state)
             // A cancelled job is described by the input of its last execution.
             if keeper.state.revision != state.revision { break }
@@ -57,6 +57,33 @@ package struct ScheduleKeeper {
     var waitsForTimeZone = false
     /// `ScheduleState.Plan.keepsOverdue` of the last plan.
     var keepsOverdue = false
+
+    /// No single error ends a schedule.
+    mutating func handleEventOrBackOff() async throws {
+        do {
+            try await handleEvent()
+        } catch let error as WorkflowError where error.code != .cancelled && keepsOverdue {
+            state.problem = error.description
+            try await report(error.message)
+            try await context.sleep(for: .seconds(10), name: "backoff")
+        }
+    }
+
+    /// Shows a problem in the fleet's status, or withdraws it. Older nodes would not replay the call.
+    private mutating func report(_ problem: String?) async throws {
+        guard problem != state.reported, keepsOverdue || state.reported != nil else { return }
+        state.reported = problem
+        let text = problem.map {
+            String(decoding: $0.printable.utf8.prefix(WorkflowLimits.attributeValueBytesMax - 3), as: UTF8.self)
+        }
+        do {
+            try await context.setAttributes([
+                scheduleProblemAttribute: text, scheduleFailingAttribute: text.map { _ in "true" },
+            ])
+        } catch let error as WorkflowError where error.code != .cancelled {
+            context.logger.warning("the status cannot show the schedule's problem: \(error.message)")
+        }
+    }
 
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
     package mutating func handleEvent() async throws {
@@ -163,10 +190,12 @@ package struct ScheduleKeeper {
             state.problem = nil
             state.recent.append(ScheduleDescription.Firing(time: firing, workflowID: id))
             state.recent.removeFirst(max(0, state.recent.count - ScheduleState.recentMax))
+            try await report(nil)
         } catch let error as WorkflowError where error.code != .cancelled {
             // Started before, by a backfill, or not to be started: the next firing may be.
             state.skipped += 1
             state.problem = error.description
+            if error.code != .conflict { try await report(error.message) }
         }
     }
 
@@ -184,6 +213,7 @@ package struct ScheduleKeeper {
             case .command(.pause(let note)):
                 if keepsOverdue, !state.isPaused { try await keepOverdueFirings() }
                 (state.isPaused, state.note) = (true, note)
+                try await report(nil)
             // Both commands restart the timing, so repeating one would drop the overdue firings.
             case .command(.resume) where keepsOverdue && !state.isPaused: break
             case .command(.replace(state.schedule)) where keepsOverdue: break
@@ -194,21 +224,21 @@ package struct ScheduleKeeper {
             case .command(.replace(let schedule)):
                 let now = Schedule.wholeSeconds(try await context.now())
                 try await check(schedule, now)
-                let mayBeOverdue = keepsOverdue && waitsForTimeZone || state.pauses != nil
+                let mayBeOverdue = keepsOverdue || state.pauses != nil
                 let hasSameTimes =
-                    schedule.cron != nil && schedule.cron == state.schedule.cron
+                    schedule.everySeconds == state.schedule.everySeconds && schedule.cron == state.schedule.cron
                     && schedule.timeZone == state.schedule.timeZone && schedule.until == state.schedule.until
                 state.schedule = schedule
                 if !mayBeOverdue || !hasSameTimes { (state.anchor, state.last, state.pauses) = (now, now, nil) }
             case .command(.trigger): try await handle(try await context.now().nanoseconds)
             case .command(.backfill(let start, let end)): try await backfill(from: start, to: end)
             }
-        } catch let error as WorkflowError where error.code == .invalidInput {
+        } catch let error as WorkflowError where error.code == .invalidInput || error.code == .stepFailed {
             return try await request.reject(error.message)
         }
         // The caller may read the schedule as soon as the reply is recorded.
         published.set(state)
-        try await request.reply(state.description)
+        try await request.reply(state.reply)
     }
 
     /// A schedule that waits for its time zone or catches up has firings from before the pause, which it still owes.

@@ -26,6 +26,8 @@ extension FleetFacts {
         case .certificateExpiring: machines.compactMap(Self.expiringCertificate)
         case .timeZoneMissing: missingTimeZones
         case .queueWithoutWorkers: queuesWithoutWorkers
+        case .queueBlocked: blockedQueues
+        case .scheduleFailing: failingSchedules
         case .serviceDegraded: view.state.isHeld ? [] : degradedServices
         case .runsParked where !view.state.nodes.isEmpty && view.state.nodes.values.allSatisfy(\.isDraining):
             heldRuns(code, \.parked, "parked, because all nodes are drained")
@@ -190,6 +192,20 @@ extension FleetFacts {
         }
     }
 
+    private var blockedQueues: [FleetProblem] {
+        workflowQueues.compactMap { queue in
+            queue.blockage.map {
+                FleetProblem(.queueBlocked, .warning, subject: queue.name, "workflow queue '\(queue.name)': \($0)")
+            }
+        }
+    }
+
+    private var failingSchedules: [FleetProblem] {
+        holdings.flatMap { $0.failingSchedules ?? [:] }.sorted { $0.key < $1.key }.map {
+            FleetProblem(.scheduleFailing, .warning, subject: $0.key, "schedule '\($0.key)' is failing: \($0.value)")
+        }
+    }
+
     private var degradedServices: [FleetProblem] {
         serviceProblems.sorted { $0.key < $1.key }.map {
             FleetProblem(.serviceDegraded, .warning, subject: $0.key, "service '\($0.key)': \($0.value)")
@@ -200,11 +216,7 @@ extension FleetFacts {
         _ code: FleetProblem.Code, _ count: KeyPath<GroupHoldings.Held, Int>, _ state: String
     ) -> [FleetProblem] {
         var counts: [WorkflowType: Int] = [:]
-        for answers in view.inspections.values {
-            for held in view.best(of: answers)?.holdings?.held ?? [] {
-                counts[held.type, default: 0] += held[keyPath: count]
-            }
-        }
+        for held in holdings.flatMap({ $0.held ?? [] }) { counts[held.type, default: 0] += held[keyPath: count] }
         return counts.filter { $0.value > 0 }.sorted { $0.key < $1.key }.map { type, count in
             FleetProblem(
                 code, .warning, subject: type.name,

@@ -1,3 +1,5 @@
+package import FlotillaValues
+
 /// The state that one node has gathered from all nodes that answer. Gathering it needs no quorum.
 package struct FleetFacts: Sendable {
     /// A task queue that has waiting tasks or workers.
@@ -28,5 +30,18 @@ package struct FleetFacts: Sendable {
         view: FleetView, machines: [MachineStatus] = [], queues: [Queue] = [], serviceProblems: [String: String] = [:]
     ) {
         (self.view, self.machines, self.queues, self.serviceProblems) = (view, machines, queues, serviceProblems)
+    }
+
+    var holdings: [GroupHoldings] { view.inspections.values.compactMap { view.best(of: $0)?.holdings } }
+
+    /// Sorted by name. The parts of a moving queue are added up.
+    package var workflowQueues: [QueueHealth] {
+        Dictionary(holdings.flatMap { $0.queues ?? [] }.map { ($0.name, $0) }) { one, other in
+            var sum = QueueHealth(
+                name: one.name, running: one.running + other.running, queued: one.queued + other.queued,
+                oldestSeconds: max(one.oldestSeconds, other.oldestSeconds))
+            sum.blockage = one.blockage ?? other.blockage
+            return sum
+        }.values.sorted { $0.name < $1.name }
     }
 }

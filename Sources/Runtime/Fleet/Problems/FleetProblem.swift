@@ -23,6 +23,8 @@ package struct FleetProblem: Hashable, Sendable {
         case certificateExpiring = "certificate_expiring"
         case timeZoneMissing = "time_zone_missing"
         case queueWithoutWorkers = "queue_without_workers"
+        case queueBlocked = "queue_blocked"
+        case scheduleFailing = "schedule_failing"
         case serviceDegraded = "service_degraded"
         case runsParked = "runs_parked"
         case runsPaused = "runs_paused"
@@ -77,6 +79,8 @@ extension FleetProblem.Code {
             )
         case .timeZoneMissing: ("a-time-zone-is-missing", "Install tzdata on every node. No restart is needed.")
         case .queueWithoutWorkers: ("a-queue-has-no-workers", "Start a worker for the queue.")
+        case .queueBlocked: ("a-workflow-queue-is-blocked", "Give it free slots with 'flotilla queue set'.")
+        case .scheduleFailing: ("a-schedule-is-failing", "Fix the cause, then run 'flotilla schedule backfill'.")
         case .serviceDegraded: ("a-service-is-degraded", "Add a node that can run it, or correct its blueprint.")
         case .runsParked:
             (

@@ -47,6 +47,9 @@ package struct GroupHoldings: Codable, Hashable, Sendable {
     package var held: [Held]?
     /// The nodes that own runs or can be given some. Nil from earlier versions.
     package var executors: [NodeID]?
+    /// Nil if there are none, like `failingSchedules`.
+    package var queues: [QueueHealth]?
+    package var failingSchedules: [String: String]?
 
     package init(
         active: Int, left: String? = nil, owned: [UInt64: Int], held: [Held]? = nil, executors: [NodeID]? = nil

@@ -48,12 +48,19 @@ package struct MergedRuns {
                 $1.run.value.startedAt, $1.group, $1.run.value.sequence
             )
         }
-        for copy in ordered { enter(copy) }
+        state.timeoutClock.heldSince = groups.values.compactMap(\.timeoutClock.heldSince).min()
+        for copy in ordered { enter(copy, lag: copy.isFrozen ? 0 : groups[copy.group]?.timeoutClock.lag ?? 0) }
         state.changes = WorkflowChanges()
     }
 
-    private mutating func enter(_ copy: Copy) {
+    private mutating func enter(_ copy: Copy, lag: Int64) {
         var run = copy.run.value
+        run.shiftTimeout(by: lag)
+        // A bulk operation runs during the new fleet's hold, and may be the mistake that the restore is to undo.
+        if InternalID.isBulkOperation(copy.key.workflowID.text), run.status == .running || run.status == .parked {
+            (run.status, run.owner, run.wakeAt) = (.paused, nil, 0)
+            run.intervention = Run.Request(reason: "restored from a backup", requestedAt: run.startedAt)
+        }
         state.startCount += 1
         run.sequence = state.startCount
         // No registered node has tenure 0, so a running run is an orphan, whichever nodes join.

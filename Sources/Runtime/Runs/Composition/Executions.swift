@@ -29,6 +29,16 @@ extension Run {
         return type == start.type && input == start.input && contentType == start.contentType
     }
 
+    /// Whether a start with this policy may take the run's ID.
+    /// - Parameter parent: the step that starts a child. Its own child is kept, because a start may be sent twice.
+    package func isReusable(by policy: StartOptions.IDReuse?, parent: RunRelations.Parent?) -> Bool {
+        guard status.isFinished, status != .continued else { return false }
+        var own = relations?.parent
+        own?.retry = nil
+        return (parent == nil || own != parent)
+            && (policy == .always || policy == .ifUnsuccessful && status != .completed)
+    }
+
     /// The history keeps the run's checkpoints under this id. Each execution has its own, and takes it along when it
     /// becomes a former one.
     package func checkpointRun(_ key: RunKey, in group: GroupID) -> CheckpointRun {

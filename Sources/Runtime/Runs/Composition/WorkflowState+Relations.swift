@@ -25,7 +25,8 @@ extension WorkflowState {
                 in: run.epoch)
         }
         // A run that is tried again asks how its children ended.
-        let mayBeRetried = run.status == .failed || run.status == .terminated && relations.isClosedByParent
+        let mayBeRetried =
+            run.status == .failed || run.isTimedOut || run.status == .terminated && relations.isClosedByParent
         if isLast, !mayBeRetried { relations.children = BucketedMap() }
         if isLast, let parent = relations.parent {
             relations.add(

@@ -92,12 +92,12 @@ extension WorkflowState {
     /// Ends the current execution with its result, and starts the successor under the same run ID.
     mutating func begin(_ successor: Successor, of key: RunKey, after result: RunResult, _ context: ApplyContext) {
         guard let (runID, execution) = runs.read(key, { ($0.runID, $0.execution) }) else { return }
-        transition(key) { run in
+        transition(key) { [timeoutClock] run in
             if case .success(let output) = result { run.output = output }
             if case .failure(let failure) = result { run.failure = failure }
             run.successor?.hasStarted = true
             if let gate = run.gate, gate.phase == .admitted, gate.timeout > 0 {
-                run.gate?.dueAt = context.time(after: gate.timeout)
+                run.gate?.dueAt = timeoutClock.deadline(after: gate.timeout, context)
             }
         }
         let formerID = RunID(derivedFrom: runID, execution: execution)

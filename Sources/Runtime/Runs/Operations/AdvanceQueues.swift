@@ -5,10 +5,12 @@ extension WorkflowOperation {
     /// `FeatureLevel.release3` on.
     package struct AdvanceQueues: Hashable, Sendable {
         package var limit: UInt32
+        /// Tells the group that a hold of the fleet has begun or ended. From `FeatureLevel.release4` on.
+        package var isHeld: Bool?
     }
 
-    package static func advanceQueues(limit: UInt32) -> WorkflowOperation {
-        .advanceQueues(AdvanceQueues(limit: limit))
+    package static func advanceQueues(limit: UInt32, isHeld: Bool? = nil) -> WorkflowOperation {
+        .advanceQueues(AdvanceQueues(limit: limit, isHeld: isHeld))
     }
 }
 
@@ -16,17 +18,27 @@ extension WorkflowOperation.AdvanceQueues: ReplicatedOperation {
     static var number: OperationNumber { .advanceQueues }
     var subject: String? { nil }
 
-    func write(to writer: inout ProtobufWriter) { writer.varint(1, UInt64(limit)) }
+    func write(to writer: inout ProtobufWriter) {
+        writer.varint(1, UInt64(limit))
+        if let isHeld { writer.varintAlways(2, isHeld ? 1 : 0) }
+    }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         self.init(limit: 0)
         while let field = try reader.next() {
-            guard field == 1 else { throw reader.unknownField(in: "advanceQueues") }
-            limit = try reader.uint32()
+            switch field {
+            case 1: limit = try reader.uint32()
+            case 2: isHeld = try reader.bool()
+            default: throw reader.unknownField(in: "advanceQueues")
+            }
         }
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        if let isHeld {
+            state.timeoutClock.setHeld(isHeld, at: context.time)
+            state.changes.hold = true
+        }
         let due = state.queues.lines.compactMap { state.dueTime(of: $1) ?? .max <= context.time ? $0 : nil }
         state.queues.touched += due
         state.advanceQueues(limit: Int(limit), firingUntil: context.time, context)

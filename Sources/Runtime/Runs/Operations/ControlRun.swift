@@ -118,6 +118,7 @@ extension WorkflowState {
             }
             if owner == nil || newerType(ofObject: run, key) != nil { assign(run.sequence) }
         case (.retry, .failed): try retry(key, context)
+        case (.retry, let status) where status.isFinished && run.isTimedOut: try retry(key, context)
         case (.cancel, .cancelled), (.terminate, .terminated), (.pause, .paused), (.resume, .running),
             (.resume, .parked):
             return OperationResult(wasDone: true)

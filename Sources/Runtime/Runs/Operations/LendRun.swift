@@ -90,6 +90,7 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
             sequence = run.sequence
             return OperationResult()
         }
+        if worker != nil { state.noteDispatch(of: RunKey(context.namespace, address.workflowID), context) }
         if reassigns { state.reassign(sequence, at: context.time) }
         return result
     }

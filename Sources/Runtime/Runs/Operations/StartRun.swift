@@ -150,18 +150,29 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
-        guard isVersionOpen else { return try begin(key, in: &state, context) }
+        let replaces = options != nil && replaces(key, in: state, context)
+        guard isVersionOpen else { return try begin(key, replacing: replaces, in: &state, context) }
         var start = self
-        start.type = try state.type(named: type.name, for: key)
-        var result = try start.begin(key, in: &state, context)
+        start.type = try state.type(named: type.name, for: replaces ? nil : key)
+        var result = try start.begin(key, replacing: replaces, in: &state, context)
         result.version = start.type.version
         return result
     }
 
+    /// Whether the start takes the ID of a finished run. Only the ID's home can do both in one command.
+    private func replaces(_ key: RunKey, in state: WorkflowState, _ context: ApplyContext) -> Bool {
+        guard context.featureLevel >= FeatureLevel.release4, placement == .alone || placement == .atHome,
+            let run = state.runs[key], run.runID != runID, FinishPosition(run) != nil
+        else { return false }
+        // An earlier attempt of this start may have delivered its signal to that run.
+        return run.isReusable(by: options?.reuseID, parent: parent)
+            && signal.flatMap { run.messages?.senders[Mailbox(.signal, $0.name).sender($0.sender)] } == nil
+    }
+
     private func begin(
-        _ key: RunKey, in state: inout WorkflowState, _ context: ApplyContext
+        _ key: RunKey, replacing: Bool, in state: inout WorkflowState, _ context: ApplyContext
     ) throws(Refused) -> OperationResult {
-        if let signal, let (known, id) = state.runs.read(key, { ($0.type, $0.runID) }),
+        if !replacing, let signal, let (known, id) = state.runs.read(key, { ($0.type, $0.runID) }),
             ByteText(known.name) == ByteText(type.name)
         {
             let sent = try sending(signal).apply(to: &state, context)
@@ -172,7 +183,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             }
             return OperationResult(wasDone: true, runID: id)
         }
-        if let run = state.runs[key] {
+        if !replacing, let run = state.runs[key] {
             guard run.matches(self) else {
                 let difference = run.type == type ? "with another input, or of another parent" : "of \(run.type)"
                 throw Refused(
@@ -182,6 +193,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             return OperationResult(wasDone: true, runID: run.runID)
         }
         if let problem = try state.admit(self, key, context) { return OperationResult(turnedDown: problem) }
+        if replacing { state.remove(key, group: context.group) }
         state.addRun(self, key: key, context)
         if !context.principal.isEmpty { state.update(key) { $0.note(.start, context) } }
         if let queue = options?.queue { state.settle(key, in: ByteText(queue), context) }

@@ -30,6 +30,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case recordLastProgress(RecordLastProgress)
     case advanceQueues(AdvanceQueues)
     case setQueue(SetQueue)
+    case requeueRun(RequeueRun)
     case moveRun(MoveRun)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
@@ -74,6 +75,7 @@ enum OperationNumber: UInt32 {
     case recordLastProgress
     case advanceQueues = 110
     case setQueue
+    case requeueRun
     case moveRun = 115
 
     /// The only version of each that there is yet.
@@ -139,6 +141,7 @@ extension WorkflowOperation {
         case .recordLastProgress: .recordLastProgress(try RecordLastProgress(from: &reader))
         case .advanceQueues: .advanceQueues(try AdvanceQueues(from: &reader))
         case .setQueue: .setQueue(try SetQueue(from: &reader))
+        case .requeueRun: .requeueRun(try RequeueRun(from: &reader))
         case .moveRun: .moveRun(try MoveRun(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
@@ -205,6 +208,7 @@ extension WorkflowOperation {
         case .recordLastProgress(let operation): operation.encoded
         case .advanceQueues(let operation): operation.encoded
         case .setQueue(let operation): operation.encoded
+        case .requeueRun(let operation): operation.encoded
         case .moveRun(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
@@ -255,6 +259,7 @@ extension WorkflowOperation {
         case .recordLastProgress(let operation): operation.subject
         case .advanceQueues(let operation): operation.subject
         case .setQueue(let operation): operation.subject
+        case .requeueRun(let operation): operation.subject
         case .moveRun(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
@@ -297,6 +302,7 @@ extension WorkflowState {
         case .recordLastProgress(let operation): try operation.apply(to: &self, context)
         case .advanceQueues(let operation): try operation.apply(to: &self, context)
         case .setQueue(let operation): try operation.apply(to: &self, context)
+        case .requeueRun(let operation): try operation.apply(to: &self, context)
         case .moveRun(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)

@@ -7,17 +7,36 @@ package struct QueueIndex: Sendable {
 
     /// By name.
     package private(set) var lines: [ByteText: QueueLine] = [:]
-    private(set) var timers = OrderedMap<Timer, Void>()
+    /// The ends of delays, and at time 0 the work that is due at once.
+    private var timers = OrderedMap<Timer, Void>()
+    /// The ends of timeouts and grace periods, by the `TimeoutClock`.
+    private var timeouts = OrderedMap<Timer, Void>()
     /// The queues that the current command has changed. The empty name stands for runs without a queue.
     var touched: [ByteText] = []
 
     mutating func insert(_ run: Run, _ key: RunKey) { change(run, key, by: 1) }
     mutating func remove(_ run: Run, _ key: RunKey) { change(run, key, by: -1) }
 
+    /// The timer that fires next, in the group's time.
+    func firstTimer(by clock: TimeoutClock) -> Timer? {
+        let first = timers.first?.key
+        guard !clock.isHeld else { return first?.time == 0 ? first : nil }
+        guard let known = timeouts.first?.key else { return first }
+        let timeout = Timer(time: known.time &+ clock.lag, sequence: known.sequence)
+        return min(first ?? timeout, timeout)
+    }
+
     private mutating func change(_ run: Run, _ key: RunKey, by step: Int) {
         let name = run.gate?.queue ?? ByteText(String(key.workflowID.text.dropFirst(InternalID.queuePrefix.count)))
         if touched.last != name { touched.append(name) }
-        if let time = run.gateTimer { timers.change(Timer(time: time, sequence: run.sequence), to: (), by: step) }
+        if let time = run.gateTimer {
+            let timer = Timer(time: time, sequence: run.sequence)
+            if time == 0 || run.isQueued {
+                timers.change(timer, to: (), by: step)
+            } else {
+                timeouts.change(timer, to: (), by: step)
+            }
+        }
         guard run.isBoundToQueue else { return }
         lines[name, default: QueueLine(name, in: key.namespace)].change(run, by: step)
         if step < 0, lines[name]?.bound.count == 0 { lines[name] = nil }
@@ -25,11 +44,17 @@ package struct QueueIndex: Sendable {
 }
 
 extension Run {
+    /// Debounced runs supersede each other if they share this.
+    var debounceKey: ByteText {
+        guard let gate, gate.debouncedUntil != 0 else { return gate?.key ?? ByteText("") }
+        return ByteText("\(type.name)\0\(gate.key)")
+    }
+
     /// When the run's gate has something to do.
     fileprivate var gateTimer: Int64? {
         guard let gate, !status.isFinished else { return nil }
         if gate.phase == .waiting { return !gate.hasQueue && status == .running ? 0 : nil }
-        return gate.dueAt == 0 ? nil : gate.dueAt
+        return gate.dueAt != 0 || gate.phase == .expired && status == .running ? gate.dueAt : nil
     }
 }
 
@@ -58,7 +83,12 @@ package struct QueueLine: Sendable {
     /// Open runs that have not joined the queue, and finished runs that have not left it.
     private(set) var unsettled = OrderedMap<UInt64, Void>()
     private(set) var members = 0
-    private(set) var running = 0
+    /// The finished runs among `unsettled`.
+    private(set) var leaving = OrderedMap<UInt64, Void>()
+    /// The runs that hold a slot.
+    private(set) var holders = OrderedMap<UInt64, Void>()
+    /// The runs that wait for a slot, by the time since which they do.
+    private var ages = OrderedMap<Turn, Void>()
     private(set) var held = 0
     private var runningByKey = BucketedMap<ByteText, Int>()
     /// The runs that wait for a slot, with their turns.
@@ -72,6 +102,8 @@ package struct QueueLine: Sendable {
     }
 
     var waiting: Int { places.count }
+    var running: Int { holders.count }
+    var waitingSince: Int64? { ages.first?.key.time }
 
     func running(of key: ByteText) -> Int { runningByKey[key] ?? 0 }
 
@@ -101,17 +133,20 @@ package struct QueueLine: Sendable {
         let isOpen = !run.status.isFinished
         if gate.isMember { members += step }
         if gate.isMember != isOpen { unsettled.change(run.sequence, to: (), by: step) }
+        if gate.isMember, !isOpen { leaving.change(run.sequence, to: (), by: step) }
         guard isOpen else { return }
         guard gate.isHeld else {
-            running += step
+            holders.change(run.sequence, to: (), by: step)
             return changeKey(gate.key, by: step, nil)
         }
         held += step
         guard gate.isMember else { return }
-        var place = Place(key: gate.key, rank: 0, ticket: gate.ticket, sequence: run.sequence)
+        var place = Place(key: run.debounceKey, rank: 0, ticket: gate.ticket, sequence: run.sequence)
         if gate.isDebounced, !gate.hasRun { debounced.change(place, to: (), by: step) }
-        place.rank = -Int64(gate.priority)
-        if gate.phase == .waiting, run.status == .running { changeKey(gate.key, by: step, (place, gate.turn)) }
+        (place.key, place.rank) = (gate.key, -Int64(gate.priority))
+        guard gate.phase == .waiting, run.status == .running else { return }
+        changeKey(gate.key, by: step, (place, gate.turn))
+        ages.change(Turn(time: max(gate.ticket, gate.dueAt), sequence: run.sequence), to: (), by: step)
     }
 
     /// - Parameter waiter: nil changes the number of the key's slots.

@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
 
@@ -9,16 +10,17 @@ package struct RunGate: Hashable, Sendable {
         /// Until `dueAt`.
         case delayed = 1
         /// For a slot. A finished run is in this phase too, so whatever reopens it has to queue again.
+        /// `dueAt` is the end of its delay, or 0.
         case waiting
-        /// It holds a slot. It times out at `dueAt`, unless that is 0.
+        /// It holds a slot. It times out at `dueAt` of the `TimeoutClock`, unless that is 0.
         case admitted
-        /// It holds a slot, has timed out, and is terminated at `dueAt`.
+        /// It holds a slot, has timed out, and is terminated at `dueAt` of that clock. With 0, the grace period waits.
         case expired
     }
 
     /// Why a run waits for a slot.
     package enum Obstacle: UInt8, Sendable {
-        case turn, concurrency, perKey, rate, parent, move, absence
+        case turn, concurrency, perKey, rate, parent, move, absence, hold
     }
 
     /// Empty for a run that has only a delay or a timeout.
@@ -39,11 +41,23 @@ package struct RunGate: Hashable, Sendable {
     var isDebounced = false
     /// Whether the run may have something to undo.
     var hasRun = false
+    /// Whether it has timed out under the rules of `FeatureLevel.release4`, which also sets the next two.
+    var hasExpired = false
+    /// Whether its function needs a worker.
+    var wasDispatched = false
+    /// The time past which later debounced starts cannot postpone the work. With 0, starts of any workflow supersede it.
+    var debouncedUntil: Int64 = 0
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn
 
     var hasQueue: Bool { !queue.text.isEmpty }
     var isHeld: Bool { phase == .delayed || phase == .waiting }
+
+    mutating func follow(_ status: WorkflowStatus) {
+        if status.isFinished { (phase, dueAt) = (.waiting, 0) }
+        // A paused or parked run cannot clean up, so its grace period starts over when it can.
+        if hasExpired, phase == .expired, status != .running { dueAt = 0 }
+    }
 
     /// The gate of a fork, which queues like a new run.
     var forked: RunGate {
@@ -61,6 +75,9 @@ extension RunGate {
         self.init(queue: ByteText(options.queue ?? ""), key: ByteText(options.key ?? ""))
         (priority, isDebounced) = (Int16(clamping: options.priority), options.debounce != nil)
         if delay > .zero { (phase, dueAt) = (.delayed, context.time(after: delay.clampedNanoseconds)) }
+        if isDebounced, context.featureLevel >= FeatureLevel.release4 {
+            debouncedUntil = options.debounceMax.map { context.time(after: $0.clampedNanoseconds) } ?? .max
+        }
         guard let limit = options.timeout else { return }
         timeout = limit.clampedNanoseconds
         gracePeriod = (options.gracePeriod ?? StartOptions.gracePeriodDefault).clampedNanoseconds
@@ -79,6 +96,9 @@ extension RunGate {
         writer.bool(10, isMember)
         writer.bool(11, isDebounced)
         writer.bool(12, hasRun)
+        writer.bool(13, hasExpired)
+        writer.bool(14, wasDispatched)
+        writer.signed(15, debouncedUntil)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -101,6 +121,9 @@ extension RunGate {
             case 10: isMember = try reader.bool()
             case 11: isDebounced = try reader.bool()
             case 12: hasRun = try reader.bool()
+            case 13: hasExpired = try reader.bool()
+            case 14: wasDispatched = try reader.bool()
+            case 15: debouncedUntil = try reader.signed()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }
@@ -116,12 +139,11 @@ extension Run {
         gate.map { $0.isMember || $0.hasQueue && !status.isFinished } ?? (queueRecord != nil)
     }
 
-    /// The value of an attribute, or of `$queue` or `$queued`, by which filters find runs with start options.
+    /// The value of an attribute, or of a `QueueAttribute`, by which filters find runs with start options.
     package func attribute(_ name: ByteText) -> ByteText? {
-        if let gate {
-            if name == QueueAttribute.queue, gate.hasQueue { return gate.queue }
-            if name == QueueAttribute.queued, isQueued { return QueueAttribute.yes }
-        }
+        if name == QueueAttribute.queue, let gate, gate.hasQueue { return gate.queue }
+        if name == QueueAttribute.queued { return isQueued ? QueueAttribute.yes : QueueAttribute.no }
+        if name == QueueAttribute.timedOut { return isTimedOut ? QueueAttribute.yes : QueueAttribute.no }
         return attributes[name]
     }
 
@@ -134,7 +156,9 @@ extension Run {
 
     /// When the run times out, or has timed out.
     var timeoutAt: Int64? {
-        guard let gate, !gate.isHeld, gate.dueAt != 0 else { return nil }
+        guard let gate, !gate.isHeld else { return nil }
+        if isTimedOut, gate.phase == .expired { return cancellation?.requestedAt }
+        guard gate.dueAt != 0 else { return nil }
         return gate.phase == .expired ? gate.dueAt - gate.gracePeriod : gate.dueAt
     }
 
@@ -151,6 +175,7 @@ extension Run {
         case .parent:
             return "no slot is free, and its parent '\(relations?.parent?.workflowID ?? "")' holds one; if all slots "
                 + "belong to waiting parents, raise the limit or cancel one of them"
+        case .hold: return "the fleet is on hold"
         case .move: return "the queue is moving to another cluster"
         case .absence: return "the queue is moving to another cluster, or was deleted and must be set again"
         }
@@ -162,6 +187,10 @@ package enum QueueAttribute {
     package static let queue = ByteText("$queue")
     package static let queued = ByteText("$queued")
     package static let yes = ByteText("true")
+    package static let no = ByteText("false")
+    package static let timedOut = ByteText("$timedOut")
+    /// The attributes that are `yes` or `no` for every run, by the name that a filter of statuses has for `yes`.
+    package static let flags = ["queued": queued.text, "timed-out": timedOut.text]
 }
 
 extension WorkflowInfo {

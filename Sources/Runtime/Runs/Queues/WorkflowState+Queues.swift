@@ -1,4 +1,6 @@
+import FlotillaActors
 import FlotillaIO
+import FlotillaRaft
 package import FlotillaValues
 
 // Queued runs are admitted when a command is applied, so every replica admits the same ones. The command that frees a
@@ -21,7 +23,7 @@ extension WorkflowState {
         var context = context
         (context.principal, context.ownerEpoch) = ("", 0)
         for _ in 0..<limit {
-            guard let timer = queues.timers.first?.key, timer.time <= due else { break }
+            guard let timer = queues.firstTimer(by: timeoutClock), timer.time <= due else { break }
             fireGateTimer(of: timer.sequence, context)
         }
         var budget = limit
@@ -39,7 +41,7 @@ extension WorkflowState {
 
     /// When `AdvanceQueues` has something to do next; nil if only another command can change that.
     package var queuesDueAt: Int64? {
-        (queues.lines.values.compactMap(dueTime) + [queues.timers.first?.key.time].compactMap(\.self)).min()
+        (queues.lines.values.compactMap(dueTime) + [queues.firstTimer(by: timeoutClock)?.time].compactMap(\.self)).min()
     }
 
     func dueTime(of line: QueueLine) -> Int64? {
@@ -52,7 +54,8 @@ extension WorkflowState {
 
     /// The run that only the rate limit can still hold back.
     private func candidate(in line: QueueLine, _ record: QueueRecord) -> UInt64? {
-        guard line.members >= record.members, line.running < record.limits.concurrency ?? .max else {
+        guard !timeoutClock.isHeld, line.members >= record.members, line.running < record.limits.concurrency ?? .max
+        else {
             return nil
         }
         return line.next(perKey: record.limits.perKey)
@@ -63,14 +66,14 @@ extension WorkflowState {
     private mutating func step(_ name: ByteText, _ context: ApplyContext) -> Bool {
         // No copy of the line may outlive these reads, or a change would copy its maps.
         if let sequence = queues.lines[name]?.unsettled.first?.key, let key = startOrder[sequence] {
-            return settle(key, in: name, context)
+            return settle(key, in: name, context) || leaveDeletedQueue(name, context)
         }
         let sequence = queues.lines[name].flatMap { line in
             record(of: line).flatMap { $0.nextStartAt <= context.time ? candidate(in: line, $0) : nil }
         }
         guard let key = sequence.flatMap({ startOrder[$0] }), let gate = gate(of: key) else { return false }
         // Two debounced runs of a key meet only here if one of them was moving when the other one started.
-        if gate.isDebounced, supersede(gate.key, in: name, context) { return true }
+        if gate.isDebounced, supersede(like: key, in: name, context) { return true }
         let turn = changeRecord(of: name) { record in
             record.noteStart(at: context.time)
             return record.nextNumber(at: context.time)
@@ -82,7 +85,22 @@ extension WorkflowState {
         return true
     }
 
-    private func gate(of key: RunKey) -> RunGate? { runs.read(key) { $0.gate } ?? nil }
+    /// Whether a queue's record is nowhere in the fleet.
+    func isDeleted(_ line: QueueLine, _ group: GroupID) -> Bool {
+        isHome(of: line.record, group) && record(of: line) == nil && absence(of: line.record).code == .noSuchRun
+    }
+
+    /// Releases one finished run of a queue that was deleted by force, so that it can be pruned.
+    private mutating func leaveDeletedQueue(_ name: ByteText, _ context: ApplyContext) -> Bool {
+        let sequence = queues.lines[name].flatMap { isDeleted($0, context.group) ? $0.leaving.first?.key : nil }
+        guard context.featureLevel >= FeatureLevel.release4, let key = sequence.flatMap({ startOrder[$0] }) else {
+            return false
+        }
+        transition(key) { $0.gate?.isMember = false }
+        return true
+    }
+
+    func gate(of key: RunKey) -> RunGate? { runs.read(key) { $0.gate } ?? nil }
 
     /// - Returns: nil if the record is not in this group.
     private mutating func changeRecord(of name: ByteText, _ change: (inout QueueRecord) -> Int64) -> Int64? {
@@ -109,15 +127,20 @@ extension WorkflowState {
         var settled = gate
         (settled.isMember, settled.ticket, settled.turn) = (!gate.isMember, ticket, ticket)
         transition(key) { $0.gate = settled }
-        if settled.isMember, gate.isDebounced { _ = supersede(gate.key, in: name, context) }
+        if settled.isMember, gate.isDebounced { _ = supersede(like: key, in: name, context) }
         return true
     }
 
     /// Cancels the older of two debounced runs of a key.
-    private mutating func supersede(_ key: ByteText, in name: ByteText, _ context: ApplyContext) -> Bool {
-        guard let pair = queues.lines[name]?.superseded(of: key), let old = startOrder[pair.old],
+    private mutating func supersede(like run: RunKey, in name: ByteText, _ context: ApplyContext) -> Bool {
+        guard let key = runs.read(run, { $0.debounceKey }), let pair = queues.lines[name]?.superseded(of: key),
+            let old = startOrder[pair.old],
             let new = startOrder[pair.new]
         else { return false }
+        if let limit = gate(of: old)?.debouncedUntil, var gate = gate(of: new), limit < gate.debouncedUntil {
+            (gate.debouncedUntil, gate.dueAt) = (limit, min(gate.dueAt, limit))
+            transition(new) { $0.gate = gate }
+        }
         cancelUnstarted(old, Run.Request(reason: "superseded by '\(new.workflowID)'", requestedAt: context.time))
         return true
     }
@@ -134,7 +157,7 @@ extension WorkflowState {
     private mutating func letStart(_ key: RunKey, _ context: ApplyContext) {
         guard var gate = gate(of: key), let chosen = runs.read(key, { leastLoadedNode(for: $0.type) }) else { return }
         (gate.phase, gate.hasRun) = (.admitted, true)
-        gate.dueAt = gate.timeout == 0 ? 0 : context.time(after: gate.timeout)
+        gate.dueAt = gate.timeout == 0 ? 0 : timeoutClock.deadline(after: gate.timeout, context)
         transition(key) { run in
             run.gate = gate
             if let chosen { run.assign(to: chosen) } else { run.status = .parked }
@@ -145,21 +168,14 @@ extension WorkflowState {
         guard let key = startOrder[sequence], var gate = gate(of: key) else {
             preconditionFailure("run \(sequence) has a timer and no gate")
         }
-        let reason = "timed out after \(DurationText.text(.nanoseconds(gate.timeout)))"
-        var context = context
-        context.namespace = key.namespace.text
         switch gate.phase {
         case .delayed:
             // Its key must not overtake those that have been waiting meanwhile.
-            (gate.phase, gate.dueAt, gate.turn) = (.waiting, 0, max(gate.turn, context.time))
+            (gate.phase, gate.turn) = (.waiting, max(gate.turn, context.time))
+            if context.featureLevel < FeatureLevel.release4 { gate.dueAt = 0 }
             transition(key) { $0.gate = gate }
         case .waiting: letStart(key, context)
-        case .admitted:
-            // The grace period counts from now, so a run can clean up after an outage too.
-            (gate.phase, gate.dueAt) = (.expired, context.time(after: gate.gracePeriod))
-            transition(key) { $0.gate = gate }
-            _ = try? control(key.workflowID.text, .cancel, reason: reason, context)
-        case .expired: _ = try? control(key.workflowID.text, .terminate, reason: reason, context)
+        case .admitted, .expired: fireTimeout(of: key, gate, context)
         }
     }
 
@@ -169,6 +185,7 @@ extension WorkflowState {
         guard let line = queues.lines[gate.queue] else { return .turn }
         guard let record = record(of: line) else { return .absence }
         guard line.members >= record.members else { return .move }
+        if timeoutClock.isHeld { return .hold }
         let parent = run.relations?.parent.flatMap { self.gate(of: RunKey(line.record.namespace.text, $0.workflowID)) }
         let parentsKey = parent.flatMap { $0.queue == gate.queue && !$0.isHeld ? $0.key : nil }
         if line.running(of: gate.key) >= record.limits.perKey ?? .max {

@@ -10,12 +10,12 @@ package struct FinishedRuns: Sendable {
     package var count: Int { failed.count + others.count }
     package var first: Order.Element? { Self.earlier(failed.first, others.first) }
 
-    mutating func insert(_ key: RunKey, _ status: WorkflowStatus, at position: FinishPosition) {
-        if status == .failed { failed.insert(key, for: position) } else { others.insert(key, for: position) }
+    mutating func insert(_ key: RunKey, isFailure: Bool, at position: FinishPosition) {
+        if isFailure { failed.insert(key, for: position) } else { others.insert(key, for: position) }
     }
 
-    mutating func remove(_ status: WorkflowStatus, at position: FinishPosition) {
-        if status == .failed { failed.remove(position) } else { others.remove(position) }
+    mutating func remove(isFailure: Bool, at position: FinishPosition) {
+        if isFailure { failed.remove(position) } else { others.remove(position) }
     }
 
     /// The next run that `retention` removes if it applies to all runs together, and the time at which that is due.
@@ -44,4 +44,8 @@ package struct FinishedRuns: Sendable {
         guard let a, let b else { return a ?? b }
         return a.key < b.key ? a : b
     }
+}
+
+extension Run {
+    var isRetainedAsFailure: Bool { status == .failed || isTimedOut }
 }

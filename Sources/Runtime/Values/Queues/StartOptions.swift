@@ -24,8 +24,11 @@ public struct StartOptions: Codable, Hashable, Sendable {
     public var priority: Int
     /// How long the run waits before it can start.
     public var delay: Duration?
-    /// A delay that also cancels the key's previous debounced run, if that has not started. It requires a queue.
+    /// A delay that also cancels the previous debounced run of this workflow and key, if that has not started. It
+    /// requires a queue.
     public var debounce: Duration?
+    /// The longest time for which later debounced starts can postpone the work. Nil means no limit.
+    public var debounceMax: Duration?
     /// How long the run may take after it has left the queue. It is then cancelled.
     public var timeout: Duration?
     /// How long a run may clean up after its timeout. It is then terminated. Nil means one minute.
@@ -66,12 +69,15 @@ extension StartOptions {
         }
         if !Self.priorities.contains(priority) { return "priority must be from -1000 to 1000, got \(priority)" }
         if delay != nil, debounce != nil { return "debounce is a delay already; give only one of them" }
+        if let debounceMax, debounce.map({ $0 > debounceMax }) ?? true {
+            return "debounceMax requires a debounce that is no longer"
+        }
         if gracePeriod != nil, timeout == nil { return "a grace period requires a timeout" }
         for (name, duration) in [("delay", delay), ("the grace period", gracePeriod)] {
             guard let duration, !(.zero...DurationText.ageLimit).contains(duration) else { continue }
             return "\(name) must be between zero and ten years"
         }
-        for (name, duration) in [("debounce", debounce), ("timeout", timeout)] {
+        for (name, duration) in [("debounce", debounce), ("debounceMax", debounceMax), ("timeout", timeout)] {
             guard let duration, !(.milliseconds(1)...DurationText.ageLimit).contains(duration) else { continue }
             return "\(name) must be between a millisecond and ten years"
         }
@@ -86,6 +92,7 @@ extension StartOptions {
             if let duration { writer.varintAlways(field, UInt64(bitPattern: duration.clampedNanoseconds)) }
         }
         if reuseID != .never { writer.string(8, reuseID.rawValue) }
+        if let debounceMax { writer.varintAlways(9, UInt64(bitPattern: debounceMax.clampedNanoseconds)) }
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
@@ -104,6 +111,7 @@ extension StartOptions {
                     throw WireError(.unknownField, "this version does not know the policy for reusing an ID")
                 }
                 reuseID = known
+            case 9: debounceMax = .nanoseconds(Int64(bitPattern: try reader.varint()))
             default: throw reader.unknownField(in: "the options of a start")
             }
         }

@@ -45,7 +45,7 @@ extension WorkflowEngine {
         return try await apply(.moveRun(address, from: run.type, to: target, builds: builds), to: id)
     }
 
-    private func apply(_ operation: WorkflowOperation, to id: String) async throws -> WorkflowInfo {
+    func apply(_ operation: WorkflowOperation, to id: String) async throws -> WorkflowInfo {
         let key = RunKey(defaultNamespace, id)
         let info = try await namingErrors { [environment] in
             _ = try environment.result(

@@ -92,11 +92,15 @@ extension WorkflowEngine {
     /// Counts the runs that match a filter. The read is linearizable.
     /// - Throws: the errors of `describe`.
     public func count(_ filter: WorkflowFilter = WorkflowFilter()) async throws -> WorkflowCount {
+        try await countWithMoves(filter).count
+    }
+
+    func countWithMoves(_ filter: WorkflowFilter) async throws -> (count: WorkflowCount, moves: RunCensus.Moves) {
         let asOf = environment.loop.wallNow.nanoseconds
         let census = try await namingErrors { [environment] in
             try await environment.client.barrier()
             return try await environment.withMachine { RunCensus($0.state, filter.resolved(at: asOf)) }
         }
-        return WorkflowCount(byStatus: census.count, asOf: asOf)
+        return (census.count(asOf: asOf), census.moves)
     }
 }

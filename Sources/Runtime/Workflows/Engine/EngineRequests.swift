@@ -218,7 +218,12 @@ extension WorkflowEngine {
             try await environment.readMachine { machine in
                 // Unicode may spell the name in another way, which only this node's tables can tell.
                 let known = machine.state.knownTypes.filter { $0.name == name }.max()?.name ?? name
-                return Result { try machine.state.type(named: known, for: key, newest: newest) }
+                let isReplaced = machine.state.runs.read(key) {
+                    $0.isReusable(by: request.start.options?.reuseID, parent: request.start.parent)
+                }
+                return Result {
+                    try machine.state.type(named: known, for: isReplaced == true ? nil : key, newest: newest)
+                }
             }.get()
         }
     }

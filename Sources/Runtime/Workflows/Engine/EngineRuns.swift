@@ -31,7 +31,7 @@ extension WorkflowEngine: WorkflowObserver {
                 let run = machine.state.runs.shared(key)
                 if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
-                    if adoptsUnderHold(run.value) { state.heldLeases[key] = assignment.epoch }
+                    if needsExemption(run.value, key) { state.exempt[key] = assignment.epoch }
                     if let stop = state.evictNamesake(of: assignment, run.value.runID) {
                         stops.append((stop, .terminated))
                     }
@@ -57,7 +57,7 @@ extension WorkflowEngine: WorkflowObserver {
                     draining.append((listener, .pause))
                 } else if let run, isRegistered, machine.state.isExecuted(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
-                    if adoptsUnderHold(run.value) { state.heldLeases[key] = assignment.epoch }
+                    if needsExemption(run.value, key) { state.exempt[key] = assignment.epoch }
                     state.receive(assignment)
                 } else {
                     if let here = state.running[key], !(run.map { here.hasEndedItself($0.value) } ?? false) {
@@ -71,7 +71,14 @@ extension WorkflowEngine: WorkflowObserver {
                 guard let ending = run.map({ Ending($0.value) }) ?? absence else { continue }
                 for waiter in state.takeWaiters(for: key) { endings.append((waiter, ending)) }
             }
-            for key in told { state.touch(key, epoch: machine.state.runs.read(key) { $0.epoch }) }
+            for key in told {
+                let run = machine.state.runs.shared(key)
+                state.touch(key, epoch: run?.value.epoch)
+                guard let run, run.value.hasOpenCommand(key), isRegistered, machine.state.isOwned(run.value, by: node)
+                else { continue }
+                state.exempt[key] = run.value.epoch
+                if isHeld { state.receive(Assignment(key: key, epoch: run.value.epoch)) }
+            }
             let heard: [(run: RunKey, child: StepKey?)] =
                 changes.everything
                 ? state.running.keys.sorted().map { ($0, nil) }
@@ -146,12 +153,12 @@ extension WorkflowEngine: WorkflowObserver {
         let sequences = group.runs(ownedBy: node).elements(after: position, limit: portion).map(\.key)
         let owned = sequences.compactMap { group.startOrder[$0] }.compactMap { key in
             group.runs.read(key) {
-                (assignment: Assignment(key: key, epoch: $0.epoch), traps: $0.traps, isHeldLease: adoptsUnderHold($0))
+                (assignment: Assignment(key: key, epoch: $0.epoch), traps: $0.traps, isExempt: needsExemption($0, key))
             }
         }
         let now = environment.loop.now
         let begin = state.withLock { state in
-            for run in owned where run.isHeldLease { state.heldLeases[run.assignment.key] = run.assignment.epoch }
+            for run in owned where run.isExempt { state.exempt[run.assignment.key] = run.assignment.epoch }
             if sequences.count == portion { state.readAfter = state.readAfter ?? sequences.last }
             return state.takeRoom(for: owned.filter { !state.holdBack($0.assignment, $0.traps, now) }.map(\.assignment))
         }
@@ -162,9 +169,10 @@ extension WorkflowEngine: WorkflowObserver {
 
     package func launch(_ assignment: Assignment, in group: inout DiscardingTaskGroup) {
         let (begun, isFirst) = state.withLock { state in
-            let isHeldLease = !state.heldLeases.isEmpty && state.heldLeases[assignment.key] == assignment.epoch
-            if isHeldLease { state.heldLeases[assignment.key] = nil }
-            let begun = state.isDraining || isHeld && !isHeldLease ? nil : state.begin(assignment)
+            let isExempt = !state.exempt.isEmpty && state.exempt[assignment.key] == assignment.epoch
+            if isExempt { state.exempt[assignment.key] = nil }
+            let begun =
+                state.isDraining || isHeld && !isExempt && !ignoresHold(assignment.key) ? nil : state.begin(assignment)
             return (begun, begun != nil && noteRun(in: &state))
         }
         guard let (stop, cancel, previous) = begun else { return }
@@ -265,7 +273,9 @@ extension WorkflowEngine: WorkflowObserver {
                     key: assignment.key, recorded: run, environment: environment, stop: stop, cancel: cancel)
                 let listener = listener(for: execution)
                 let (isEntered, mayRun) = state.withLock { state in
-                    guard isHeld, !adoptsUnderHold(run) else { return (state.enter(listener), !state.isDraining) }
+                    guard isHeld, !beginsUnderHold(run, assignment.key) else {
+                        return (state.enter(listener), !state.isDraining)
+                    }
                     // The hold may end before this task does, so the assignment goes back to the supervisor.
                     let rest = EngineState.Rest(until: nil, beganAt: environment.loop.now, isOver: true)
                     if state.holds(stop, for: assignment.key) { _ = state.setRest(rest, of: assignment.key) }

@@ -12,8 +12,8 @@ package struct Assignment: Hashable, Sendable {
 
 /// What the engine remembers besides the group's state.
 package struct EngineState {
-    /// The epochs of the runs that begin despite a hold, to give the steps on their workers a grace period.
-    var heldLeases: [RunKey: UInt64] = [:]
+    /// The epochs of the runs that begin despite a hold: to answer a command, or for the grace period of a worker.
+    var exempt: [RunKey: UInt64] = [:]
 
     package struct Running {
         package var epoch: UInt64
@@ -221,7 +221,7 @@ package struct EngineState {
         firstRecords[key] = nil
         resting.remove(key)
         suspects.remove(key)
-        if !heldLeases.isEmpty { heldLeases[key] = nil }
+        if !exempt.isEmpty { exempt[key] = nil }
         wakeCount[key] = nil
     }
 

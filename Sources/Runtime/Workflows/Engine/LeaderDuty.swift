@@ -35,12 +35,13 @@ extension WorkflowStateMachine {
     }
 
     /// Ends delays, times runs out and admits queued runs that no other command has admitted. Loop only.
-    package func queueDuty(now: MonotonicTime, wallNow: WallTime) -> LeaderDuty {
-        guard let due = state.queuesDueAt else { return .nothing }
+    package func queueDuty(now: MonotonicTime, wallNow: WallTime, isHeld: Bool) -> LeaderDuty {
+        let change = isHeld == state.timeoutClock.isHeld ? nil : isHeld
+        guard let due = change == nil ? state.queuesDueAt : 0 else { return .nothing }
         guard due <= wallNow.nanoseconds else { return .later(due) }
         if let last = queuesProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
         queuesProposedAt = now
-        return .ask(WorkflowOperation.advanceQueues(limit: UInt32(Self.assignmentPortion)).encoded)
+        return .ask(WorkflowOperation.advanceQueues(limit: UInt32(Self.assignmentPortion), isHeld: change).encoded)
     }
 
     /// Timers stay dormant while the runs that were woken before them queue up, here or on another node.

@@ -8,8 +8,8 @@ package import FlotillaValues
 
 extension FeatureLevel {
     /// - Throws: `WorkflowError` with `unavailable` while a node would not understand queues and start options.
-    package func requireStartOptions() throws(WorkflowError) {
-        guard agreed < Self.release3 else { return }
+    package func requireStartOptions(_ options: StartOptions? = nil) throws(WorkflowError) {
+        guard agreed < (options?.debounceMax == nil ? Self.release3 : Self.release4) else { return }
         throw WorkflowError(
             .unavailable, "the fleet is being upgraded; queues and start options work once all nodes are upgraded")
     }
@@ -68,6 +68,24 @@ package struct SetQueue: RunRequest {
     }
 }
 
+/// Nodes know it from `FeatureLevel.release4` on.
+package struct RequeueRun: RunRequest {
+    package typealias Reply = WorkflowInfo
+    package static let name = "requeue"
+    package var id: String
+    package var priority: Int?
+    package var delay: Duration?
+
+    package init(id: String, priority: Int?, delay: Duration?) {
+        (self.id, self.priority, self.delay) = (id, priority, delay)
+    }
+
+    package var subject: String? { id }
+    package func perform(on engine: WorkflowEngine) async throws -> WorkflowInfo {
+        try await engine.apply(.requeueRun(.init(workflowID: id, priority: priority, delay: delay)), to: id)
+    }
+}
+
 /// Prunes an ID's finished run if a start's policy allows it.
 package struct FreeID: RunRequest {
     /// False if the run has finished and cannot be pruned yet.
@@ -75,8 +93,9 @@ package struct FreeID: RunRequest {
     package static let name = "freeID"
     package var id: String
     package var policy: StartOptions.IDReuse
-    /// The step that starts a child. A child that it has started itself is kept, because its start may be sent twice.
     package var parent: RunRelations.Parent?
+    /// The group that the start goes to. A run there is left for the start to replace. From `FeatureLevel.release4` on.
+    package var home: GroupID?
 
     package init(id: String, policy: StartOptions.IDReuse, parent: RunRelations.Parent?) {
         (self.id, self.policy, self.parent) = (id, policy, parent)
@@ -92,8 +111,9 @@ package struct FreeID: RunRequest {
             }
         }
         if let run {
-            guard isReusable(run) else { return true }
+            guard run.isReusable(by: policy, parent: parent) else { return true }
             guard !run.hasUndeliveredMessages, !run.isBoundToQueue else { return false }
+            if home == engine.environment.group { return true }
         } else if !isRemembered {
             try await engine.namingErrors { throw absence }
         } else if policy != .always {
@@ -108,13 +128,6 @@ package struct FreeID: RunRequest {
             return false
         }
     }
-
-    private func isReusable(_ run: Run) -> Bool {
-        var own = run.relations?.parent
-        own?.retry = nil
-        guard run.status.isFinished, run.status != .continued, parent == nil || own != parent else { return false }
-        return policy == .always || policy == .ifUnsuccessful && run.status != .completed
-    }
 }
 
 extension WorkflowEngine {
@@ -127,7 +140,7 @@ extension WorkflowEngine {
     /// Validates a start's options and signal, and adds them to its operation.
     func addOptions(of start: WorkflowStart, to operation: inout WorkflowOperation.StartRun) throws {
         guard start.hasOptions else { return }
-        try environment.context.featureLevel.requireStartOptions()
+        try environment.context.featureLevel.requireStartOptions(start.options)
         try start.checkOptions()
         operation.options = start.options
         guard var signal = start.signal else { return }

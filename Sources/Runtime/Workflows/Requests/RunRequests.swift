@@ -402,14 +402,20 @@ package struct CountRuns: RunRequest {
         /// By the names of the statuses.
         package var counts: [String: Int]
         package var asOf: Int64
+        /// These three are nil from earlier versions.
+        package var queued: Int?
+        package var timedOut: Int?
+        package var moves: RunCensus.Moves?
     }
 
     package var subject: String? { nil }
     package var patience: Duration { .seconds(3) }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
-        let count = try await engine.count(filter)
+        let (count, moves) = try await engine.countWithMoves(filter)
         let named = count.byStatus.map { ($0.key.description, $0.value) }
-        return Reply(counts: Dictionary(uniqueKeysWithValues: named), asOf: count.asOf)
+        return Reply(
+            counts: Dictionary(uniqueKeysWithValues: named), asOf: count.asOf, queued: count.queued,
+            timedOut: count.timedOut, moves: moves)
     }
 
     package init(filter: WorkflowFilter) {

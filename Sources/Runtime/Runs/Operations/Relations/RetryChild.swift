@@ -48,6 +48,7 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         switch run.status {
         case .running, .parked, .paused, .continued: break
         case .failed where run.retryPlan?.isCompensated != true: try state.retry(key, context)
+        case _ where run.planAfterTimeout?.isCompensated == false: try state.retry(key, context)
         case .terminated where wasClosed: try state.retry(key, context)
         case .cancelled where wasClosed && run.content?.inputBytes == nil:
             // It has undone its work, so it starts over.

@@ -60,7 +60,7 @@ extension TransferOperation.Completion: ReplicatedOperation {
             // An owner that it had in an incarnation which is over must not share its epoch with the next one.
             var run = run
             run.epoch = max(run.epoch, state.transfers.outgoingBase)
-            state.enter(run, key)
+            state.enter(run, key, context)
             return OperationResult()
         }
         if isHome {
@@ -82,8 +82,9 @@ extension TransferOperation.Completion: ReplicatedOperation {
 
 extension WorkflowState {
     /// Enters a run that comes from elsewhere, or back. One that ran gets an owner here, with a higher epoch.
-    mutating func enter(_ run: Run, _ key: RunKey) {
+    mutating func enter(_ run: Run, _ key: RunKey, _ context: ApplyContext) {
         var run = run
+        run.shiftTimeout(by: -timeoutClock.lag(at: context.time))
         // A dormant run stays dormant, so moving it costs no replay.
         let wasRunning = run.status == .running && !run.isDormant || run.status == .parked
         if run.isDormant { run.epoch += 1 }

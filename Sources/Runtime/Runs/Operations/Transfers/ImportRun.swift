@@ -75,7 +75,7 @@ extension TransferOperation.ImportPart: ReplicatedOperation {
         run.sequence = state.startCount
         run.isListed = true
         state.recordHistory(of: &run, arrived, context)
-        state.enter(run, arrived.key)
+        state.enter(run, arrived.key, context)
         return OperationResult(runID: run.runID)
     }
 

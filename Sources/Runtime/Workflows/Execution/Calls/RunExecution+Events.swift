@@ -22,7 +22,14 @@ extension RunExecution {
                 defer { isFound = true }
                 return !isFound
             }
-            if isFirst { submit(event, as: step) }
+            guard isFirst else { return }
+            guard environment.context.isFleetHeld.withLock({ $0 }) else { return submit(event, as: step) }
+            // During a hold, a schedule only answers commands. Its next execution finds the other events.
+            if state.withLock({ $0.scheduler.inbox.hasNext(in: box.text) }) {
+                return submit(RunEvent.message, as: step)
+            }
+            state.withLock { _ = $0.lifecycle.beginDrain() }
+            _ = halt(.drained)
         }
         let look: @Sendable (Run) -> Void = { [self] run in
             if state.withLock({ $0.scheduler.inbox.hasNext(in: box.text) }) {

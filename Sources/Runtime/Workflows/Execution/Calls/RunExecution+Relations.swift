@@ -165,7 +165,7 @@ extension RunExecution {
             wait(record, until: nil)
             guard recorded.relations?.number(of: step) == nil else { return }
             do throws(WorkflowError) {
-                if message.options != nil { try environment.context.featureLevel.requireStartOptions() }
+                if message.options != nil { try environment.context.featureLevel.requireStartOptions(message.options) }
             } catch {
                 // Recorded, so that a replay after the upgrade fails in the same way.
                 return submitFailure(failure(error, StepEffort(), nil), of: step)

@@ -1,0 +1,85 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaValues
+
+// The timeout of a run: it is cancelled, gets a grace period in which it can really clean up, and can be retried.
+
+extension WorkflowState {
+    /// How often a timed-out run that waits for a worker is looked at.
+    private static let workerCheckInterval: Int64 = 60_000_000_000
+
+    mutating func fireTimeout(of key: RunKey, _ gate: RunGate, _ context: ApplyContext) {
+        let reason = Run.timeoutPrefix + DurationText.text(.nanoseconds(gate.timeout))
+        var context = context
+        context.namespace = key.namespace.text
+        if gate.phase == .admitted {
+            // The grace period counts from now, so a run can clean up after an outage too.
+            startGracePeriod(of: key, gate.gracePeriod, context)
+            _ = try? control(key.workflowID.text, .cancel, reason: reason, context)
+        } else if gate.dueAt == 0 {
+            startGracePeriod(of: key, gate.gracePeriod, context)
+        } else if runs.read(key, { $0.awaitsWorkerToCleanUp }) == true {
+            startGracePeriod(of: key, Self.workerCheckInterval, context)
+        } else {
+            _ = try? control(key.workflowID.text, .terminate, reason: reason, context)
+        }
+    }
+
+    private mutating func startGracePeriod(of key: RunKey, _ length: Int64, _ context: ApplyContext) {
+        let end = timeoutClock.deadline(after: length, context)
+        transition(key) { run in
+            run.gate?.phase = .expired
+            run.gate?.dueAt = end
+            if context.featureLevel >= FeatureLevel.release4 { run.gate?.hasExpired = true }
+        }
+    }
+
+    /// Call this when a worker gets a run.
+    mutating func noteDispatch(of key: RunKey, _ context: ApplyContext) {
+        guard context.featureLevel >= FeatureLevel.release4, let gate = gate(of: key), gate.timeout > 0 else { return }
+        update(key) { $0.gate?.wasDispatched = true }
+        if gate.phase == .expired, runs.read(key, { $0.hasUndeliveredCancellation }) == true {
+            startGracePeriod(of: key, gate.gracePeriod, context)
+        }
+    }
+}
+
+extension Run {
+    fileprivate static let timeoutPrefix = "timed out after "
+
+    /// Whether its timeout has ended the run, or is ending it.
+    package var isTimedOut: Bool {
+        gate?.hasExpired == true && status != .completed
+            && (cancellation ?? intervention)?.reason.hasPrefix(Self.timeoutPrefix) == true
+    }
+
+    fileprivate var hasUndeliveredCancellation: Bool { cancellation != nil && steps[.endRequest] == nil }
+
+    fileprivate var awaitsWorkerToCleanUp: Bool {
+        gate?.wasDispatched == true && lease == nil && hasUndeliveredCancellation
+    }
+
+    /// How to continue a run as if it had not timed out. Any call after the cancellation may have undone work.
+    var planAfterTimeout: RetryPlan? {
+        guard isTimedOut, status == .cancelled || status == .terminated else { return nil }
+        var plan = RetryPlan()
+        guard let time = steps[.endRequest]?.recordedAt else { return plan }
+        var firstStepAt = time
+        steps.visit { key, step in
+            if step.startedAt > time, !InnerKey.isInner(key) { plan.isCompensated = true }
+            if RecordKey(.step, key).isEffect, step.recordedAt < firstStepAt {
+                (plan.forkStep, firstStepAt) = (key, step.recordedAt)
+            }
+        }
+        for (key, failed) in attempts.sorted() where failed.failedAt > time {
+            // A step that was cancelled before its first attempt took no time.
+            if failed.startedAt > time, failed.effort.duration > 0 || !failed.failure.isOfFlotilla {
+                plan.isCompensated = true
+            }
+            plan.interruptedSteps.append(key)
+        }
+        timers.visit { if $1.startedAt > time { plan.isCompensated = true } }
+        if progress.values.contains(where: { $0.begunAt > time }) { plan.isCompensated = true }
+        return plan
+    }
+}

@@ -1,0 +1,63 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// A held engine drops its assignments, and reads them again afterwards. The operator's controls are exempt from a hold of the fleet.
+
+extension WorkflowEngine {
+    var isHeld: Bool { environment.context.isHeld.withLock { $0 } }
+
+    /// A worker learns of a hold, and records its running steps, only through the run's owner.
+    func adoptsUnderHold(_ run: Run) -> Bool { run.lease != nil && isOnlyFleetHeld }
+
+    private var isOnlyFleetHeld: Bool {
+        environment.context.isFleetHeld.withLock { $0 } && !environment.context.isDrained.withLock { $0 }
+    }
+
+    func ignoresHold(_ key: RunKey) -> Bool { InternalID.isBulkOperation(key.workflowID.text) && isOnlyFleetHeld }
+
+    /// Whether the run belongs in `EngineState.exempt`. A hold may begin before a schedule gets to its command.
+    func needsExemption(_ run: Run, _ key: RunKey) -> Bool { adoptsUnderHold(run) || run.hasOpenCommand(key) }
+
+    func beginsUnderHold(_ run: Run, _ key: RunKey) -> Bool {
+        ignoresHold(key) || isOnlyFleetHeld && needsExemption(run, key)
+    }
+
+    /// Gives the running steps their grace period, after `EngineContext.isHeld` was set. The runs stay assigned.
+    /// - Parameter keepsLeases: only this node is held, so executions on workers continue under other owners.
+    package func hold(keepsLeases: Bool) {
+        for listener in state.withLock({ $0.listeners }) where !ignoresHold(listener.execution.key) {
+            guard keepsLeases, (listener as? RemoteListener)?.remote.needsOwner == false, !listener.execution.isDraining
+            else {
+                listener.drain(for: keepsLeases ? .handover : .hold)
+                continue
+            }
+            // The release of the hold may overtake the execution's end.
+            let rest = EngineState.Rest(until: nil, beganAt: environment.loop.now, isOver: true)
+            state.withLock {
+                if $0.holds(listener.execution.stop, for: listener.execution.key) {
+                    _ = $0.setRest(rest, of: listener.execution.key)
+                }
+            }
+            _ = listener.execution.halt(.drained)
+        }
+    }
+
+    /// Looks at all of this node's runs again, because their assignments were dropped during the hold.
+    package func resumeAfterHold() {
+        state.withLock { $0.readAfter = 0 }
+        for listener in state.withLock({ $0.listeners }) { listener.endDrain(for: .hold) }
+        ring()
+    }
+}
+
+extension Run {
+    /// Whether it is a schedule that has yet to answer a command.
+    func hasOpenCommand(_ key: RunKey) -> Bool {
+        guard key.workflowID.text.utf8.first == UInt8(ascii: "$"), type.name == scheduleTypeName else { return false }
+        var isOpen = false
+        messages?.messages.visit { if $1.reply == nil, Mailbox($0.name)?.kind == .update { isOpen = true } }
+        return isOpen
+    }
+}

@@ -1,0 +1,100 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFeatures
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRouting
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Controls during a hold", .timeLimit(.minutes(5)))
+struct HeldControlTests {
+    private typealias Samples = QueueSamples
+
+    @Test("a bulk operation runs to its end during a hold")
+    func bulk() async throws {
+        try await Samples.run(nodes: 3) { simulation, node in
+            for number in 0..<25 { try await node.start(Samples.held, id: "r\(number)", input: 0) }
+            try await simulation.hold()
+            var request = BulkRequest(.terminate, WorkflowFilter(type: "held"))
+            request.rate = 1
+            let operation = try await node.bulk.wait(for: node.bulk.start(request).id, timeout: .seconds(60))
+            #expect(operation.status == .completed && operation.done == 25)
+        }
+    }
+
+    @Test("a schedule answers commands during a hold, and fires only after it", arguments: [5, 3_600])
+    func schedule(seconds: Int) async throws {
+        try await Samples.run(nodes: 3) { simulation, node in
+            for name in ["paused", "changed"] {
+                try await node.createSchedule(name, Schedule("quick", everySeconds: seconds, input: 0))
+            }
+            try await simulation.hold()
+            await simulation.advance(by: .seconds(40))
+            #expect(try await node.router.changeSchedule("paused", .pause(note: "")).isPaused)
+            for input: JSONValue in [1, 2] {
+                _ = try await node.router.changeSchedule(
+                    "changed", .replace(Schedule("quick", everySeconds: 5, input: input)))
+                await simulation.advance(by: .seconds(12))
+            }
+            #expect(try await node.count(WorkflowFilter(type: "quick")).total == 0)
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.schedules().map { $0.fired > 0 } == [true, false])
+        }
+    }
+
+    @Test("a hold admits no run and saves up no rate")
+    func admission() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init(rate: .init(1, per: .seconds(5))))
+            try await simulation.hold()
+            for id in ["a", "b", "c"] {
+                try await node.enqueue(id)
+                await simulation.advance(by: .seconds(6))
+            }
+            #expect(try await node.reason("a") == "the fleet is on hold")
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(1))
+            #expect(try await node.admitted() == ["a"])
+        }
+    }
+
+    @Test("a hold uses up no timeout, also across a restart from a snapshot")
+    func timeout() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            ($0.groups.snapshotThreshold, $0.groups.entriesKeptBehindSnapshot) = (4, 1)
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all, configure: configure) { simulation in
+            func start(_ id: String) async throws {
+                try await simulation.node(1).start(
+                    Samples.held, id: id, input: 0, options: .init(timeout: .seconds(20)))
+            }
+            try await start("before")
+            await simulation.advance(by: .seconds(10))
+            try await simulation.hold()
+            for number in 0..<9 { try await start("during \(number)") }
+            await simulation.advance(by: .seconds(60))
+            try await simulation.redeploy(Samples.all)
+            try await simulation.node(1).resumeFleet()
+            for expected in [0, 1, 10] {
+                await simulation.advance(by: .seconds(8))
+                #expect(try await simulation.node(1).count().timedOut == expected)
+            }
+        }
+    }
+}
+
+extension SimulatedCluster {
+    fileprivate func hold() async throws {
+        try await node(1).holdFleet()
+        try await wait(until: "the hold has taken effect") {
+            try await self.node(1).holdStatus() == HoldStatus(isHeld: true)
+        }
+    }
+}

@@ -1,0 +1,205 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFeatures
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRouting
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Operating queues and schedules", .timeLimit(.minutes(5)))
+struct QueueOperationTests {
+    private typealias Samples = QueueSamples
+    private static let poller = Workflow<Int, Int>("poller", version: 1) { count, context in
+        try await context.sleep(for: .seconds(1))
+        try await context.continueAsNew(count + 1)
+    }
+
+    @Test(
+        "a bulk operation starts none of the queued runs that it ends", arguments: [BulkAction.cancel, .terminate],
+        [false, true])
+    func ending(action: BulkAction, isByID: Bool) async throws {
+        try await Samples.run { _, node in
+            let ids = (0..<12).map { "r\($0)" }
+            try await node.setQueue("q", .init(concurrency: 2))
+            for id in ids { try await node.enqueue(id) }
+            var request = BulkRequest(action, WorkflowFilter(type: "held"))
+            (request.rate, request.ids) = (3, isByID ? ids : nil)
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).done == 12)
+            for id in ids.dropFirst(2) { #expect(try await node.describe(id).epoch == 0) }
+        }
+    }
+
+    @Test("a bulk resume gives a free slot to the run whose turn it is")
+    func resuming() async throws {
+        try await Samples.run { _, node in
+            try await node.setQueue("q", .init(concurrency: 0))
+            for number in 0..<9 {
+                try await node.enqueue("r\(number)", priority: number / 7)
+                try await node.control("r\(number)", .pause)
+            }
+            try await node.setQueue("q", .init(concurrency: 1))
+            _ = try await node.bulk.wait(for: node.bulk.start(BulkRequest(.resume, WorkflowFilter())).id)
+            #expect(try await node.admitted() == ["r7"])
+        }
+    }
+
+    @Test("a bulk signal ends although its runs keep continuing as new")
+    func continuing() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.poller]) { simulation in
+            let node = try simulation.node(1)
+            for number in 0..<9 { try await node.start(Self.poller, id: "r\(number)", input: 0) }
+            var request = try BulkRequest(signal: Samples.go, 1, WorkflowFilter())
+            request.rate = 2
+            let operation = try await node.bulk.wait(for: node.bulk.start(request).id, timeout: .seconds(20))
+            #expect(operation.status == .completed && operation.done == 9)
+        }
+    }
+
+    @Test("a queued run's priority and delay can be changed until it starts")
+    func requeue() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init(concurrency: 1))
+            for id in ["a", "b", "c", "d"] { try await node.enqueue(id) }
+            #expect(try await node.count().queued == 3)
+            #expect(try await node.count(WorkflowFilter(type: "held", attributes: ["$queued": "false"])).total == 1)
+            await Samples.expect(.wrongState) { try await node.requeue("a", priority: 1) }
+            await Samples.expect(.invalidInput) { try await node.requeue("b", priority: 1_001) }
+            try await node.requeue("b", delay: .seconds(900))
+            try await node.requeue("c", priority: -1)
+            for id in ["a", "d", "c"] {
+                try #require(try await node.admitted() == [id])
+                try await node.finish(id)
+            }
+            try await node.requeue("b", delay: .zero)
+            await simulation.advance(by: .seconds(1))
+            #expect(try await node.admitted() == ["b"])
+        }
+    }
+
+    @Test("debouncing leaves other workflows alone, and ends after the longest wait")
+    func debounce() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init())
+            var options = StartOptions(queue: "q", debounce: .seconds(5))
+            options.debounceMax = .seconds(10)
+            try await node.start(Samples.held, id: "other", input: 0, options: options)
+            for number in 0..<8 {
+                try await node.start(Samples.quick, id: "d\(number)", input: 0, options: options)
+                await simulation.advance(by: .seconds(3))
+            }
+            #expect(
+                try await node.list(WorkflowFilter(status: .completed, type: "quick")).runs.map(\.workflowID) == [
+                    "d3", "d7",
+                ])
+            #expect(try await node.admitted() == ["other"])
+        }
+    }
+
+    @Test("a deleted queue is a problem for its runs and its schedule, and its finished runs can be pruned")
+    func deleted() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init(concurrency: 1))
+            var schedule = Schedule("quick", everySeconds: 5, input: 0)
+            schedule.options = StartOptions(queue: "q")
+            try await node.createSchedule("nightly", schedule)
+            for id in ["a", "b"] { try await node.enqueue(id) }
+            try await node.deleteQueue("q", force: true)
+            try await node.finish("a")
+            try await node.prune("a")
+            await simulation.advance(by: .seconds(12))
+            #expect(try await node.problemCodes() == [.queueBlocked, .scheduleFailing])
+            try await node.setQueue("q", .init())
+            await simulation.advance(by: .seconds(6))
+            #expect(try await node.problemCodes() == [])
+        }
+    }
+
+    @Test(
+        "a parent that holds its child's slot is a problem, and a busy queue is none",
+        arguments: [WorkflowQueueLimits(concurrency: 1), .init(perKey: 1)])
+    func deadlock(limits: WorkflowQueueLimits) async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", limits)
+            try await node.enqueue("a")
+            try await node.start(Samples.parent, id: "p", input: .init(queue: "q"), options: .init(queue: "q"))
+            await simulation.advance(by: .seconds(20))
+            #expect(
+                try await node.facts(maxAge: .zero).workflowQueues == [
+                    QueueHealth(name: "q", running: 1, queued: 1, oldestSeconds: 20)
+                ])
+            try await node.finish("a")
+            await simulation.advance(by: .seconds(20))
+            #expect(try await node.problemCodes() == [.queueBlocked])
+        }
+    }
+
+    @Test("a schedule with a large input can be listed and paused")
+    func largeInput() async throws {
+        try await Samples.run { _, node in
+            try await node.createSchedule(
+                "large", Schedule("quick", everySeconds: 900, input: .string(String(repeating: "x", count: 1_100_000))))
+            _ = try await node.router.changeSchedule("large", .pause(note: ""))
+            #expect(try await node.schedules().map(\.isPaused) == [true])
+        }
+    }
+
+    @Test("a start that fails leaves the run whose ID it would have reused")
+    func failedReuse() async throws {
+        try await Samples.run { _, node in
+            _ = try await node.start(Samples.quick, id: "r", input: 7).result()
+            let start = { (bytes: [UInt8]) in
+                var start = WorkflowStart("quick", version: nil, input: bytes)
+                start.options = StartOptions(reuseID: .always)
+                _ = try await node.router.start(start, id: "r")
+            }
+            await Samples.expect(.invalidInput) { try await start(Array("{".utf8)) }
+            #expect(try await node.result(of: "r", as: Int.self) == 7)
+            try await start(Array("8".utf8))
+            #expect(try await node.result(of: "r", as: Int.self) == 8)
+        }
+    }
+
+    @Test("a reused ID keeps its own former executions")
+    func formerExecutions() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.poller]) { simulation in
+            let node = try simulation.node(1)
+            for input in [100, 200] {
+                try await node.start(Self.poller, id: "r", input: input, options: .init(reuseID: .always))
+                await simulation.advance(by: .seconds(1.5))
+                try await node.control("r", .terminate)
+                #expect(try await node.describe("r~1").input == Array("\(input)".utf8))
+            }
+        }
+    }
+
+    @Test("a count has each run once while a cluster is drained")
+    func movingCount() async throws {
+        try await Samples.run(nodes: 3) { simulation, node in
+            var policy = try await node.policy()
+            (policy.singleClusterBelow, policy.targetClusterSize, policy.maximumWorkflowsPerCluster) = (3, 3, 1_000)
+            try await node.setPolicy(policy)
+            await simulation.advance(by: .seconds(5))
+            for number in 0..<40 { try await node.start(Samples.held, id: "r\(number)", input: 0) }
+            let source = try await node.clusters()[0].id
+            _ = try await node.createCluster()
+            try await node.drainCluster(source)
+            while try await node.clusters().contains(where: { $0.id == source }) {
+                let count = try await node.count()
+                try #require(count.total == 40, "\(count)")
+                await simulation.advance(by: .milliseconds(5))
+            }
+        }
+    }
+}
+
+extension Node {
+    fileprivate func problemCodes() async throws -> [FleetProblem.Code] {
+        try await facts(maxAge: .zero).problems.map(\.code)
+    }
+}

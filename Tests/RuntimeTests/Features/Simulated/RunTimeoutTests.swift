@@ -1,0 +1,90 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFeatures
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Runs that time out", .timeLimit(.minutes(5)))
+struct RunTimeoutTests {
+    private typealias Samples = QueueSamples
+    private static let options = StartOptions(timeout: .seconds(5), gracePeriod: .seconds(5))
+
+    @Test("a paused run gets its grace period after the resume, and cannot be retried after its cleanup")
+    func paused() async throws {
+        try await Samples.run { simulation, node in
+            for (id, seconds) in [("tidy", 3), ("slow", 100)] {
+                try await node.start(Samples.tidy, id: id, input: seconds, options: Self.options)
+                try await node.control(id, .pause)
+            }
+            await simulation.advance(by: .seconds(59))
+            for id in ["tidy", "slow"] { try await node.control(id, .resume) }
+            await simulation.advance(by: .seconds(6))
+            let count = try await node.count(WorkflowFilter(attributes: ["$timedOut": "true"]))
+            #expect(count.byStatus == [.cancelled: 1, .terminated: 1])
+            #expect(try await node.describe("tidy").steps.contains { $0.name == "undo" })
+            for id in ["tidy", "slow"] { await Samples.expect(.wrongState) { try await node.control(id, .retry) } }
+        }
+    }
+
+    @Test(
+        "a retry continues where the timeout has stopped the run, and repeats no recorded step",
+        arguments: ["wait", "backoff", "slow step", "failing step", "hung step", "child"], [false, true])
+    func retry(outage: String, isChild: Bool) async throws {
+        let (effects, isDown) = (Notes(), Lock(true))
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.step("charge") { _ in effects.add("charge") }
+            if outage == "wait" { _ = try await context.receive(Samples.go) }
+            if outage == "child" { _ = try await context.child(Samples.held, id: "inner", input: 0).result() }
+            try await context.step("fetch", retry: RetryPolicy(attempts: nil)) { step in
+                guard isDown.withLock({ $0 }) else { return }
+                if outage != "backoff" { try await step.clock.sleep(for: .seconds(outage == "hung step" ? 900 : 7)) }
+                if outage != "slow step" { throw Samples.Refusal() }
+            }
+            try await context.step("ship") { _ in effects.add("ship") }
+            return 1
+        }
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            try await context.child(order, id: "order", input: 0, options: Self.options).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order.strict(), parent, Samples.held]) { simulation in
+            let (node, id) = (try simulation.node(1), isChild ? "outer" : "order")
+            try await node.start(isChild ? parent : order, id: id, input: 0, options: isChild ? .init() : Self.options)
+            await simulation.advance(by: .seconds(30))
+            isDown.withLock { $0 = false }
+            let filter = WorkflowFilter(attributes: isChild ? [:] : ["$timedOut": "true"])
+            try #require(try await node.bulk.wait(for: node.bulk.start(BulkRequest(.retry, filter)).id).done == 1)
+            await simulation.advance(by: .seconds(2))
+            if let waiter = ["wait": "order", "child": "inner"][outage] {
+                try await node.signal(waiter, Samples.go, 1)
+            }
+            #expect(try await simulation.result(of: id, as: Int.self, timeout: .seconds(30)) == 1)
+            #expect(try await node.count().timedOut == 0)
+        }
+        #expect(effects.lines == ["charge", "ship"])
+    }
+
+    @Test("successful runs do not evict a run that has timed out")
+    func retention() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            ($0.retention, $0.failedRetention) = (
+                WorkflowRetention(age: nil, count: 1), WorkflowRetention(age: nil, count: 5)
+            )
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all, configure: configure) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(Samples.held, id: "late", input: 0, options: Self.options)
+            for number in 0..<4 {
+                try await node.start(Samples.quick, id: "r\(number)", input: 0)
+                await simulation.advance(by: .seconds(10))
+            }
+            #expect(try await node.list().runs.map(\.workflowID) == ["late", "r3"])
+        }
+    }
+}
