@@ -9,12 +9,15 @@ extension Scenario {
     package static let queues = Scenario(
         name: "queues",
         summary:
-            "queued runs that are cancelled, paused, retried, timed out and moved: no limit is exceeded, no slot leaks, no "
-            + "key starves, a key's runs start in order, and every run starts",
+            "queued runs that are cancelled, paused, retried, timed out, held, moved and restored: no limit is exceeded, no slot leaks, no "
+            + "key starves, a key's runs start in order, every run starts, and the status shows what is stuck",
         nodeCounts: [3, 4, 4], rates: .survivable,
         limits: SimulationLimits(virtualTime: .seconds(1_800), steps: 100_000_000)
     ) { run in
-        try await withCluster(in: run.world) { cluster in try await QueuePlay(run, cluster).play() }
+        let backup = try await withCluster(in: run.world) { try await QueuePlay(run, $0).play() }
+        guard let backup else { return }
+        for number in 1...run.nodeCount { run.world.disk(of: NodeID(UInt64(number))).wipe() }
+        try await withCluster(in: run.world) { try await QueuePlay(run, $0).restore(backup) }
     }
 }
 
@@ -37,17 +40,35 @@ private final class QueuePlay: @unchecked Sendable {
         (self.run, self.cluster, nodes) = (run, cluster, WorkflowNodes(cluster))
     }
 
-    func play() async throws {
+    /// - Returns: the latest backup.
+    func play() async throws -> [UInt8]? {
+        let operating = QueueOperator(nodes, oracle)
         do {
-            try await checkedPlay()
+            try await checkedPlay(operating)
         } catch {
             throw oracle.failure ?? groups.failure ?? error
         }
         if let failure = oracle.failure { throw failure }
         try groups.check()
+        return operating.backup
     }
 
-    private func checkedPlay() async throws {
+    /// The restored queues start nothing during the hold, and then drain within their limits.
+    func restore(_ backup: [UInt8]) async throws {
+        try await cluster.restore(backup)
+        cluster.addNode(workflows: [oracle.workflow])
+        try await nodes.untilReady()
+        await cluster.advance(by: .seconds(3))
+        guard oracle.begun.isEmpty else { throw ScenarioFailure("\(oracle.begun.sorted()) began during the hold") }
+        // This oracle does not know which runs they would end.
+        for operation in try await cluster.node(1).bulk.list().operations where !operation.status.isFinished {
+            guard operation.status == .paused else { throw ScenarioFailure("\(operation) runs after a restore") }
+            try await cluster.node(1).bulk.control(operation.id, .cancel)
+        }
+        try await drain()
+    }
+
+    private func checkedPlay(_ operating: QueueOperator) async throws {
         cluster.observer = groups
         let threshold = 50 + Int(world.random(below: 200))
         cluster.configure = { configuration in
@@ -55,7 +76,9 @@ private final class QueuePlay: @unchecked Sendable {
             configuration.groups.entriesKeptBehindSnapshot = threshold / 4
             configuration.limits.restsAfter = .milliseconds(500)
         }
-        for _ in 0..<run.nodeCount { cluster.addNode(workflows: [oracle.workflow]) }
+        for _ in 0..<run.nodeCount {
+            cluster.addNode(workflows: [oracle.workflow, QueueOperator.tick, QueueOperator.parent])
+        }
         try await nodes.untilReady()
         try await setLimits()
         let end = world.now.advanced(by: run.load)
@@ -64,6 +87,7 @@ private final class QueuePlay: @unchecked Sendable {
                 group.addTask { [self] in try await startRuns(in: queue, until: end) }
             }
             group.addTask { [self] in try await disturb(until: end) }
+            group.addTask { [self] in try await operating.operate(until: end) { jobs.filter { $0.queue != "fair" } } }
             group.addTask { [self] in try await move(until: end) }
             group.addTask { [self] in try await nodes.compareStates(until: end, by: groups) }
             group.addTask { [self] in try await run.inject(into: nodes, until: end) }
@@ -71,6 +95,7 @@ private final class QueuePlay: @unchecked Sendable {
         }
         try await nodes.untilReady()
         try await finish()
+        try await operating.checkStatus()
     }
 
     private func pause(upTo milliseconds: UInt64) async throws {
@@ -160,11 +185,11 @@ private final class QueuePlay: @unchecked Sendable {
 
     // MARK: What must come of it
 
-    private func finish() async throws {
-        guard !jobs.isEmpty else { throw ScenarioFailure("a load without runs shows nothing") }
-        // Requests that timed out may still arrive, so both remedies are repeated.
+    private func drain() async throws {
+        // Requests that timed out may still arrive, so the remedies are repeated.
         try await nodes.insisting("all queues are empty", within: Self.patience * 2) { [self] node in
             guard oracle.failure == nil else { return }
+            try await node.resumeFleet()
             if let limits = QueueOracle.limits["wide"] { try await node.setQueue("wide", limits) }
             for info in try await node.list(WorkflowFilter(status: .paused)).runs {
                 try await node.control(info.workflowID, .resume)
@@ -178,6 +203,11 @@ private final class QueuePlay: @unchecked Sendable {
             }
         }
         if let failure = oracle.failure { throw failure }
+    }
+
+    private func finish() async throws {
+        guard !jobs.isEmpty else { throw ScenarioFailure("a load without runs shows nothing") }
+        try await drain()
         for job in jobs where !oracle.disturbed.contains(job.id) {
             let status = try await nodes.insisting("'\(job.id)' has finished", within: Self.patience) { node in
                 let info = try await node.describe(job.id).info
