@@ -183,7 +183,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: flotilla, severity: warning, subject: "mailer"}
             exp_annotations:
-              summary: Service mailer has too few ready instances.
+              summary: Service mailer has too few ready instances, or keeps crashing.
               runbook: docs/operations/runbooks.md#a-service-is-degraded
       - eval_time: 65m
         alertname: FlotillaRunsParked
@@ -248,4 +248,40 @@ tests:
               summary: The fleet's time is ahead of its clocks, so timers fire late.
               runbook: docs/operations/runbooks.md#the-time-is-ahead
       - eval_time: 35m
+        alertname: FlotillaOtherProblem
+
+  - name: queues and schedules that have stopped
+    interval: 1m
+    input_series:
+      - series: 'flotilla_problem{job="flotilla", instance="a", code="queue_blocked", severity="warning", subject="q"}'
+        values: 1x10
+      - series: 'flotilla_problem{job="flotilla", instance="a", code="schedule_failing", severity="warning", subject="s"}'
+        values: 1x10
+      - series: 'flotilla_workflow_queue_oldest_age_seconds{job="flotilla", instance="a", queue="q"}'
+        values: 3500+60x10
+      - series: 'flotilla_workflow_queue_oldest_age_seconds{job="flotilla", instance="a", queue="busy"}'
+        values: 900x10
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: FlotillaWorkflowQueueBlocked
+        exp_alerts:
+          - exp_labels: {job: flotilla, severity: warning, subject: q}
+            exp_annotations:
+              summary: Workflow queue q starts no runs.
+              runbook: docs/operations/runbooks.md#a-workflow-queue-is-blocked
+      - eval_time: 9m
+        alertname: FlotillaWorkflowQueueSlow
+        exp_alerts:
+          - exp_labels: {job: flotilla, severity: warning, queue: q}
+            exp_annotations:
+              summary: A run has waited in q for over an hour.
+              runbook: docs/operations/runbooks.md#a-workflow-queue-is-blocked
+      - eval_time: 9m
+        alertname: FlotillaScheduleFailing
+        exp_alerts:
+          - exp_labels: {job: flotilla, severity: warning, subject: s}
+            exp_annotations:
+              summary: Schedule s cannot start its runs.
+              runbook: docs/operations/runbooks.md#a-schedule-is-failing
+      - eval_time: 9m
         alertname: FlotillaOtherProblem

@@ -82,11 +82,34 @@ groups:
           summary: Queue {{ $labels.subject }} has waiting tasks and no workers.
           runbook: docs/operations/runbooks.md#a-queue-has-no-workers
 
+      - alert: FlotillaWorkflowQueueBlocked
+        expr: max by (job, severity, subject) (flotilla_problem{code="queue_blocked"})
+        for: 5m
+        annotations:
+          summary: Workflow queue {{ $labels.subject }} starts no runs.
+          runbook: docs/operations/runbooks.md#a-workflow-queue-is-blocked
+
+      - alert: FlotillaWorkflowQueueSlow
+        expr: max by (job, queue) (flotilla_workflow_queue_oldest_age_seconds) > 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A run has waited in {{ $labels.queue }} for over an hour.
+          runbook: docs/operations/runbooks.md#a-workflow-queue-is-blocked
+
+      - alert: FlotillaScheduleFailing
+        expr: max by (job, severity, subject) (flotilla_problem{code="schedule_failing"})
+        for: 5m
+        annotations:
+          summary: Schedule {{ $labels.subject }} cannot start its runs.
+          runbook: docs/operations/runbooks.md#a-schedule-is-failing
+
       - alert: FlotillaServiceDegraded
         expr: max by (job, severity, subject) (flotilla_problem{code="service_degraded"})
         for: 10m
         annotations:
-          summary: Service {{ $labels.subject }} has too few ready instances.
+          summary: Service {{ $labels.subject }} has too few ready instances, or keeps crashing.
           runbook: docs/operations/runbooks.md#a-service-is-degraded
 
       - alert: FlotillaRunsParked
@@ -137,7 +160,7 @@ groups:
             flotilla_problem{
               code!~"no_quorum|cluster_stuck|node_unreachable|node_not_ready|disk_low|certificate_expiring",
               code!~"queue_without_workers|service_degraded|runs_parked|runs_paused|runs_failed",
-              code!~"fleet_held|clock_skew|time_ahead"
+              code!~"fleet_held|clock_skew|time_ahead|queue_blocked|schedule_failing"
             }
           )
         for: 5m
