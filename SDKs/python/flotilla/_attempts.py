@@ -14,6 +14,7 @@ from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
 from ._decoding import DecodingError, convert, decoder, parse
+from ._defaults import mark_unset
 from ._encoding import encode, options
 from ._execution import Execution, running
 from ._loop import log
@@ -96,6 +97,7 @@ class Attempt(Work):
         if (codec := self.invocation.result) is None:
             return encode(result), 0
         payload, is_exact = codec.check(result, is_internal=True)
+        payload = mark_unset(result, payload, codec.has_models)
         return payload, 0 if is_exact or b"{" not in payload else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:

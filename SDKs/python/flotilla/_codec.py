@@ -24,7 +24,6 @@ _PLAIN = SCALARS | {dict, list}
 _SEQUENCES = (list, tuple, deque, range, Set)
 _BYTES = (bytes, bytearray)
 _TEXTS = (date, time, UUID, Decimal, PurePath, bytes)
-_UNION_REMEDY = "give each class of the union a field such as kind: Literal['...'], or wrap each member in a dataclass"
 _ENUM_REMEDY = "give the enums different values"
 
 
@@ -71,7 +70,7 @@ class Codec:
         literals = [list(map(type, get_args(part))) for part in parts if get_origin(part) is typing.Literal]
         #: The classes of enums' members that only a `Literal` names compete too.
         self._choices = [*self.unions, list(itertools.chain(*literals))]
-        self._has_models = any(_pydantic.owns(part) for part in parts)
+        self.has_models = any(_pydantic.owns(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
             warn(f"{what} {hazard}")
 
@@ -92,7 +91,7 @@ class Codec:
             warn(f"{self._what} is annotated as None, so its {type(value).__qualname__} is lost; annotate that type")
         if self._is_safe(value):
             return encode(value), True
-        if not self._has_models:
+        if not self.has_models:
             payload = encode(value)
             change = None if self._discards else self._change(value, payload)
         else:
@@ -241,7 +240,7 @@ class Codec:
             return _Change(path, "encoding omits it or loses precision, or a validator or __post_init__ changes it")
         text = f"{kind.__qualname__} becomes {other.__qualname__}"
         if kind in self._rivals and (other in self._rivals or other in (dict, list)):
-            return _Change(path, f"{text}; {_UNION_REMEDY}")
+            return _Change(path, f"{text}; {_union_remedy(kind, other)}")
         if kind in _PLAIN and other not in _PLAIN:
             return _Change(path, "", True)
         return _Change(path, f"{text}; annotate it with its own type", other in _PLAIN, (kind, other))
@@ -421,9 +420,18 @@ def _ambiguities(union: object) -> Iterator[str]:
         fields = fields_of(one)
         is_text = str in (one, other) and (issubclass(one, _TEXTS) or issubclass(other, _TEXTS))
         if is_text or (fields and fields == fields_of(other)):
-            yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_UNION_REMEDY}"
+            remedy = _union_remedy(one, other)
         elif _written_members(one) & _written_members(other):
-            yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {_ENUM_REMEDY}"
+            remedy = _ENUM_REMEDY
+        else:
+            continue
+        yield f"has a union whose {one.__qualname__} and {other.__qualname__} look alike in JSON; {remedy}"
+
+
+def _union_remedy(*kinds: type) -> str:
+    if all(is_record(kind) or hasattr(kind, "model_validate_json") for kind in kinds):
+        return "give each class of the union a field such as kind: Literal['...']"
+    return "annotate only one of these types, or give each its own field in a dataclass"
 
 
 def _written_members(kind: type) -> set[bytes]:

@@ -122,6 +122,9 @@ def _from(kinds: tuple[type, ...], hint: object, make: Decoder = unchanged) -> D
         if type(value) not in kinds:
             if value is None and _accepts_null.get():
                 return None
+            if type(value) is str and get_origin(hint) in (abc.Sequence, abc.Collection, abc.Iterable):
+                # Accepting it would give code that has moved from one string to several the characters of the old one.
+                raise DecodingError(f"{_mismatch(name_of(hint), value)}; pass a list, or add `| str` to the annotation")
             raise _mismatch(name_of(hint), value)
         return make(value)
 
@@ -330,6 +333,12 @@ def _substitute(hint: Any, bindings: Mapping[object, object]) -> object:
     return hint[tuple(bindings.get(parameter, Any) for parameter in parameters)] if parameters else hint
 
 
+def _defaults_to_none(kind: Any, name: str) -> bool:
+    """Such a field may be None whatever its annotation, as in `note: str = None`."""
+    field = getattr(kind, "__dataclass_fields__", {}).get(name)
+    return (field.default if field else getattr(kind, "_field_defaults", {}).get(name, ...)) is None
+
+
 class _Record:
     """Decodes a dataclass, a TypedDict or a NamedTuple. Only a TypedDict keeps unknown members."""
 
@@ -339,6 +348,7 @@ class _Record:
         self._resolved: dict[str, Decoder] | None = None
         self._optional: list[str] = []
         self._late: list[str] = []
+        self._nullable: list[str] = []
         self._required: set[str] = set()
 
     def _fields(self) -> dict[str, Decoder]:
@@ -364,11 +374,20 @@ class _Record:
                     if get_origin(hint) is typing.Required
                     or (name in self._kind.__required_keys__ and get_origin(hint) is not typing.NotRequired)
                 }
+            self._nullable = [name for name in hints if _defaults_to_none(self._kind, name)]
             self._resolved = {name: decoder(_substitute(marked[name], self._bindings)) for name in hints}
         return self._resolved
 
-    def distance(self, value: dict[str, Any]) -> int:
-        return len(value.keys() ^ self._fields().keys())
+    def distance(self, value: dict[str, Any]) -> float:
+        fields = self._fields()
+        try:
+            for name in self._nullable:
+                if value.get(name, ...) is None:
+                    convert(fields[name], None)
+        except DecodingError:
+            # A class whose annotation allows the None goes first, as it did in version 0.2.0.
+            return float("inf")
+        return len(value.keys() ^ fields.keys())
 
     def __call__(self, value: Any) -> Any:
         kind, fields = self._kind, self._fields()
@@ -386,7 +405,9 @@ class _Record:
                 try:
                     members[name] = convert(decode, value[name])
                 except DecodingError as error:
-                    raise DecodingError(f"{kind.__name__}.{name}: {error}") from None
+                    # The constructor supplies that None.
+                    if value[name] is not None or name not in self._nullable:
+                        raise DecodingError(f"{kind.__name__}.{name}: {error}") from None
         if missing := self._required - members.keys():
             raise DecodingError(f"{kind.__name__} lacks {', '.join(sorted(missing))}")
         late = {name: members.pop(name) for name in self._late if name in members}

@@ -16,18 +16,22 @@ from collections.abc import Hashable, Iterator, Set
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from . import _converters
+from . import _converters, _snapshots
 from ._decoding import Decoder, convert, parse
-from ._differences import Path, differences, is_data, walk, warn_of_member
+from ._differences import Path, differences, is_data, walk, warn_if_unstable, warn_of_member
 from ._digits import Digits
 from ._encoding import encode, encoder
 from ._equal_values import SCALARS, has_zone, lost_behaviour
+from ._snapshots import set_member
 from .errors import Unencodable
 
 _CONTAINERS = (list, tuple, deque, dict, Set)
 _FAILURES = (ValueError, TypeError, Unencodable, RecursionError)
 # An unstable member with few possible values may repeat itself by chance.
 _COMPARISONS = 16
+_UNSET = "$flotilla.unset"
+_MARK = b'"' + _UNSET.encode()
+_ESCAPED_MARK = _MARK + b"_"
 
 
 class _Added(NamedTuple):
@@ -38,6 +42,12 @@ class _Added(NamedTuple):
     key: str = ""
 
 
+class _Completed(NamedTuple):
+    json: bytes
+    #: The places that differ in each decoding.
+    unstable: set[Path]
+
+
 class _Field(NamedTuple):
     keys: list[str]
     default: Any
@@ -45,29 +55,135 @@ class _Field(NamedTuple):
     is_withheld: bool = False
 
 
+def mark_unset(value: object, payload: bytes, has_models: bool) -> bytes:
+    """Makes a step's result list the fields that it omits as unset and None, which saves a record of its defaults."""
+    payload = payload.replace(_MARK, _ESCAPED_MARK)
+    if not has_models:
+        return payload
+    given, is_marked = parse(payload), False
+    for each in list(_added(value, given, ())):
+        if each.member is None and each.owner is not None:
+            each.owner.setdefault(_UNSET, []).append(_name(each.path[-1]))
+            is_marked = True
+    return encode(given) if is_marked else payload
+
+
+def unmarked(payload: bytes) -> bytes:
+    """Undoes `mark_unset`."""
+    if _MARK not in payload:
+        return payload
+    plain = json.loads(payload, object_pairs_hook=lambda pairs: {key: item for key, item in pairs if key != _UNSET})
+    return encode(plain).replace(_ESCAPED_MARK, _MARK)
+
+
+def keep_unset(decode: Decoder, value: Any, marked: bytes) -> tuple[Any, bool]:
+    """Returns a value whose marked fields are None, and whether decoding has added anything else."""
+    added = list(_added(value, given := parse(marked), ()))
+    unset = [each for each in added if each.owner and _name(each.path[-1]) in each.owner.get(_UNSET, ())]
+    if changed := [each._replace(member=None) for each in unset if each.member is not None]:
+        # Validators see the None too, if the annotation allows it.
+        with contextlib.suppress(ValueError):
+            value = convert(_restorer(decode, value, _omissions(value)), parse(unmarked(_encode_with(given, changed))))
+        for each in changed:
+            value = _put(value, _route(each.path), _snapshots.take(None))
+    return value, len(unset) < len(added)
+
+
 def record(decode: Decoder, value: object, given: Any, payload: bytes) -> bytes | None:
-    """Returns what `restore` needs, if a value has data that its parsed payload `given` lacks. Logs what it omits."""
+    """Returns what `restore` needs, if a value has parts that its parsed payload `given` lacks. Logs what it omits."""
     added = [_Added((), value)] if given is None else list(_added(value, given, ()))
     if not added:
         return None
-    omitted = {place: names for place, part in _records(value) if (names := _omitted(part))}
-    completed = _completed(_restorer(decode, value, omitted), value, given, added)
-    for each in _added(value, parse(completed), ()) if completed else added:
-        if any(is_data(part) for _, part in walk(each.member)):
-            warn_of_member(each.path, value)
-    if completed is None:
-        return None
-    return encode({"of": _digest(payload), "json": completed.decode(), "omitted": omitted})
+    omitted = _omissions(value)
+    completed, unstable = _completed(_restorer(decode, value, omitted), value, given, added) or (b"", set())
+    outer = {path[:length] for path in unstable for length in range(len(path) + 1)}
+    missing = list(_added(value, parse(completed), ())) if completed else added
+    rest = {each.path: each.member for each in missing + [each for each in added if each.path in outer]}
+    snapshots = []
+    # Deep parts come first, so that an index of them finds them restored.
+    for path in sorted(rest, key=len, reverse=True):
+        if snapshot := _snapshots.take(rest[path]):
+            snapshots.append([_route(path), snapshot])
+        elif any(is_data(part) for _, part in walk(rest[path])):
+            warn_of_member(path, value)
+    filled = [_place(each.path) for each in added if each.key and is_data(each.member)]
+    fixed = {"of": _digest(payload), "json": completed.decode(), "omitted": omitted}
+    return encode(fixed | {"snapshots": snapshots, "filled": filled})
 
 
-def restore(decode: Decoder, recorded: bytes, payload: bytes, value: object) -> tuple[bytes, Any]:
-    """Returns the JSON and the value that a record puts in place of these."""
+def decoded(decode: Decoder, payload: bytes, marked: bytes | None = None) -> Any:
+    """Decodes a value that needs no record."""
+    value = convert(decode, parse(payload))
+    return value if marked is None else keep_unset(decode, value, marked)[0]
+
+
+def settled(decode: Decoder, own: bytes, recorded: bytes, payload: bytes, value: object) -> Any:
+    """Returns the value that an execution continues with, given its own record and that of the first execution."""
+
+    def again() -> Any:
+        return restore(decode, recorded, payload, value if parse(payload) is None else decoded(decode, payload))
+
+    # Restoring a snapshot would leave attributes that were derived from another draw.
+    is_kept = recorded == own and parse(own)["snapshots"]
+    fixed = value if is_kept else restore(decode, recorded, payload, value)
+    warn_if_unstable(decode, fixed, again)
+    return fixed
+
+
+def restore(decode: Decoder, recorded: bytes, payload: bytes, value: object) -> Any:
+    """Returns the value that a record puts in place of this one."""
     fixed = parse(recorded)
     # After a change of the code, the record may be that of another value.
     if type(fixed) is not dict or fixed.get("of") != _digest(payload):
-        return payload, value
-    payload = fixed["json"].encode()
-    return payload, convert(_restorer(decode, value, fixed["omitted"]), parse(payload))
+        return value
+    if completed := fixed["json"].encode():
+        restorer = _restorer(decode, value, fixed["omitted"])
+        try:
+            value = convert(restorer, parse(completed))
+        except ValueError:
+            # A model may forbid unknown members, such as the default of a field that it has lost since.
+            given = parse(payload)
+            wanted = {(id(each.owner), each.key) for each in _added(value, given, ())}
+            value = convert(restorer, _pruned(parse(completed), given, wanted))
+    for route, snapshot in fixed.get("snapshots", ()):
+        value = convert(functools.partial(_put, route=route, snapshot=snapshot), value)
+    return value
+
+
+def lost_field(recorded: bytes, value: object) -> str | None:
+    """Returns a field whose default the record holds, and that its class no longer reads."""
+    fixed, parts = parse(recorded), dict(_records(value))
+    for place in fixed.get("filled", ()) if type(fixed) is dict else ():
+        owner, _, name = place.rpartition(".")
+        if owner in parts and not any(name in each.keys for each in _fields_with_extra(parts[owner]).values()):
+            return str(place)
+    return None
+
+
+def _pruned(completed: Any, given: Any, wanted: set[tuple[int, str]]) -> Any:
+    """Returns completed JSON without the members that are neither given nor wanted."""
+    if type(completed) is type(given) is dict:
+        keys = [key for key in completed if key in given or (id(given), key) in wanted]
+        return {key: _pruned(completed[key], given.get(key), wanted) for key in keys}
+    if type(completed) is type(given) is list and len(completed) == len(given):
+        return [_pruned(item, source, wanted) for item, source in zip(completed, given, strict=True)]
+    return completed
+
+
+def _put(value: Any, route: list[Any], snapshot: Any) -> Any:
+    """Returns a decoded value with a snapshot restored in it, unless a deploy has removed that place."""
+    if not route:
+        return _snapshots.restore(snapshot, value)
+    place, *rest = route
+    if type(place) is str:
+        if place in _fields_with_extra(value):
+            set_member(value, place, _put(_member(value, place), rest, snapshot))
+    elif isinstance(value, tuple):
+        return _snapshots.with_items(value, _put(list(value), route, snapshot))
+    elif isinstance(value, list | deque | dict) and place < len(value):
+        key = list(value)[place] if isinstance(value, dict) else place
+        value[key] = _put(value[key], rest, snapshot)
+    return value
 
 
 def _restorer(decode: Decoder, own: object, omitted: dict[str, list[str]]) -> Decoder:
@@ -81,7 +197,7 @@ def _restorer(decode: Decoder, own: object, omitted: dict[str, list[str]]) -> De
             for name in fields if zones else ():
                 zone, member = zones.get((*path, f"{type(part).__qualname__}.{name}")), _member(part, name)
                 if zone and isinstance(member, datetime) and member.tzinfo and not has_zone(member):
-                    _set_member(part, name, member.astimezone(zone))
+                    set_member(part, name, member.astimezone(zone))
             for name in fields.keys() & omitted.get(_place(path), ()):
                 if is_model:
                     part.model_fields_set.discard(name)
@@ -89,7 +205,7 @@ def _restorer(decode: Decoder, own: object, omitted: dict[str, list[str]]) -> De
                 default, member = fields[name].default, _member(part, name)
                 if default is not member and is_same(default, member):
                     is_copied = is_model and type(default).__hash__ is None
-                    _set_member(part, name, copy.deepcopy(default) if is_copied else default)
+                    set_member(part, name, copy.deepcopy(default) if is_copied else default)
         return value
 
     return restored
@@ -106,13 +222,6 @@ def _extra(part: Any) -> dict[str, Any]:
     return (part.model_extra or {}) if hasattr(type(part), "model_extra") else {}
 
 
-def _set_member(part: Any, name: str, member: object) -> None:
-    if name in getattr(part, "__dict__", ()):
-        vars(part)[name] = member
-    else:
-        object.__setattr__(part, name, member)
-
-
 def is_same(one: object, other: object) -> bool:
     """Whether two values have the same data."""
     return next(differences(one, other), None) is None
@@ -127,9 +236,21 @@ def _records(value: object) -> Iterator[tuple[str, Any]]:
     return ((_place(path), part) for path, part in walk(value) if _fields(part.__class__))
 
 
-def _place(path: Path) -> str:
+def _name(step: int | str) -> str:
     """Names no class, which a deploy may rename."""
-    return ".".join(str(each).rpartition(".")[2] for each in path)
+    return str(step).rpartition(".")[2]
+
+
+def _place(path: Path) -> str:
+    return ".".join(map(_name, path))
+
+
+def _route(path: Path) -> list[int | str]:
+    return [each if type(each) is int else _name(each) for each in path]
+
+
+def _omissions(value: object) -> dict[str, list[str]]:
+    return {place: names for place, part in _records(value) if (names := _omitted(part))}
 
 
 def _omitted(part: Any) -> list[str]:
@@ -139,10 +260,10 @@ def _omitted(part: Any) -> list[str]:
     return [name for name, field in fields.items() if getattr(part, name, None) is field.default]
 
 
-def _completed(decode: Decoder, value: object, given: Any, added: list[_Added]) -> bytes | None:
+def _completed(decode: Decoder, value: object, given: Any, added: list[_Added]) -> _Completed | None:
     """Returns the most complete JSON that decodes to the value."""
 
-    def extended(members: list[_Added]) -> bytes | None:
+    def extended(members: list[_Added]) -> _Completed | None:
         with contextlib.suppress(*_FAILURES):
             return _if_faithful(decode, value, _encode_with(given, members))
         return None
@@ -150,6 +271,10 @@ def _completed(decode: Decoder, value: object, given: Any, added: list[_Added]) 
     # Extending the payload comes first, because it keeps secrets, and members that only a later deploy knows.
     placed = [each for each in added if each.owner is not None]
     if len(placed) == len(added) and (payload := extended(placed)):
+        return payload
+    # An annotation or a validator often refuses a None that is only meant as a default.
+    filled = [each for each in placed if each.member is not None]
+    if len(filled) < len(placed) == len(added) and (payload := extended(filled)):
         return payload
     for by_alias in True, False:
         with contextlib.suppress(*_FAILURES):
@@ -165,7 +290,7 @@ def _completed(decode: Decoder, value: object, given: Any, added: list[_Added]) 
     return best
 
 
-def _if_faithful(decode: Decoder, value: object, payload: bytes) -> bytes | None:
+def _if_faithful(decode: Decoder, value: object, payload: bytes) -> _Completed | None:
     """Returns JSON if it decodes to the value, apart from what differs in each decoding anyway."""
     back = convert(decode, parse(payload))
     changed = unstable = set(differences(value, back))
@@ -175,7 +300,7 @@ def _if_faithful(decode: Decoder, value: object, payload: bytes) -> bytes | None
         # Many members do not all repeat themselves by chance.
         repeats += len(changed) if remaining == changed else 1
         changed = remaining
-    return payload if not changed and _behaves_alike(value, back, unstable) else None
+    return _Completed(payload, unstable) if not changed and _behaves_alike(value, back, unstable) else None
 
 
 def _behaves_alike(value: object, back: object, unstable: set[Path]) -> bool:
@@ -218,8 +343,9 @@ def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
         return
     if _converters.find(kind):
         # Its JSON need not resemble its fields.
-        return
-    if getattr(kind, "__pydantic_root_model__", False):
+        if type(given) is dict and _is_larger(value, given):
+            yield _Added(path, value)
+    elif getattr(kind, "__pydantic_root_model__", False):
         yield from _added(value.root, given, (*path, f"{kind.__qualname__}.root"))
     elif type(given) is dict and (fields := _fields_with_extra(value)):
         for name, field in fields.items():
@@ -232,7 +358,7 @@ def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
                     warn_of_member(place, value)
             elif key is None:
                 is_moved = name in getattr(value, "model_fields_set", ()) and _is_moved(member, given, fields)
-                if not is_moved and not is_blank(member, field.default):
+                if not is_moved:
                     yield _Added(place, member, given, field.keys[0])
             elif given[key] in (None, "", 0) and _is_filled(member) and _has_more(member, given[key]):
                 yield _Added(place, member, given, key)
@@ -250,7 +376,7 @@ def _added(value: Any, given: Any, path: Path) -> Iterator[_Added]:
     elif isinstance(value, Set) and type(given) is list and all(type(each) in SCALARS for each in given):
         if len(value) > len(given):
             yield _Added(path, value)
-    elif (isinstance(value, _CONTAINERS) or _fields(kind)) and _has_more(value, given):
+    elif (isinstance(value, _CONTAINERS) or _fields(kind)) and (_has_more(value, given) or _is_larger(value, given)):
         yield _Added(path, value)
 
 
@@ -264,11 +390,13 @@ def _is_filled(member: object) -> bool:
     return is_data(member) or isinstance(member, bool | enum.Enum)
 
 
-def is_blank(member: Any, default: object) -> bool:
-    """Whether a member is empty, or is a declared zero. A factory's zero may be another number next time."""
-    if isinstance(member, (str, bytes, *_CONTAINERS)):
-        return not member
-    return member is None or (type(member) in SCALARS and member is default and not member)
+def _is_larger(value: object, given: Any) -> bool:
+    """Finds the defaults that `_has_more` misses, because they are empty or repeat a given value."""
+    with contextlib.suppress(*_FAILURES):
+        if type(given) in (dict, list) and (written := parse(encode(value))) != given:
+            has_new_key = type(written) is type(given) is dict and not written.keys() <= given.keys()
+            return has_new_key or len(list(walk(written))) > len(list(walk(given)))
+    return False
 
 
 def _has_more(value: object, given: Any) -> bool:

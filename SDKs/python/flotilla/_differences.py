@@ -5,7 +5,7 @@ import dataclasses
 import functools
 import itertools
 from collections import deque
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterator, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
@@ -14,7 +14,7 @@ from uuid import UUID
 
 from . import _converters
 from ._codec import has_same_json
-from ._decoding import Decoder, convert, parse
+from ._decoding import Decoder
 from ._encoding import warn
 from ._equal_values import SCALARS, Visits
 
@@ -32,12 +32,12 @@ def _uses(decode: Decoder) -> Iterator[int]:
     return itertools.count()
 
 
-def warn_if_unstable(decode: Decoder, payload: bytes, value: object) -> None:
+def warn_if_unstable(decode: Decoder, value: object, again: Callable[[], object]) -> None:
     """Decodes a sample of each type's values again, and logs the members that a replay may change."""
     if (count := next(_uses(decode))) >= _FIRST_CHECKS and count % _CHECK_INTERVAL:
         return
     with contextlib.suppress(Exception):
-        for path in differences(value, convert(decode, parse(payload))):
+        for path in differences(value, again()):
             warn_of_member(path, value)
         # A coarse clock gives both decodings the same time.
         for path, part in walk(value):
@@ -51,7 +51,7 @@ def warn_of_member(path: Path, value: object) -> None:
     member = next((each for each in reversed(path) if isinstance(each, str)), type(value).__qualname__)
     warn(
         f"{member} cannot be recorded, so a replay gets another value if it differs each time it is computed; "
-        "pass it in an ordinary field, draw it in a step, or derive it in a property"
+        "if so, compute it in a step, or derive it from other fields in a property"
     )
 
 

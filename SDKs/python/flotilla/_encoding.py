@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import enum
 import functools
+import inspect
 import json
 import logging
 import math
@@ -128,14 +129,22 @@ def encoder(
 encode = encoder()
 
 
+@functools.lru_cache(maxsize=1_024)
+def _has_init_variables(kind: Any) -> bool:
+    return len(inspect.signature(kind.__post_init__).parameters) > 1
+
+
 def members_of(value: Any) -> dict[str, Any] | None:
     """Returns the fields of a dataclass, a NamedTuple or a pydantic model by name."""
     kind = type(value)
     if dataclasses.is_dataclass(kind):
         # `__post_init__` may add data. Other attributes are clients, locks and the like.
         added = getattr(value, "__dict__", {}).items() if hasattr(kind, "__post_init__") else ()
+        # A private attribute is derived from the fields, unless an `InitVar` feeds it.
         return {
-            name: item for name, item in added if isinstance(item, _DATA) and name[0] != "_" and not hasattr(kind, name)
+            name: item
+            for name, item in added
+            if isinstance(item, _DATA) and (name[0] != "_" or _has_init_variables(kind)) and not hasattr(kind, name)
         } | {field.name: getattr(value, field.name) for field in dataclasses.fields(kind)}
     if hasattr(kind, "model_validate_json"):
         fields = {name: getattr(value, name, None) for name in kind.model_fields}

@@ -334,7 +334,9 @@ class Execution(WorkflowLoop):
         await self.create_future()
         raise asyncio.CancelledError
 
-    async def decode(self, decode: Decoder, payload: bytes, what: str, has_defaults: bool = True) -> Any:
+    async def decode(
+        self, decode: Decoder, payload: bytes, what: str, has_defaults: bool = True, marked: bytes | None = None
+    ) -> Any:
         """Returns a recorded value or error. All of them pass through here, so that each mismatch pauses the run."""
         try:
             given = parse(payload)
@@ -342,10 +344,11 @@ class Execution(WorkflowLoop):
             if value is given or not has_defaults or type(given) not in (dict, list):
                 return value
             occurrence = self._decoded[what] = self._decoded.get(what, -1) + 1
-            if completed := _defaults.record(decode, value, given, payload):
-                fixed = await self._fix_defaults(what, occurrence, completed)
-                payload, value = _defaults.restore(decode, fixed, payload, value)
-            warn_if_unstable(decode, payload, value)
+            if marked is not None:
+                value, has_defaults = _defaults.keep_unset(decode, value, marked)
+            if has_defaults and (own := _defaults.record(decode, value, given, payload)):
+                return _defaults.settled(decode, own, await self._fix_defaults(what, occurrence, own), payload, value)
+            warn_if_unstable(decode, value, lambda: _defaults.decoded(decode, payload, marked))
             return value
         except (ValueError, RecursionError) as error:
             await self.mismatch(what, error)

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
-from . import _cleanup, _refusals
+from . import _cleanup, _defaults, _refusals
 from . import _frames as frames
 from ._annotations import Annotation
 from ._attempts import Invocation, NestedCalls, current
@@ -243,7 +243,10 @@ class Step(Generic[P, R]):
             if is_checked:
                 self._hazards.check_arguments(self.name, description, self._describer.describe(args, kwargs))
             what = f"the result of step '{self.name}'"
-            result: R = await execution.decode(codec.decode, payload, what)
+            marked, payload = payload, _defaults.unmarked(payload)
+            result: R = await execution.decode(
+                codec.decode, payload, what, marked=None if marked is payload else marked
+            )
             if call.flags & frames.COMPARE:
                 if problem := mix_up(codec, result, payload):
                     execution.doubt(f"{what} may have changed: {problem}")

@@ -60,9 +60,12 @@ class Input:
         default = inspect.Parameter.empty if name is None else inspect.signature(function).parameters[name].default
         self._has_default = default is not inspect.Parameter.empty
         self._may_hide_none = self._has_default and default is not None
-        #: The default, if another process may evaluate it to other data.
-        self.recorded_default = default if self._has_default and not _defaults.is_blank(default, default) else None
+        self.default = default
         self._copied = (default,) if _needs_copies(default, function) else ()
+
+    def records_default(self) -> bool:
+        """Whether the parameter has a default that another process may evaluate to another value."""
+        return self._has_default and self.annotation.lenient.hint not in (None, type(None))
 
     def arguments(self, value: Any, owner: str) -> tuple[Any, ...]:
         """Returns no argument or one. Raises `UndecodableInput`."""
@@ -119,34 +122,34 @@ class Workflow(Generic[In, Out]):
 
     async def _run(self, payload: bytes) -> Out:
         given = parse(payload)
-        arguments, decode = self._input.arguments(given, self.name), self._input.annotation.decode
+        arguments = self._input.arguments(given, self.name)
         execution = required("a workflow")
         execution.workflow = self
         if arguments and given is not None and arguments[0] is not given:
             execution.compare("input", "", payload, arguments[0])
-            payload, value = await self._fixed(execution, arguments[0], given, payload)
-            warn_if_unstable(decode, payload, value)
-            arguments = (value,)
-        elif given is None and (default := self._input.recorded_default) is not None:
-            payload, value = await self._fixed(execution, default, given, payload)
-            if value is not default:
-                warn_if_unstable(decode, payload, value)
+            arguments = (await self._fixed(execution, arguments[0], given, payload),)
+        elif given is None and self._input.records_default():
+            value = await self._fixed(execution, default := self._input.default, given, payload)
             # Code may compare an unchanged default with `is`.
             arguments = arguments if _defaults.is_same(default, value) else (value,)
         # The frame lives as long as the execution.
         del given
         return await self.function(*arguments)
 
-    async def _fixed(self, execution: Execution, value: object, given: Any, payload: bytes) -> tuple[bytes, Any]:
-        """Returns the JSON and the value of the input as the first execution completed it."""
+    async def _fixed(self, execution: Execution, value: object, given: Any, payload: bytes) -> Any:
+        """Returns the input as the first execution completed it."""
         decode = self._input.annotation.decode
-        if (record := _defaults.record(decode, value, given, payload)) is None:
-            return payload, value
-        record = await execution.call(frames.FIX_INPUT, payload=record).reply()
+        if (own := _defaults.record(decode, value, given, payload)) is None:
+            warn_if_unstable(decode, value, lambda: _defaults.decoded(decode, payload))
+            return value
+        record = await execution.call(frames.FIX_INPUT, payload=own).reply()
         try:
-            return _defaults.restore(decode, record, payload, value)
+            value = _defaults.settled(decode, own, record, payload, value)
         except (ValueError, RecursionError) as error:
             await execution.mismatch("the input with its defaults", error)
+        if record != own and (lost := _defaults.lost_field(record, value)):
+            execution.suspect(f"the input has lost the field '{lost}', whose default was recorded")
+        return value
 
 
 class _Decorator(Protocol):

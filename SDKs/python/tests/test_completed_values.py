@@ -79,7 +79,7 @@ def executions(name: str, payload: bytes) -> list[Any]:
         decode = Codec(classes(draw)[name]).decode
         value = decode(given := parse(payload))
         if record := _defaults.record(decode, value, given, payload):
-            _, value = _defaults.restore(decode, first := first or record, payload, value)
+            value = _defaults.restore(decode, first := first or record, payload, value)
         values.append(value)
     return values
 

@@ -83,14 +83,12 @@ async def test_a_replay_gets_the_defaults_of_the_first_execution(kind: Any, give
 @pytest.mark.parametrize(
     ("kind", "given"),
     [
-        (Order, {"lines": [KEY], "first": KEY, "options": {"tries": 1}}),
-        (Options, {"tries": 0}),
-        (Payment, {"secret": "", "paymentKey": KEY["key"]}),
+        (Order, {"lines": [KEY], "first": KEY, "options": {"tries": 1, "tags": []}, "groups": {}}),
+        (Options, {"tries": 0, "tags": []}),
+        (Payment, {"secret": "", "paymentKey": KEY["key"], "lines": {}}),
     ],
 )
-async def test_an_input_without_drawn_defaults_is_not_recorded_again(
-    kind: Any, given: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_complete_input_is_not_recorded_again(kind: Any, given: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("flotilla._frames.FIX_INPUT")
     async with node_with(watching(kind, [])) as node:
         await (await node.start("buying", given, signal=(proceed, None))).result()
@@ -214,9 +212,9 @@ class Nested(Keyed):
         (Locked, []),
         (Secret, ["Secret.token"]),
         (Private, ["Private._nonce"]),
-        (Mistyped, ["Mistyped.loose", "Mistyped.invalid"]),
+        (Mistyped, []),
         (Stamped, []),
-        (Nested, ["Late.nonce"]),
+        (Nested, []),
     ],
 )
 async def test_an_unstable_member_is_logged_once_and_the_default_beside_it_is_kept(
@@ -237,7 +235,7 @@ async def test_an_unstable_member_is_logged_once_and_the_default_beside_it_is_ke
         await run.result()
     first, second = seen
     assert first.key == second.key
-    assert kind is not Stamped or first.stamp == second.stamp
+    assert kind not in (Stamped, Mistyped, Nested) or first == second
     assert kind is not Mistyped or type(second.loose) is UUID
     assert [text.split()[0] for text in caplog.messages if "differs each time" in text] == unstable
 

@@ -88,6 +88,7 @@ def program(now: str, name: str, seen: list[Any]) -> flotilla.Workflow[Any, None
         ("Typed", {"entry": {}}),
         ("Imported", {}),
         ("Validated", {}),
+        ("Prefixed", {}),
         ("Clock", {}),
         ("Clock", {"ref": ""}),
         ("Line", None),
@@ -112,8 +113,7 @@ async def test_another_process_gets_the_same_input(
         assert second.model_dump(exclude_unset=True) == {"lines": [{"sku": "a"}, {"sku": "b"}]}
 
 
-@pytest.mark.parametrize("member", ["Private._ref", "Prefixed.ref"])
-async def test_a_time_that_cannot_be_recorded_is_logged(member: str, caplog: pytest.LogCaptureFixture) -> None:
-    async with node_with(program("early", member.split(".")[0], [])) as node:
+async def test_a_time_that_cannot_be_recorded_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    async with node_with(program("early", "Private", [])) as node:
         await until_waiting(await node.start("buying", {}))
-    assert member in caplog.text
+    assert "Private._ref" in caplog.text
