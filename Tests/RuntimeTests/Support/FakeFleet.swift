@@ -2,6 +2,7 @@ import FlotillaIO
 import FlotillaRaft
 
 @testable import FlotillaAPI
+@testable import FlotillaActors
 @testable import FlotillaFleet
 @testable import FlotillaValues
 
@@ -34,8 +35,15 @@ extension FakeNode {
         var machine = MachineStatus(node: 1, load: 0.25, diskSize: 1_000, diskLeft: 900, checkpoints: 7)
         machine.isReady = true
         machine.recentFailures = [RecentFailures(type: "order", count: 2, latest: "order-17", secondsAgo: 5)]
-        return FleetFacts(
-            view: FleetView(state: Self.fleetState, observation: FleetObservation(now: 0)), machines: [machine])
+        var holdings = GroupHoldings(active: 3, owned: [:])
+        holdings.queues = [QueueHealth(name: "imports", running: 1, queued: 2, oldestSeconds: 30)]
+        let (node, group) = (NodeID(1), GroupID(99))
+        let membership = GroupMembership(
+            incarnation: 1, leader: node, isLeader: true, lastTerm: 2, lastIndex: 9, commitIndex: 9, appliedIndex: 9,
+            members: [:], voters: [node], learners: [], isJoint: false, caughtUp: [node], nextReplica: 2)
+        var view = FleetView(state: Self.fleetState, observation: FleetObservation(now: 0))
+        view.inspections[group] = [node: GroupInspection(group: group, membership: membership, holdings: holdings)]
+        return FleetFacts(view: view, machines: [machine])
     }
 
     func cluster(_ id: String) async throws -> ClusterStatus {

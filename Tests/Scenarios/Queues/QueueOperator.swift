@@ -77,7 +77,7 @@ final class QueueOperator: @unchecked Sendable {
         let problems = try await nodes.insisting("the status is known", within: Self.patience) {
             try await $0.facts(maxAge: .zero).problems
         }
-        guard problems.map(\.code).filter([.queueBlocked, .scheduleFailing].contains) == expected else {
+        guard problems.map(\.code).filter({ $0 == .queueBlocked || $0 == .scheduleFailing }) == expected else {
             throw ScenarioFailure("the status has \(problems), and not \(expected)")
         }
     }
