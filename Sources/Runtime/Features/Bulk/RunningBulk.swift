@@ -97,7 +97,9 @@ struct RunningBulk: RunningFeature, BulkCalls {
         }
         guard runs.contains(where: { $0?.queue != nil }) else { return }
         let unknown = zip(ids, runs).filter { $1 == nil }.map(\.0)
-        state.ids = runs.compactMap(\.self).inQueueOrder().map(\.workflowID) + unknown
+        let known = runs.compactMap(\.self).inQueueOrder().map(\.workflowID)
+        // A run that could not be read may be queued.
+        state.ids = order.endsRuns ? unknown + known : known + unknown
         state.isSerial = true
     }
 

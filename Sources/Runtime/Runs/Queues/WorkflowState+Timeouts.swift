@@ -63,23 +63,26 @@ extension Run {
     var planAfterTimeout: RetryPlan? {
         guard isTimedOut, status == .cancelled || status == .terminated else { return nil }
         var plan = RetryPlan()
-        guard let time = steps[.endRequest]?.recordedAt else { return plan }
+        guard let position = steps[.endRequest] else { return plan }
+        let time = position.recordedAt
+        // The owner has listed the steps that were running. If that list is encrypted, they count as cleanup too.
+        let running = (try? JSONCoding.decode(Set<StepKey>.self, from: position.value)) ?? []
+        // Unless one of them has hung, the run was terminated in its cleanup, which may have no record yet.
+        plan.isCompensated = status == .terminated && running.allSatisfy { outcome(of: RecordKey(.step, $0)) != nil }
+        archives?.visit { if $1.lastAt > time { plan.isCompensated = true } }
         var firstStepAt = time
         steps.visit { key, step in
-            if step.startedAt > time, !InnerKey.isInner(key) { plan.isCompensated = true }
+            if step.recordedAt > time, !running.contains(key), !InnerKey.isInner(key) { plan.isCompensated = true }
             if RecordKey(.step, key).isEffect, step.recordedAt < firstStepAt {
                 (plan.forkStep, firstStepAt) = (key, step.recordedAt)
             }
         }
         for (key, failed) in attempts.sorted() where failed.failedAt > time {
-            // A step that was cancelled before its first attempt took no time.
-            if failed.startedAt > time, failed.effort.duration > 0 || !failed.failure.isOfFlotilla {
-                plan.isCompensated = true
-            }
+            if !running.contains(key) { plan.isCompensated = true }
             plan.interruptedSteps.append(key)
         }
         timers.visit { if $1.startedAt > time { plan.isCompensated = true } }
-        if progress.values.contains(where: { $0.begunAt > time }) { plan.isCompensated = true }
+        if progress.contains(where: { $1.begunAt > time && !running.contains($0) }) { plan.isCompensated = true }
         return plan
     }
 }

@@ -70,7 +70,7 @@ extension StartOptions {
         if !Self.priorities.contains(priority) { return "priority must be from -1000 to 1000, got \(priority)" }
         if delay != nil, debounce != nil { return "debounce is a delay already; give only one of them" }
         if let debounceMax, debounce.map({ $0 > debounceMax }) ?? true {
-            return "debounceMax requires a debounce that is no longer"
+            return "debounceMax requires debounce, and must be at least as long"
         }
         if gracePeriod != nil, timeout == nil { return "a grace period requires a timeout" }
         for (name, duration) in [("delay", delay), ("the grace period", gracePeriod)] {

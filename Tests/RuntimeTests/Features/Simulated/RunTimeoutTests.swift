@@ -87,4 +87,30 @@ struct RunTimeoutTests {
             #expect(try await node.list().runs.map(\.workflowID) == ["late", "r3"])
         }
     }
+
+    @Test("a retry is refused after a refund that was archived, or cut off before its record", arguments: [0, 5])
+    func hiddenCleanup(seconds: Int) async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            do {
+                return try await context.receive(Samples.go)
+            } catch let error as WorkflowError where error.code == .cancelled {
+                _ = try await context.step("refund") { step in
+                    effects.add("refund")
+                    try await step.clock.sleep(for: .seconds(seconds))
+                    return String(repeating: "x", count: 20_000)
+                }
+                throw error
+            }
+        }
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.limits.endedBytesInMemory = 0 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order], configure: configure) { simulation in
+            let node = try simulation.node(1)
+            let options = StartOptions(timeout: .seconds(5), gracePeriod: .milliseconds(500))
+            try await node.start(order, id: "order", input: 0, options: options)
+            await simulation.advance(by: .seconds(30))
+            try #require(effects.lines == ["refund"])
+            await Samples.expect(.wrongState) { try await node.control("order", .retry) }
+        }
+    }
 }
