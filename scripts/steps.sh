@@ -81,16 +81,18 @@ run_steps() { # LANES NAME...
 
 # Shows the end of each failed step's log, and exits.
 finish() {
-    local passed=0 failed=0 log
+    local passed=0 failed=0 names='' log
     for log in "$logs"/*.log; do
         if [[ -e ${log%.log}.passed ]]; then
             passed=$((passed + 1))
         else
             failed=$((failed + 1))
+            names+=" $(basename "$log" .log)"
             printf '\n== The end of %s\n' "$log"
             tail --lines=60 "$log" | cut -c1-600
         fi
     done
+    [[ -z $names ]] || printf '\nFailed steps:%s\n' "$names"
     printf '\nThe logs are in %s.\n%d passed, %d failed\n' "$logs" $passed $failed
     exit $((failed > 0))
 }
