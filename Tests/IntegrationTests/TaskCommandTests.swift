@@ -64,8 +64,8 @@ struct TaskCommandTests {
             }
             first.send(signal: SIGKILL)
             let second = try await worker(desk, "second", "--concurrency", "3", tasks[0], tasks[1], "sum=cat")
-            // wc counts the new line as well, where there is one.
-            #expect(try await run.value == "{\"sum\":[3,5,4,5,4,6]}\n")
+            // wc also counts the newline that ends the input.
+            #expect(try await run.value == "{\"sum\":[4,6,5,6,5,7]}\n")
             let shown = try await desk.flotilla("graph", "show", "words")
             #expect(shown.contains("└─ count") && shown.contains("6 of 6"), "\(shown)")
             #expect(try await desk.flotilla("graph", "show", "words", "--dot").contains(#""split" -> "count""#))
