@@ -66,16 +66,17 @@ extension RunExecution {
         }
     }
 
-    /// Pauses the run if an added call may be the new side of a patch whose old side ran during a rollback.
-    func checkRestoredPatches(before call: RecordKey, madeAt position: Int64) throws {
+    /// Pauses the run if a new call may be the new side of a patch whose old side ran during a rollback.
+    func checkRestoredPatches(before call: RecordKey) throws {
+        guard state.withLock({ $0.unclaimed.hasRollback }) else { return }
         for name in state.withLock({ $0.patches.keys.map(\.text) }).sorted() {
             let marker = ReplayMarker(.unpatched, RecordKey(.step, StepKey(name, 0)))
             guard let time = recorded.steps[marker.key]?.recordedAt,
-                let step = state.withLock({ $0.unclaimed.firstEffect(after: max(time, position)) })
+                let step = state.withLock({ $0.unclaimed.firstEffect(after: time) })
             else { continue }
             throw pause(
                 "code without the patch '\(name.dropFirst(StepKey.patchPrefix.count))' has run step \(step.key), and this "
-                    + "code starts step \(call.key) before it",
+                    + "code starts step \(call.key) without having called that one",
                 remedy: "deploy the code without the patch",
                 accepting: "starts the call, so that the run may take both sides of the patch")
         }

@@ -42,6 +42,7 @@ extension RunExecution {
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         try checkRace("starts \(call.kind) \(call.key)")
         try checkNewBranchErrors()
+        if call.isEffect { try checkRestoredPatches(before: call) }
         guard let later else {
             try checkRetried(call, madeAt: position)
             markBypassedCalls()
@@ -56,7 +57,6 @@ extension RunExecution {
         if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
             try pause(passing: patch, at: call)
         }
-        if call.isEffect { try checkRestoredPatches(before: call, madeAt: position) }
         if call.isEffect, !call.key.hasKey, !isStrict, !mutated(.ignoresPatchMarkers),
             let marker = state.withLock({ $0.unclaimed.patch(soonAfter: position) })
         {

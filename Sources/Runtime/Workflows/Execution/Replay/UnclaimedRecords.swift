@@ -41,6 +41,8 @@ struct UnclaimedRecords {
     private(set) var isUnderBaseline = false
     /// False for a run whose differences are not checked.
     private(set) var hasHistory = false
+    /// Whether code has continued the run without a patch that the run had taken.
+    private(set) var hasRollback = false
 
     /// From each unrecorded call to its cancellation. If a deploy has added it, the code has skipped the steps in between.
     private var interruptions: [(start: Int64, end: Int64)] = []
@@ -60,7 +62,7 @@ struct UnclaimedRecords {
 
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
-            && open.isEmpty && (interruptions.isEmpty && failedBranch == nil || passed.isEmpty)
+            && open.isEmpty && (interruptions.isEmpty && failedBranch == nil && !hasRollback || passed.isEmpty)
     }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
@@ -92,6 +94,7 @@ struct UnclaimedRecords {
             return true
         }
         run.steps.visit { key, step in
+            if ReplayMarker(key)?.kind == .unpatched { hasRollback = true }
             // A map records its items before any branch can pause the run, and a rollback must not find that record.
             guard key != .endRequest, !InnerKey.isInner(key), !key.name.text.hasPrefix(FanOut.itemsPrefix) else {
                 return

@@ -109,4 +109,31 @@ import Testing
         }
         #expect(world.effects == ["check", "recheck", "charge", "ship after charge"])
     }
+
+    @Test(
+        "a patch that is deployed again does not run a step that it has moved behind a wait", arguments: [false, true])
+    func movedBehindWait(sleeps: Bool) async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let isNew = hasPatch ? try await context.patched("gateway") : false
+                _ = try await context.receive(Semantics.proceed)
+                if !isNew { try await world.step("early charge", context) }
+                _ = try await context.receive(Semantics.proceed)
+                if sleeps { try await context.sleep(for: .seconds(1)) }
+                if isNew { try await world.step("late charge", context) }
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            for hasPatch in [false, true] {
+                try await deploy(code(hasPatch: hasPatch), simulation)
+                try await simulation.signal("run", Semantics.proceed, 1, from: ("test", hasPatch ? 2 : 1))
+                await simulation.advance(by: .seconds(3))
+            }
+            try #require(try await pauseReason(simulation).contains("without the patch 'gateway'"))
+            try await deploy(code(hasPatch: false), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["early charge"])
+    }
 }
