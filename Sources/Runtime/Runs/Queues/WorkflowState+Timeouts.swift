@@ -47,6 +47,8 @@ extension WorkflowState {
 extension Run {
     fileprivate static let timeoutPrefix = "timed out after "
 
+    package var hasTimeout: Bool { gate?.timeout ?? 0 > 0 }
+
     /// Whether its timeout has ended the run, or is ending it.
     package var isTimedOut: Bool {
         gate?.hasExpired == true && status != .completed

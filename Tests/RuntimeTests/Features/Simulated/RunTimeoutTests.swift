@@ -113,4 +113,28 @@ struct RunTimeoutTests {
             await Samples.expect(.wrongState) { try await node.control("order", .retry) }
         }
     }
+
+    @Test("a retry is refused after a refund that began beside a hung step")
+    func cleanupBesideHungStep() async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            async let hung: Void = context.step("fetch") { try await $0.clock.sleep(for: .seconds(900)) }
+            if (try? await context.receive(Samples.go)) == nil {
+                try await context.step("refund") { step in
+                    effects.add("refund")
+                    try await step.clock.sleep(for: .seconds(5))
+                }
+            }
+            try await hung
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            let options = StartOptions(timeout: .seconds(5), gracePeriod: .milliseconds(500))
+            try await node.start(order, id: "order", input: 0, options: options)
+            await simulation.advance(by: .seconds(30))
+            try #require(effects.lines == ["refund"])
+            await Samples.expect(.wrongState) { try await node.control("order", .retry) }
+        }
+    }
 }

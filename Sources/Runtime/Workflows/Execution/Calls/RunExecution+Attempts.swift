@@ -54,7 +54,9 @@ extension RunExecution {
             // A time limit counts from the first attempt of the first owner, so that beginning is recorded too.
             // In strict mode, that record keeps changed code from passing over a step in doubt, or taking its key.
             // Of an undo step, it keeps code without the error from going on.
-            let isStartRecorded = call.policy?.timeLimit != nil || isStrict || call.undoCause != nil && followsRelease4
+            // After a timeout, it keeps a run that has begun to clean up from being retried.
+            let isCleanup = call.undoCause != nil || recorded.hasTimeout && cancel.isMade
+            let isStartRecorded = call.policy?.timeLimit != nil || isStrict || isCleanup && followsRelease4
             if stop == nil, call.runs == .atMostOnce || isStartRecorded && begunAt == nil {
                 _ = try await proposeUncancellably(
                     .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))
