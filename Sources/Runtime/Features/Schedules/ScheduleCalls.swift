@@ -100,18 +100,16 @@ extension WorkflowRouter {
         // cannot be read can still be changed.
         switch command {
         case .replace(let wanted):
-            if let known = try? await schedule(name), known.schedule == wanted,
-                known.problem == nil || wanted.input != .null
-            {
-                return known
-            }
+            if let known = try? await schedule(name), known.schedule == wanted { return known }
         case .resume:
             if let known = try? await schedule(name), !known.isPaused { return known }
         case .pause, .trigger, .backfill: break
         }
-        return try await naming(name) { id in
+        let reply = try await naming(name) { id in
             try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
         }
+        guard reply.problem == ScheduleState.omittedInput else { return reply }
+        return (try? await schedule(name)) ?? reply
     }
 
     package func deleteSchedule(_ name: String) async throws {

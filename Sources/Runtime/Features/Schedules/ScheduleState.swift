@@ -164,12 +164,14 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         return time
     }
 
+    static let omittedInput = "the input is too large to be shown; firings still get it"
+
     /// The description, without an input that would make it too large for a message.
     var reply: ScheduleDescription {
         var reply = description
         guard (try? JSONCoding.encode(reply).count) ?? 0 > WorkflowLimits.messageBytesMax - 1_024 else { return reply }
         (reply.schedule.input, reply.note) = (.null, String(note.unicodeScalars.prefix(1_000)))
-        reply.problem = reply.problem ?? "the input is too large to be shown; firings still get it"
+        reply.problem = Self.omittedInput
         return reply
     }
 

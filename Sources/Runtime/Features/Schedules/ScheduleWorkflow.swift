@@ -15,7 +15,10 @@ package enum ScheduleWorkflow {
 
     package static let workflow = Workflow<ScheduleState, ScheduleState>(typeName, version: 1) { state, context in
         let known = context.variable(state)
-        context.answer(description) { _ in known.value.reply }
+        // The input may exceed the limit of a user's query.
+        context.execution.setQuery(description.name) { _ in
+            try encodeValue(known.value.description, "the description of a schedule")
+        }
         var keeper = ScheduleKeeper(state: state, published: known, context: context)
         for _ in 0..<eventsMax {
             try await keeper.handleEventOrBackOff()
@@ -233,7 +236,9 @@ package struct ScheduleKeeper {
             case .command(.trigger): try await handle(try await context.now().nanoseconds)
             case .command(.backfill(let start, let end)): try await backfill(from: start, to: end)
             }
-        } catch let error as WorkflowError where error.code == .invalidInput || error.code == .stepFailed {
+        } catch let error as WorkflowError
+            where error.code == .invalidInput || error.code == .stepFailed || error.code != .cancelled && keepsOverdue
+        {
             return try await request.reject(error.message)
         }
         // The caller may read the schedule as soon as the reply is recorded.
