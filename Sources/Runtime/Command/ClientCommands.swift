@@ -2,6 +2,7 @@ import FlotillaAPI
 import FlotillaFeatures
 import FlotillaIO
 import FlotillaNode
+import FlotillaRuns
 import FlotillaValues
 
 /// The commands that ask a node over HTTP.
@@ -76,7 +77,10 @@ enum ClientCommands {
             return try await WorkflowResult.print(of: info["id"]?.text ?? "", options)
         }
         if options.has("json") { return Terminal.writeJSON(info) }
-        let reason = info["queue"]?["reason"].map { ": \($0.cell)" }
+        var reason = info["queue"]?["reason"].map { ": \($0.cell)" }
+        if answer.status != 201, let status = WorkflowStatus(name: info["status"]?.text ?? ""), status.isFinished {
+            reason = ": it has ended as \(status), and does not run again"
+        }
         let again = documents["signal"] == nil ? "Already started:" : "Signaled"
         let verb = answer.status != 201 ? again : reason == nil ? "Started" : "Queued"
         Terminal.writeLine("\(verb) \(info["id"]?.cell ?? "") (run \(info["run"]?.cell ?? ""))\(reason ?? "")")

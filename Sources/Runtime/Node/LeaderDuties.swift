@@ -21,11 +21,15 @@ package final class LeaderDuties: Sendable {
         var silent: Set<NodeID> = []
         /// The hold that the groups are to record. Nil while it is unknown, or older members could not record it.
         var isHeld: Bool?
+        /// The held groups whose hold has ended by this node's view, before and after `confirmResumes` has checked it.
+        var toConfirm: Set<GroupID> = []
+        var confirmed: Set<GroupID> = []
         /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
         var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
 
     private let state = Lock(State())
+    private let resumes = Bell()
     private let executorTimeout: Duration
     private let retention: RetentionKeeper
 
@@ -115,9 +119,29 @@ package final class LeaderDuties: Sendable {
         return .later(min(soon, wallNow &+ (due &- time.nanoseconds)))
     }
 
+    /// Keeps a node that has missed a hold from ending it in the groups that it leads. Until the task is cancelled.
+    /// - Parameter isHeld: reads the management group's latest state.
+    func confirmResumes(by isHeld: () async throws -> Bool) async {
+        for await _ in resumes.rings {
+            let groups = state.withLock { exchange(&$0.toConfirm, with: []) }
+            guard !groups.isEmpty, (try? await isHeld()) == false else { continue }
+            state.withLock { state in
+                state.confirmed.formUnion(groups)
+                state.noted.add(groups.sorted())
+            }
+        }
+    }
+
     /// No run can clean up during a hold, so none may time out.
-    private func queueDuty(in machine: WorkflowStateMachine, _ core: NodeCore, isHeld: Bool) -> LeaderDuty {
+    private func queueDuty(
+        in machine: WorkflowStateMachine, of group: GroupID, _ core: NodeCore, isHeld: Bool, isConfirmed: Bool
+    ) -> LeaderDuty {
         let wallNow = core.loop.wallNow
+        if machine.state.timeoutClock.isHeld, !isHeld, !isConfirmed {
+            state.withLock { _ = $0.toConfirm.insert(group) }
+            resumes.ring()
+            return .asked
+        }
         guard isHeld, state.withLock({ $0.isHeld == nil }) else {
             return machine.queueDuty(now: core.loop.now, wallNow: wallNow, isHeld: isHeld)
         }
@@ -130,6 +154,7 @@ package final class LeaderDuties: Sendable {
         let mayArchive = core.featureLevel.agreed >= FeatureLevel.release2
         let mayAssign = core.featureLevel.agreed >= FeatureLevel.release3
         let group = core.hosted[id]
+        let isConfirmed = state.withLock { $0.confirmed.remove(id) != nil }
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
             guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }
             var operations = machine.executors.filter { executor in
@@ -142,7 +167,8 @@ package final class LeaderDuties: Sendable {
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
             let assigning =
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
-            let queues = queueDuty(in: machine, core, isHeld: retentionTime == nil || members.isEmpty)
+            let queues = queueDuty(
+                in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, isConfirmed: isConfirmed)
             let duties = [duty, archiving, assigning, queues]
             for case .ask(let operation) in duties { operations.append(operation) }
             return (operations, duties)

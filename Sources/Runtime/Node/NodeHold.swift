@@ -81,7 +81,7 @@ extension NodeServices {
 
     var holdAnswer: NodeAnswer {
         NodeAnswer(to: InspectHold.self) { [core, engines, features] _ in
-            guard engines.isHeld, engines.runsOnlyBulkOperations, features.allSatisfy(\.isIdle) else { return false }
+            guard engines.haveStoppedForHold, features.allSatisfy(\.isIdle) else { return false }
             guard core.featureLevel.agreed >= FeatureLevel.release4 else { return true }
             return await core.onLoop {
                 core.hosted.all.allSatisfy { group in

@@ -158,6 +158,9 @@ final class NodeServices: Sendable {
             group.addTask { await self.engines.run() }
             group.addTask { await self.followHold() }
             group.addTask {
+                await self.machines.duties.confirmResumes { try await self.groupAccess.freshView().isHeld }
+            }
+            group.addTask {
                 await ClusterReconciler(
                     core: self.core, machines: self.machines, router: self.router,
                     attention: self.machines.pendingHosting, logger: self.logger

@@ -22,16 +22,25 @@ package struct ReportChildEnd: RunRequest {
 }
 
 package struct CloseChild: RunRequest {
-    package typealias Reply = Nothing
+    package struct Reply: Codable, Sendable {
+        var isSpared: Bool?
+    }
+
     package static let name = "closeChild"
     package var id: String
     package var parent: RunID
     package var policy: ParentClosePolicy
+    /// See `OutboxDelivery.sparesSlot`.
+    var sparesSlot: Bool?
 
     package var subject: String? { id }
-    package func perform(on engine: WorkflowEngine) async throws -> Nothing {
+    package func perform(on engine: WorkflowEngine) async throws -> Reply {
+        let key = RunKey(defaultNamespace, id)
+        if sparesSlot == true, try await engine.environment.withMachine({ $0.state.holdsWantedSlot(key) }) {
+            return Reply(isSpared: true)
+        }
         try await engine.closeChild(id, of: parent, policy)
-        return Nothing()
+        return Reply()
     }
 }
 

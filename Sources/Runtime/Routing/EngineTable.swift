@@ -122,10 +122,8 @@ package final class EngineTable: Sendable {
     /// How many workflow functions are in memory on this node.
     package var executionCount: Int { engines.reduce(0) { $0 + $1.state.withLock { $0.running.count } } }
 
-    package var runsOnlyBulkOperations: Bool {
-        engines.allSatisfy { engine in
-            engine.state.withLock { $0.running.keys.allSatisfy { InternalID.isBulkOperation($0.workflowID.text) } }
-        }
+    package var haveStoppedForHold: Bool {
+        isHeld && engines.allSatisfy { !$0.owesHoldRecord && $0.state.withLock { $0.runsOnlyBulkOperations } }
     }
 
     /// Gives running steps their grace period before the node stops. Everything else on the node still works meanwhile.

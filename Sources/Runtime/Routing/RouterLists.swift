@@ -103,6 +103,7 @@ extension WorkflowRouter {
                 }
                 return count
             }
+            try await core.loop.sleep(for: .milliseconds(2 * (20 - attemptsLeft)))
             (earlier, attemptsLeft) = (crossed, attemptsLeft - 1)
         }
     }

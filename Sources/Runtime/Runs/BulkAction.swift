@@ -48,14 +48,17 @@ package struct BulkOrder: Codable, Sendable {
         package init(name: String, value: [UInt8]) { (self.name, self.value) = (name, value) }
     }
 
-    /// A signal or a move. It leaves a run in the filter, so each later execution would be listed again.
+    /// A signal, a move or a cancellation. It can leave a run in the filter, so each later execution would be listed again.
     package struct Change: Codable, Hashable, Sendable {
         var signal: String?
         var sender: String
         var target: WorkflowTarget?
+        /// When the operation began, if it cancels runs.
+        var cancelsFrom: Int64?
 
         func isApplied(to run: Run) -> Bool {
-            target?.isReached(by: run)
+            if let cancelsFrom { return run.formerCancellationAt >= cancelsFrom }
+            return target?.isReached(by: run)
                 ?? (signal.flatMap { run.messages?.senders[Mailbox(.signal, $0).sender(sender)] } != nil)
         }
     }
@@ -83,7 +86,11 @@ package struct BulkOrder: Codable, Sendable {
         (self.action, self.filter, self.reason, self.signal) = (action, filter, reason, signal)
     }
 
-    package var change: Change { Change(signal: signal?.name, sender: sender, target: target) }
+    package var change: Change {
+        Change(
+            signal: signal?.name, sender: sender, target: target,
+            cancelsFrom: action == .cancel && target == nil ? filter.createdBefore : nil)
+    }
 
     /// Whether it frees the slots of runs, which would start the queued ones.
     package var endsRuns: Bool { action == .cancel || action == .terminate }
@@ -95,7 +102,7 @@ package struct BulkOrder: Codable, Sendable {
         let began = filter.createdBefore ?? .max
         let isDone =
             switch action {
-            case .cancel: run.cancellation != nil
+            case .cancel: run.cancellation != nil || change.isApplied(to: run)
             case .terminate: run.status == .terminated
             case .pause: run.status == .paused
             // A run that has paused or failed again is not changed a second time.

@@ -148,8 +148,7 @@ package struct Run: Sendable {
     private struct Interruption: Hashable, Sendable {
         var time: Int64 = 0
         var pausedOwner: PausedOwner?
-
-        var unlessEmpty: Interruption? { self == Interruption() ? nil : self }
+        var formerCancellationAt: Int64 = 0
     }
 
     /// Counts the starts of the group; lists go by it.
@@ -228,12 +227,24 @@ package struct Run: Sendable {
     /// When the run was last taken from an owner; 0 if never. A step that was reached by then may have had its effect.
     package var interruptedAt: Int64 {
         get { interruption?.time ?? 0 }
-        set { interruption = Interruption(time: newValue, pausedOwner: pausedOwner).unlessEmpty }
+        set { changeInterruption { $0.time = newValue } }
     }
 
     package var pausedOwner: PausedOwner? {
         get { interruption?.pausedOwner }
-        set { interruption = Interruption(time: interruptedAt, pausedOwner: newValue).unlessEmpty }
+        set { changeInterruption { $0.pausedOwner = newValue } }
+    }
+
+    /// The time of the last cancellation of an earlier execution, or 0. From `FeatureLevel.release4` on.
+    var formerCancellationAt: Int64 {
+        get { interruption?.formerCancellationAt ?? 0 }
+        set { changeInterruption { $0.formerCancellationAt = newValue } }
+    }
+
+    private mutating func changeInterruption(_ change: (inout Interruption) -> Void) {
+        var next = interruption ?? Interruption()
+        change(&next)
+        interruption = next == Interruption() ? nil : next
     }
 
     /// The same text; the usual one takes no memory.

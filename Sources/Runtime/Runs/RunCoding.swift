@@ -86,6 +86,7 @@ extension Run {
         if let lease { writer.message(113) { lease.write(to: &$0) } }
         if let build { writer.stringAlways(114, build) }
         writer.bool(115, hasOutdatedExecution)
+        writer.signed(116, formerCancellationAt)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -206,6 +207,7 @@ private struct RunHeader {
     var dispatch = Run.Dispatch()
     var semantics = SemanticsVersion.v1
     var interruptedAt: Int64 = 0
+    var formerCancellationAt: Int64 = 0
     var pausedOwner: Run.PausedOwner?
     var retryPlan: RetryPlan?
     var tenure: UInt32 = 0
@@ -288,6 +290,7 @@ private struct RunHeader {
         case 113: dispatch.lease = try WorkerLease(from: &reader)
         case 114: dispatch.build = try reader.string()
         case 115: dispatch.isOutdated = try reader.bool()
+        case 116: formerCancellationAt = try reader.signed()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -323,7 +326,7 @@ private struct RunHeader {
         run.content = content
         run.deeds = deeds
         run.dispatch = dispatch.unlessEmpty
-        (run.semantics, run.interruptedAt) = (semantics, interruptedAt)
+        (run.semantics, run.interruptedAt, run.formerCancellationAt) = (semantics, interruptedAt, formerCancellationAt)
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)
         (run.gate, run.queueRecord, run.successor) = (gate, queueRecord, successor)

@@ -50,6 +50,7 @@ package struct WorkflowSnapshot: SnapshotView {
                     writer.message(5) { type.write(to: &$0) }
                 }
                 writer.varint(6, UInt64(executor.tenure))
+                if let first = executor.firstHeldTenure { writer.varintAlways(7, UInt64(first)) }
             }
         }
         for type in knownTypes.sorted() { writer.message(2) { type.write(to: &$0) } }
@@ -140,6 +141,7 @@ extension WorkflowState.Executor {
                 var inner = try reader.message()
                 executor.capabilities.insert(try WorkflowType(from: &inner))
             case 6: executor.tenure = try reader.uint32()
+            case 7: executor.firstHeldTenure = try reader.uint32()
             default: throw reader.unknownField(in: "an executor")
             }
         }

@@ -58,6 +58,14 @@ extension WorkflowState {
         assign(sequence)
     }
 
+    /// The same for a run whose owner was lost, and may have been on hold.
+    private mutating func reassignOrphan(_ sequence: UInt64, at time: Int64) {
+        let isIdle =
+            timeoutClock.isHeld
+            && startOrder[sequence].flatMap { key in runs.read(key) { mayBeExecuting($0, key) } } == false
+        if isIdle { assign(sequence) } else { reassign(sequence, at: time) }
+    }
+
     /// Has a live node record the steps that a paused run's worker is finishing.
     /// - Returns: false if there is no such run or node.
     mutating func reassignPaused(_ address: RunAddress, lease: UInt64, _ context: ApplyContext) -> Bool {
@@ -81,7 +89,7 @@ extension WorkflowState {
             guard run.status == .running, let owner = run.owner, !isOwned(run, by: owner) else { return nil }
             return run.sequence
         }
-        if let sequence = sequence ?? nil { reassign(sequence, at: time) }
+        if let sequence = sequence ?? nil { reassignOrphan(sequence, at: time) }
     }
 
     /// The type and the owner that a run gets if it is assigned now.
@@ -159,7 +167,7 @@ extension WorkflowState {
     /// Assigns up to `limit` runs: orphans first, then parked runs, then dormant runs that are due.
     mutating func assignWaiting(limit: Int, wakingUntil due: Int64?, at time: Int64) {
         let (orphans, parked) = unassigned(limit: limit)
-        for sequence in orphans { reassign(sequence, at: time) }
+        for sequence in orphans { reassignOrphan(sequence, at: time) }
         for sequence in parked { assign(sequence) }
         guard let due else { return }
         for _ in orphans.count + parked.count..<limit {

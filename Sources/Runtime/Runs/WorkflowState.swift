@@ -60,6 +60,8 @@ package struct WorkflowState: Sendable {
         package var capabilities: Set<WorkflowType>
         /// Rises when the node loses its runs, which makes all of them orphans at once. It is 0 below `FeatureLevel.release3`.
         package var tenure: UInt32 = 0
+        /// During a hold, the node executes no run of this tenure or a later one.
+        var firstHeldTenure: UInt32?
     }
 }
 
@@ -112,14 +114,14 @@ package struct WorkflowChanges: Sendable {
     package var outbox = false
     /// The next expiry or the number of remembered IDs may have changed.
     package var rememberedIDs = false
-    /// A hold has begun or ended, which moves the deadlines of timeouts.
+    /// A hold has begun or ended.
     package var hold = false
     /// Changes to the history of checkpoints, in their order.
     package var checkpoints: [CheckpointChange] = []
 
     /// Whether nobody waits for any of it.
     package var isEmpty: Bool {
-        runs.isEmpty && told.isEmpty && published.isEmpty && childEnds.isEmpty && !executors && !everything
+        runs.isEmpty && told.isEmpty && published.isEmpty && childEnds.isEmpty && !executors && !hold && !everything
     }
 }
 

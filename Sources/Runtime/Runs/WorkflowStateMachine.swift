@@ -143,7 +143,7 @@ public final class WorkflowStateMachine: StateMachine {
         if isLeader, changes.outbox { outbox(group) }
         // A seal changes no run, and is to be reported all the same.
         let isSealed = changes.deliveries && state.transfers.sealEpoch != nil
-        if isLeader, isSealed || changes.rememberedIDs || changes.hold || !changes.isEmpty { attention(group) }
+        if isLeader, isSealed || changes.rememberedIDs || !changes.isEmpty { attention(group) }
         if !changes.records.isEmpty { observer?.runsDidRecord(changes, in: self) }
         guard !changes.isEmpty else { return }
         observer?.workflowsDidChange(changes, in: self)

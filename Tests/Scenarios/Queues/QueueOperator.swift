@@ -13,6 +13,7 @@ final class QueueOperator: @unchecked Sendable {
         try await context.child(tick, input: input, options: StartOptions(queue: spare)).result()
     }
     private static let spare = "spare"
+    private static let pulse = "pulse"
     private static let patience: Duration = .seconds(240)
 
     private let nodes: WorkflowNodes
@@ -44,12 +45,47 @@ final class QueueOperator: @unchecked Sendable {
             for (name, limits) in QueueOracle.limits.sorted(by: { $0.key < $1.key }) {
                 try await node.setQueue(name, limits)
             }
+            try await setSchedule(on: node)
         case 5: try await node.bulk.start(BulkRequest(.resume, WorkflowFilter()))
         default:
             var request = BulkRequest([.cancel, .terminate, .pause][choice - 6], WorkflowFilter())
             request.ids = targets.map(\.id)
             for job in targets { oracle.disturb(job, mayEnd: request.action != .pause) }
             try await node.bulk.start(request)
+        }
+    }
+
+    /// Leaves the fleet as the faults and the operator have left it, until nothing has changed for a minute. The status must
+    /// then fail if a run is open that nobody has paused, or if the schedule has not fired.
+    func checkStuckWork() async throws {
+        var last: (open: [String], fired: Int)?
+        while oracle.failure == nil {
+            let (open, fired, problems) = try await nodes.insisting("the open runs are known", within: Self.patience) {
+                node in
+                let page = try await node.list(
+                    WorkflowFilter(statuses: [.running, .parked], type: "queued"), limit: 1_000)
+                guard !page.isPartial else { throw ScenarioFailure("\(page.unavailable) do not respond") }
+                return try await (
+                    page.runs.map(\.workflowID).sorted(), node.schedule(Self.pulse).fired,
+                    node.facts(maxAge: .zero).problems
+                )
+            }
+            if let last, last.open == open {
+                guard problems.isEmpty, !open.isEmpty || last.fired == fired else { return }
+                throw ScenarioFailure("\(open.isEmpty ? [Self.pulse] : open) are stuck, and the status has no problem")
+            }
+            last = (open, fired)
+            try await nodes.world.sleep(for: .seconds(60))
+        }
+    }
+
+    /// Sets a schedule as a program does at each start.
+    func setSchedule(on node: Node) async throws {
+        let schedule = Schedule("tick", everySeconds: 15, input: 0)
+        do {
+            try await node.createSchedule(Self.pulse, schedule)
+        } catch let error as WorkflowError where error.code == .conflict {
+            try await node.changeSchedule(Self.pulse, .replace(schedule))
         }
     }
 
@@ -61,7 +97,9 @@ final class QueueOperator: @unchecked Sendable {
             try await node.start(Self.parent, id: "stuck", input: 1, options: options)
             var schedule = Schedule("tick", everySeconds: 20, input: 0)
             (schedule.options, schedule.overlap) = (options, .allow)
-            if try await node.schedules().isEmpty { try await node.createSchedule("ticks", schedule) }
+            if try await !node.schedules().contains(where: { $0.name == "ticks" }) {
+                try await node.createSchedule("ticks", schedule)
+            }
             if way == 2 { try await node.deleteQueue(Self.spare, force: true) }
         }
         try await expectAfterAMinute(way == 2 ? [.queueBlocked, .scheduleFailing] : [.queueBlocked])

@@ -81,6 +81,9 @@ private final class QueuePlay: @unchecked Sendable {
         }
         try await nodes.untilReady()
         try await setLimits()
+        try await nodes.insisting("the schedule is set", within: Self.patience) {
+            try await operating.setSchedule(on: $0)
+        }
         let end = world.now.advanced(by: run.load)
         try await withThrowingTaskGroup(of: Void.self) { group in
             for queue in QueueOracle.limits.keys.sorted() {
@@ -94,6 +97,7 @@ private final class QueuePlay: @unchecked Sendable {
             try await group.waitForAll()
         }
         try await nodes.untilReady()
+        try await operating.checkStuckWork()
         try await finish()
         try await operating.checkStatus()
     }

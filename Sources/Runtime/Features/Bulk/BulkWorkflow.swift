@@ -47,6 +47,8 @@ struct BulkState: Codable, Sendable {
     var departures: String?
     /// Whether the pass is still at the queued runs. Nil if they need not come first, and below `FeatureLevel.release4`.
     var takesQueued: Bool?
+    /// Whether the pass has missed the queued runs of a cluster. It then ends no run that holds a slot.
+    var sparesSlots: Bool?
     /// Whether `ids` must be changed one at a time.
     var isSerial: Bool?
 }
@@ -144,8 +146,8 @@ private struct BulkRunner {
         } else {
             state.cursor = batch.next
             if batch.next == nil, state.takesQueued == true {
-                state.takesQueued = false
-            } else if batch.next == nil, try await endPass(isPartial: batch.isPartial) {
+                (state.takesQueued, state.sparesSlots) = (false, batch.isPartial)
+            } else if batch.next == nil, try await endPass(isPartial: batch.isPartial || state.sparesSlots == true) {
                 return false
             }
         }
@@ -186,6 +188,7 @@ private struct BulkRunner {
             if state.order.requeuesRuns, page.runs.contains(where: { $0.queue != nil }) {
                 (page.runs, batch.isSerial) = (page.runs.inQueueOrder(), true)
             }
+            if state.sparesSlots == true { page.runs.removeAll { $0.queue?.name != nil && !$0.isQueued } }
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
                 Target(id: $0.workflowID, runID: $0.runID)
             }

@@ -33,7 +33,11 @@ extension NodeGroupAccess: OutboxAccess {
             let started = try await router.start(start, id: id)
             return DeliveryOutcome(runID: started.runID)
         case .closeChild(let policy):
-            _ = try await router.perform(CloseChild(id: id, parent: delivery.runID, policy: policy), on: id)
+            let request = CloseChild(
+                id: id, parent: delivery.runID, policy: policy, sparesSlot: delivery.sparesSlot ? true : nil)
+            guard try await router.perform(request, on: id).isSpared != true else {
+                throw WorkflowError(.unavailable, "the child keeps its slot until its queued siblings have ended")
+            }
         case .retryChild:
             guard var parent = delivery.childsParent else { return DeliveryOutcome() }
             parent.retry = delivery.number

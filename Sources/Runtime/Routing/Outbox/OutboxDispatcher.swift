@@ -17,6 +17,8 @@ package struct OutboxDelivery: Sendable {
     package var end: WorkflowOutcome?
     /// What a child belongs to.
     package var trace: TraceContext?
+    /// Whether a child that holds a slot is closed later, because its slot could start a sibling that is about to be closed.
+    var sparesSlot = false
 
     package var address: RunAddress { RunAddress(workflowID: from.workflowID.text, runID: runID) }
 }
@@ -184,15 +186,26 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
 
     /// Tries what has failed again until it need not be tried any more.
     private func insist(on delivery: OutboxDelivery, of group: GroupID, hasPlace: Bool) async {
-        var attempt = 1
+        var (attempt, delivery) = (1, delivery)
         while true {
             do {
                 try await world.pause(attempt: attempt)
                 let (key, number) = (delivery.from, delivery.number)
-                let isWaiting = try await world.leading(group) { machine in
-                    machine.state.runs[key]?.relations?.outbox[number] != nil
+                let limit = delivery.sparesSlot && !hasPlace ? OutboxChain.servedMax * 4 : 0
+                let closing = try await world.leading(group) { machine -> [String]? in
+                    guard let outbox = machine.state.runs[key]?.relations?.outbox, outbox[number] != nil else {
+                        return nil
+                    }
+                    return outbox.elements(after: 0, limit: limit).filter(\.value.followsParentsEnd).map(
+                        \.value.workflowID)
                 }
-                guard isWaiting == true else { return }
+                guard let closing = closing ?? nil else { return }
+                // The siblings that are failing hold slots too, or cannot be reached.
+                delivery.sparesSlot = state.withLock { state in
+                    closing.contains {
+                        !state.failing.contains(OutboxChain.ID(group: group, from: key, to: ByteText($0)))
+                    }
+                }
             } catch {
                 return
             }
@@ -279,6 +292,11 @@ extension OutboxDelivery {
     fileprivate init(_ run: Run, _ key: RunKey, _ number: UInt64, _ message: OutboxMessage) {
         self.init(from: key, runID: run.runID, execution: run.execution, number: number, message: message)
         trace = run.span
+        sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }
+}
+
+extension OutboxMessage {
+    fileprivate var followsParentsEnd: Bool { if case .closeChild = content { step == nil } else { false } }
 }

@@ -35,10 +35,7 @@ extension WorkflowOperation.AdvanceQueues: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        if let isHeld {
-            state.timeoutClock.setHeld(isHeld, at: context.time)
-            state.changes.hold = true
-        }
+        if let isHeld { state.setHeld(isHeld, at: context.time) }
         let due = state.queues.lines.compactMap { state.dueTime(of: $1) ?? .max <= context.time ? $0 : nil }
         state.queues.touched += due
         state.advanceQueues(limit: Int(limit), firingUntil: context.time, context)

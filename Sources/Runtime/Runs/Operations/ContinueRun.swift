@@ -138,6 +138,9 @@ extension WorkflowState {
         next.relations = closingRelations(former, at: context.time, isLast: false, keeping: Set(kept))?
             .continued(from: former.execution, keeping: kept)
         if !former.hasAnsweredCancellation, former.status != .cancelled { next.cancellation = former.cancellation }
+        if context.featureLevel >= FeatureLevel.release4 {
+            next.formerCancellationAt = former.cancellation?.requestedAt ?? former.formerCancellationAt
+        }
         keep(&former, as: formerID, of: key, context)
         restore(next, for: key)
         assign(next.sequence)

@@ -73,6 +73,7 @@ extension WorkflowState {
         let key = RunKey(context.namespace, workflowID)
         guard let run = runs[key] else { throw absence(of: key) }
         let request = Run.Request(reason: reason, requestedAt: context.time)
+        let isInterrupted = mayBeExecuting(run, key)
         switch (action, run.status) {
         case (.cancel, .running), (.cancel, .parked), (.cancel, .paused):
             guard run.cancellation == nil else { return OperationResult(wasDone: true) }
@@ -84,7 +85,7 @@ extension WorkflowState {
             wake(key, at: context.time)
         case (.terminate, .running), (.terminate, .parked), (.terminate, .paused):
             transition(key) { run in
-                if run.status == .running { run.noteInterruption(at: context.time) }
+                if isInterrupted { run.noteInterruption(at: context.time) }
                 run.status = .terminated
                 run.intervention = request
                 run.finishedAt = context.time
@@ -98,7 +99,7 @@ extension WorkflowState {
                 return executors[node].map { Run.PausedOwner(node: node, registration: $0.registration) }
             }
             transition(key) { run in
-                if run.status == .running { run.noteInterruption(at: context.time) }
+                if isInterrupted { run.noteInterruption(at: context.time) }
                 run.status = .paused
                 // A lease between two owners waits for the next one, as if its owner was lost after the pause.
                 let lost = run.lease.map { _ in Run.PausedOwner(node: run.owner ?? NodeID(0), registration: 0) }

@@ -69,6 +69,10 @@ extension WorkflowOperation.RegisterExecutor: ReplicatedOperation {
         state.executors[node] = WorkflowState.Executor(
             boot: boot, registration: registration, isAlive: true, capabilities: capabilities,
             tenure: known?.tenure ?? 0)
+        // The node applies the hold before it gets the runs of its new tenure.
+        if state.timeoutClock.isHeld {
+            state.executors[node]?.firstHeldTenure = known?.firstHeldTenure ?? (known?.tenure ?? 0) &+ 1
+        }
         state.knownTypes.formUnion(capabilities)
         state.changes.executors = true
         // A later life of a process knows nothing of the runs that the earlier one had.

@@ -31,6 +31,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case advanceQueues(AdvanceQueues)
     case setQueue(SetQueue)
     case requeueRun(RequeueRun)
+    case holdExecutor(HoldExecutor)
     case moveRun(MoveRun)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
@@ -76,6 +77,7 @@ enum OperationNumber: UInt32 {
     case advanceQueues = 110
     case setQueue
     case requeueRun
+    case holdExecutor
     case moveRun = 115
 
     /// The only version of each that there is yet.
@@ -142,6 +144,7 @@ extension WorkflowOperation {
         case .advanceQueues: .advanceQueues(try AdvanceQueues(from: &reader))
         case .setQueue: .setQueue(try SetQueue(from: &reader))
         case .requeueRun: .requeueRun(try RequeueRun(from: &reader))
+        case .holdExecutor: .holdExecutor(try HoldExecutor(from: &reader))
         case .moveRun: .moveRun(try MoveRun(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
@@ -209,6 +212,7 @@ extension WorkflowOperation {
         case .advanceQueues(let operation): operation.encoded
         case .setQueue(let operation): operation.encoded
         case .requeueRun(let operation): operation.encoded
+        case .holdExecutor(let operation): operation.encoded
         case .moveRun(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
@@ -260,6 +264,7 @@ extension WorkflowOperation {
         case .advanceQueues(let operation): operation.subject
         case .setQueue(let operation): operation.subject
         case .requeueRun(let operation): operation.subject
+        case .holdExecutor(let operation): operation.subject
         case .moveRun(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
@@ -303,6 +308,7 @@ extension WorkflowState {
         case .advanceQueues(let operation): try operation.apply(to: &self, context)
         case .setQueue(let operation): try operation.apply(to: &self, context)
         case .requeueRun(let operation): try operation.apply(to: &self, context)
+        case .holdExecutor(let operation): try operation.apply(to: &self, context)
         case .moveRun(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)

@@ -5,7 +5,7 @@ import FlotillaIO
 /// A hold thus changes no run. A run that leaves the group takes its deadline along in the group's time.
 package struct TimeoutClock: Hashable, Sendable {
     /// The group's time at the start of the current hold.
-    var heldSince: Int64?
+    package internal(set) var heldSince: Int64?
     /// The total length of the earlier holds.
     private(set) var lag: Int64 = 0
 

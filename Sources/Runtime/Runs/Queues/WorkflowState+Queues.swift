@@ -137,8 +137,12 @@ extension WorkflowState {
             let old = startOrder[pair.old],
             let new = startOrder[pair.new]
         else { return false }
-        if let limit = gate(of: old)?.debouncedUntil, var gate = gate(of: new), limit < gate.debouncedUntil {
-            (gate.debouncedUntil, gate.dueAt) = (limit, min(gate.dueAt, limit))
+        if let former = gate(of: old), var gate = gate(of: new), former.debouncedUntil < gate.debouncedUntil {
+            (gate.debouncedUntil, gate.dueAt) = (former.debouncedUntil, min(gate.dueAt, former.debouncedUntil))
+            // Otherwise, each start would send the work to the back of a busy queue.
+            if former.phase == .waiting, former.debouncedUntil <= context.time {
+                (gate.phase, gate.ticket, gate.turn) = (.waiting, former.ticket, former.turn)
+            }
             transition(new) { $0.gate = gate }
         }
         cancelUnstarted(old, Run.Request(reason: "superseded by '\(new.workflowID)'", requestedAt: context.time))
@@ -177,6 +181,11 @@ extension WorkflowState {
         case .waiting: letStart(key, context)
         case .admitted, .expired: fireTimeout(of: key, gate, context)
         }
+    }
+
+    /// Whether a run holds a slot of a queue in which others wait.
+    package func holdsWantedSlot(_ key: RunKey) -> Bool {
+        gate(of: key).map { !$0.isHeld && queues.lines[$0.queue]?.waiting ?? 0 > 0 } ?? false
     }
 
     // MARK: What users see

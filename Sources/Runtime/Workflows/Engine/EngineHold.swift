@@ -6,13 +6,20 @@ import FlotillaValues
 // A held engine drops its assignments, and reads them again afterwards. The operator's controls are exempt from a hold of the fleet.
 
 extension WorkflowEngine {
-    var isHeld: Bool { environment.context.isHeld.withLock { $0 } }
+    var isHeld: Bool { environment.context.isHeld.withLock { $0 } || isGroupHeld }
+
+    /// The node and the group learn of a hold separately. No execution begins until both know that it has ended.
+    var isGroupHeld: Bool { groupHold.withLock { $0.since != nil } }
+
+    /// Whether the group is on hold, and has yet to record that this node has stopped.
+    package var owesHoldRecord: Bool { groupHold.withLock { $0.since != nil && $0.since != $0.recorded } && !hasEnded }
 
     /// A worker learns of a hold, and records its running steps, only through the run's owner.
     func adoptsUnderHold(_ run: Run) -> Bool { run.lease != nil && isOnlyFleetHeld }
 
     private var isOnlyFleetHeld: Bool {
-        environment.context.isFleetHeld.withLock { $0 } && !environment.context.isDrained.withLock { $0 }
+        (environment.context.isFleetHeld.withLock { $0 } || isGroupHeld)
+            && !environment.context.isDrained.withLock { $0 }
     }
 
     func ignoresHold(_ key: RunKey) -> Bool { InternalID.isBulkOperation(key.workflowID.text) && isOnlyFleetHeld }
@@ -49,6 +56,38 @@ extension WorkflowEngine {
         state.withLock { $0.readAfter = 0 }
         for listener in state.withLock({ $0.listeners }) { listener.endDrain(for: .hold) }
         ring()
+    }
+
+    /// On the loop, before the engine sees the runs of that state.
+    func followHold(of group: WorkflowState) {
+        let since = group.timeoutClock.heldSince
+        guard groupHold.withLock({ exchange(&$0.since, with: since) }) != since else { return }
+        if isHeld { ring() } else { resumeAfterHold() }
+    }
+
+    /// Tells a held group once the last execution has ended, so that a restart or a pause puts no step in doubt.
+    func recordHoldIfStopped(in tasks: inout DiscardingTaskGroup) {
+        guard owesHoldRecord, let since = groupHold.withLock({ $0.since }) else { return }
+        let mayRecord = state.withLock { state in
+            // A stopping node may have cut off steps without releasing their runs.
+            state.runsOnlyBulkOperations && state.registration.hasCaughtUp && !state.isDraining
+                && !exchange(&state.isRecordingHold, with: true)
+        }
+        guard mayRecord else { return }
+        _ = tasks.addTaskUnlessCancelled { [self] in
+            // Without the record, the node's runs are in doubt as after a crash.
+            _ = try? await environment.proposeUntilAnswered(
+                .holdExecutor(.init(node: node, boot: boot, heldSince: since)), ownerEpoch: 0)
+            groupHold.withLock { $0.recorded = since }
+            state.withLock { $0.isRecordingHold = false }
+            ring()
+        }
+    }
+}
+
+extension EngineState {
+    package var runsOnlyBulkOperations: Bool {
+        running.keys.allSatisfy { InternalID.isBulkOperation($0.workflowID.text) }
     }
 }
 

@@ -9,6 +9,7 @@ import FlotillaValues
 extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands.
     package func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine) {
+        if changes.hold || changes.everything { followHold(of: machine.state) }
         let isRegistered = isRegistered(in: machine.state)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
@@ -188,7 +189,7 @@ extension WorkflowEngine: WorkflowObserver {
                 self.watchRests()
                 self.environment.context.freed.note(isLast: isLast)
             }
-            if wakes { self.ring() } else { self.ringIfIdle() }
+            if wakes || self.isGroupHeld { self.ring() } else { self.ringIfIdle() }
         }
         if !isAdded { _ = state.withLock { $0.end(assignment) } }
     }

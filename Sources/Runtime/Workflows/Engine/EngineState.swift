@@ -69,6 +69,8 @@ package struct EngineState {
     package var resting = RestingRuns()
     package var suspects = SuspectRuns()
     private var replays = ReplayWindow()
+    /// A `HoldExecutor` is on its way.
+    var isRecordingHold = false
     /// A `SuspendRuns` is on its way.
     var isSuspending = false
     /// Of runs that were put to rest in vain; few.
@@ -84,7 +86,9 @@ package struct EngineState {
 
     /// Whether nothing runs and nothing is to begin.
     /// What rests needs no task.
-    package var isIdle: Bool { running.isEmpty && inbox.isEmpty && readAfter == nil && !registration.isUnderWay }
+    package var isIdle: Bool {
+        running.isEmpty && inbox.isEmpty && readAfter == nil && !registration.isUnderWay && !isRecordingHold
+    }
 
     /// - Parameter bodiesMax: see `WorkflowLimits.replayedBodiesMax`.
     package init(bodiesMax: Int = .max) { self.bodiesMax = bodiesMax }

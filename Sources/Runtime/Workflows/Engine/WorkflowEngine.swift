@@ -11,6 +11,8 @@ package import FlotillaValues
 public final class WorkflowEngine: Sendable {
     package let environment: EngineEnvironment
     package let state: Lock<EngineState>
+    /// The start of the group's hold, and of the last hold that this node has recorded.
+    let groupHold = Lock<(since: Int64?, recorded: Int64?)>((nil, nil))
 
     package init(client: any GroupProposer, group: GroupID, context: EngineContext) {
         state = Lock(EngineState(bodiesMax: context.limits.replayedBodiesMax))
@@ -81,6 +83,7 @@ public final class WorkflowEngine: Sendable {
         while count < Self.runsPerTaskGroup {
             guard await nextRing() else { return false }
             if state.withLock({ $0.registration.begin() }) { group.addTask { await self.register() } }
+            recordHoldIfStopped(in: &group)
             for assignment in await takeAssignments() {
                 launch(assignment, in: &group)
                 count += 1
@@ -138,6 +141,7 @@ public final class WorkflowEngine: Sendable {
         guard state.withLock({ !$0.isAttached }) else { return }
         try await environment.withMachine { machine in
             machine.observer = self
+            self.followHold(of: machine.state)
             if machine.hasStopped { self.end() }
         }
         state.withLock { state in

@@ -49,6 +49,46 @@ struct HeldControlTests {
         }
     }
 
+    @Test(
+        "a run that is cancelled during a hold starts no step, unless the hold has cut that step off",
+        arguments: ["restart", "crash", "pause"], [1, 3])
+    func cancelled(disturbance: String, nodes: Int) async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { seconds, context in
+            try await context.step("reserve") { step in
+                try await step.clock.sleep(for: .seconds(seconds))
+                effects.add("reserve \(context.workflowID)")
+            }
+            if seconds == 0 { _ = try await context.receive(Samples.go) }
+            try await context.step("charge") { _ in effects.add("charge \(context.workflowID)") }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: nodes, workflows: [order]) { simulation in
+            let ids = ["waiting", "busy", "cut off", "new"]
+            for (id, seconds) in zip(ids, [0, 2, 100]) {
+                try await simulation.node(1).start(order, id: id, input: seconds)
+            }
+            await simulation.advance(by: .seconds(1))
+            try await simulation.hold()
+            try await simulation.node(1).start(order, id: "new", input: 1)
+            try await simulation.node(1).signal("waiting", Samples.go, 1)
+            for id in ids {
+                for action in disturbance == "pause" ? [WorkflowAction.pause, .cancel, .resume] : [.cancel] {
+                    try await simulation.node(1).control(id, action)
+                }
+            }
+            for number in [1] + (1...nodes) where disturbance != "pause" {
+                if disturbance == "crash" { simulation.crash(number) } else { await simulation.stop(number) }
+                simulation.restart(number)
+                await simulation.advance(by: .seconds(5))
+            }
+            try await simulation.node(1).resumeFleet()
+            await simulation.advance(by: .seconds(110))
+            #expect(try await simulation.node(1).count().byStatus == [.cancelled: 4])
+        }
+        #expect(effects.lines == ["reserve waiting", "reserve busy", "reserve cut off"])
+    }
+
     @Test("a hold admits no run and saves up no rate")
     func admission() async throws {
         try await Samples.run { simulation, node in

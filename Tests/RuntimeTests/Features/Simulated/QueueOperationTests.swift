@@ -61,6 +61,88 @@ struct QueueOperationTests {
         }
     }
 
+    @Test("a bulk cancel reaches a run once, although the run answers it by continuing as new")
+    func answeredCancellation() async throws {
+        let stubborn = Workflow<Int, Int>("stubborn", version: 1) { count, context in
+            _ = try? await context.receive(Samples.go)
+            try await context.continueAsNew(count + 1)
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [stubborn]) { simulation in
+            let node = try simulation.node(1)
+            for number in 0..<9 { try await node.start(stubborn, id: "r\(number)", input: 0) }
+            var request = BulkRequest(.cancel, WorkflowFilter())
+            request.rate = 2
+            for _ in 0..<2 {
+                await simulation.advance(by: .seconds(1))
+                let operation = try await node.bulk.wait(for: node.bulk.start(request).id, timeout: .seconds(20))
+                try #require(operation.status == .completed && operation.done == 9)
+            }
+        }
+    }
+
+    @Test("ending a parent starts none of its queued children", arguments: [ParentClosePolicy.cancel, .terminate])
+    func queuedChildren(policy: ParentClosePolicy) async throws {
+        let parent = Workflow<Int, Int>("fan", version: 1) { count, context in
+            for number in 0..<count {
+                _ = try await context.child(
+                    Samples.held, id: "r\(number)", input: 0, options: .init(queue: "q"), whenParentEnds: policy)
+            }
+            return try await context.receive(Samples.go)
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, Samples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init(concurrency: 2))
+            try await node.start(parent, id: "p", input: 12)
+            await simulation.advance(by: .seconds(2))
+            try await node.enqueue("other")
+            try await node.control("p", .terminate)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.admitted() == ["other"])
+            for number in 2..<12 { try #require(try await node.describe("r\(number)").epoch == 0) }
+        }
+    }
+
+    @Test("after its longest wait, a debounced run passes its place in the queue to its successor")
+    func debounceInBusyQueue() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init(concurrency: 1))
+            var options = StartOptions(queue: "q", key: "index", debounce: .seconds(2))
+            options.debounceMax = .seconds(2)
+            for number in 0..<3 {
+                try await node.enqueue("r\(number)", key: "k\(number)")
+                try await node.start(Samples.held, id: "d\(number)", input: 0, options: options)
+                await simulation.advance(by: .seconds(3))
+            }
+            try await node.finish("r0")
+            #expect(try await node.admitted() == ["d2"])
+        }
+    }
+
+    @Test(
+        "a deadlock through a grandchild or through two queues is a problem",
+        arguments: [[["q", "", "q"]], [["q", "r"], ["r", "q"]]])
+    func indirectDeadlock(chains: [[String]]) async throws {
+        let name = Workflow<[String], Int>("chain", version: 1) { _, _ in 0 }
+        let chain = Workflow<[String], Int>("chain", version: 1) { queues, context in
+            guard let queue = queues.first else { return 0 }
+            try await context.sleep(for: .seconds(1))
+            let child = try await context.child(
+                name, input: Array(queues.dropFirst()), options: .init(queue: queue.isEmpty ? nil : queue))
+            _ = try await context.child(Samples.held, input: 0)
+            return try await child.result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [chain, Samples.held]) { simulation in
+            let node = try simulation.node(1)
+            for queue in ["q", "r"] { try await node.setQueue(queue, .init(concurrency: 1)) }
+            for queues in chains {
+                try await node.start(
+                    chain, id: queues[0], input: Array(queues.dropFirst()), options: .init(queue: queues[0]))
+            }
+            await simulation.advance(by: .seconds(20))
+            #expect(try await Set(node.problemCodes()) == [.queueBlocked])
+        }
+    }
+
     @Test("a queued run's priority and delay can be changed until it starts")
     func requeue() async throws {
         try await Samples.run { simulation, node in
@@ -139,12 +221,30 @@ struct QueueOperationTests {
         }
     }
 
-    @Test("a schedule with a large input can be listed and paused")
+    @Test(
+        "a paused run is a problem only while others wait for its slot",
+        arguments: [WorkflowQueueLimits(concurrency: 1), .init(perKey: 1)])
+    func pausedHolder(limits: WorkflowQueueLimits) async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", limits)
+            for (id, expected) in [("a", []), ("b", [FleetProblem.Code.queueBlocked])] {
+                try await node.enqueue(id)
+                try await node.control("a", .pause)
+                await simulation.advance(by: .seconds(40))
+                #expect(try await node.problemCodes() == expected)
+            }
+        }
+    }
+
+    @Test("a schedule with a large input can be set again, listed and paused")
     func largeInput() async throws {
         try await Samples.run { _, node in
-            try await node.createSchedule(
-                "large", Schedule("quick", everySeconds: 900, input: .string(String(repeating: "x", count: 1_100_000))))
-            _ = try await node.router.changeSchedule("large", .pause(note: ""))
+            let large = Schedule("quick", everySeconds: 900, input: .string(String(repeating: "x", count: 1_100_000)))
+            try await node.createSchedule("large", large)
+            for command in [ScheduleCommand.replace(large), .pause(note: "")] {
+                let isWhole = try await node.router.changeSchedule("large", command).schedule == large
+                #expect(isWhole)
+            }
             #expect(try await node.schedules().map(\.isPaused) == [true])
         }
     }

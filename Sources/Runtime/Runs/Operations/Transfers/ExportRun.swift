@@ -49,7 +49,7 @@ extension TransferOperation.ExportRun: ReplicatedOperation {
         var run = state.takeOut(key)
         // Its owner is a stale one from now on, and whoever hears of two places knows the later one.
         run.epoch += 1
-        if run.status == .running { run.noteInterruption(at: context.time) }
+        if state.mayBeExecuting(run, key) { run.noteInterruption(at: context.time) }
         run.pausedOwner = nil
         run.shiftTimeout(by: state.timeoutClock.lag(at: context.time))
         // A home that has handed its slot over has told where its runs are.

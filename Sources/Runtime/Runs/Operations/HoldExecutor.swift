@@ -1,0 +1,65 @@
+import FlotillaIO
+package import FlotillaRaft
+import FlotillaValues
+
+extension WorkflowOperation {
+    /// Records that a node has stopped its executions, and begins none until the group's hold ends. From
+    /// `FeatureLevel.release4` on.
+    package struct HoldExecutor: Hashable, Sendable {
+        package var node: NodeID
+        package var boot: UInt64
+        /// Identifies the hold.
+        package var heldSince: Int64
+
+        package init(node: NodeID, boot: UInt64, heldSince: Int64) {
+            (self.node, self.boot, self.heldSince) = (node, boot, heldSince)
+        }
+    }
+}
+
+extension WorkflowOperation.HoldExecutor: ReplicatedOperation {
+    static var number: OperationNumber { .holdExecutor }
+    var subject: String? { nil }
+
+    func write(to writer: inout ProtobufWriter) {
+        writer.varint(1, node.rawValue)
+        writer.varint(2, boot)
+        writer.signed(3, heldSince)
+    }
+
+    init(from reader: inout ProtobufReader) throws(WireError) {
+        self.init(node: NodeID(0), boot: 0, heldSince: 0)
+        while let field = try reader.next() {
+            switch field {
+            case 1: node = NodeID(try reader.varint())
+            case 2: boot = try reader.varint()
+            case 3: heldSince = try reader.signed()
+            default: throw reader.unknownField(in: "holdExecutor")
+            }
+        }
+    }
+
+    func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        guard state.timeoutClock.heldSince == heldSince, let known = state.executors[node], known.boot == boot,
+            known.firstHeldTenure == nil
+        else { return OperationResult(wasDone: true) }
+        state.executors[node]?.firstHeldTenure = known.tenure
+        return OperationResult()
+    }
+}
+
+extension WorkflowState {
+    mutating func setHeld(_ isHeld: Bool, at time: Int64) {
+        timeoutClock.setHeld(isHeld, at: time)
+        changes.hold = true
+        for node in isHeld ? [] : executors.map(\.key) { executors[node]?.firstHeldTenure = nil }
+    }
+
+    /// Whether a run's owner may have started steps that it has not recorded.
+    func mayBeExecuting(_ run: Run, _ key: RunKey) -> Bool {
+        guard run.status == .running else { return false }
+        guard let first = run.owner.flatMap({ executors[$0]?.firstHeldTenure }) else { return true }
+        return run.tenure < first || run.lease != nil || run.type.name == scheduleTypeName
+            || InternalID.isBulkOperation(key.workflowID.text)
+    }
+}

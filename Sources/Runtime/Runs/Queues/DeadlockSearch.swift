@@ -1,0 +1,99 @@
+import FlotillaValues
+
+/// Finds runs that wait for the slots of paused runs, or of parents that wait for them, in any of the group's queues.
+///
+/// A run is blocked if all runs that could let it continue are blocked. So it is enough to find one run that is not, among
+/// those that it reaches. A run in another group counts as such a run.
+struct DeadlockSearch {
+    /// A step or a wait is recorded as started only after a second or two, so a younger deadlock may be none.
+    static let ageMin: Int64 = 5_000_000_000
+    private static let pauseAgeMin: Int64 = 30_000_000_000
+
+    /// The slots of a queue, or those of one of its keys.
+    private struct Slots: Hashable {
+        var queue: ByteText
+        var key: ByteText?
+    }
+
+    private let state: WorkflowState
+    private let now: Int64
+    /// The number of records that it may still read, because it runs on the loop.
+    private var budget = 50_000
+
+    init(_ state: WorkflowState, at now: Int64) { (self.state, self.now) = (state, now) }
+
+    /// Says why a waiting run of the line cannot start until an operator acts.
+    mutating func blockage(of line: QueueLine, perKey: Int?) -> String? {
+        // One run stands for those that wait for any slot, and one for those of each key that holds slots.
+        let keys = perKey == nil ? [] : holders(of: line).compactMap { state.gate(of: $0)?.key }
+        var free: Set<Slots> = []
+        for case let waiter? in [line.next(perKey: perKey)] + keys.map(line.first(of:)) {
+            if let key = state.startOrder[waiter], let blockage = blockage(of: key, unless: &free) { return blockage }
+        }
+        return nil
+    }
+
+    private mutating func holders(of line: QueueLine) -> [RunKey] {
+        let sequences = line.holders.elements(after: 0, limit: max(1, min(line.running, budget)))
+        budget -= sequences.count
+        return sequences.compactMap { state.startOrder[$0.key] }
+    }
+
+    /// - Parameter free: the slots that are known to be freed some time.
+    private mutating func blockage(of start: RunKey, unless free: inout Set<Slots>) -> String? {
+        var (parent, paused): (RunKey?, RunKey?)
+        var pending: [(key: RunKey, behind: Slots?)] = [(start, nil)]
+        var (seen, seenSlots): (Set<RunKey>, Set<Slots>) = ([], [])
+        while let (key, behind) = pending.popLast() {
+            guard seen.insert(key).inserted else { continue }
+            budget -= 10
+            let run = budget > 0 ? state.runs[key] : nil
+            if let gate = run?.gate, run?.isQueued == true, let line = state.queues.lines[gate.queue],
+                let slots = fullSlots(for: gate, in: line), !free.contains(slots)
+            {
+                guard seenSlots.insert(slots).inserted else { continue }
+                for holder in holders(of: line)
+                where slots.key == nil || slots.key == state.gate(of: holder)?.key {
+                    pending.append((holder, slots))
+                }
+            } else if let run, run.status == .paused, now &- (run.intervention?.requestedAt ?? 0) > Self.pauseAgeMin {
+                paused = key
+            } else if let run, !run.isQueued, now &- run.lastPlace > Self.ageMin, let id = onlyAwaitedChild(of: run) {
+                pending.append((RunKey(key.namespace.text, id), behind))
+                parent = parent ?? key
+            } else {
+                if let behind { free.insert(behind) }
+                return nil
+            }
+        }
+        guard budget > 0 else { return nil }
+        return paused.map { "its runs wait behind paused runs such as '\($0.workflowID)'" }
+            ?? parent.map { "parents such as '\($0.workflowID)' hold the slots that their children wait for" }
+    }
+
+    private func fullSlots(for gate: RunGate, in line: QueueLine) -> Slots? {
+        guard gate.phase != .delayed, let limits = state.record(of: line)?.limits, line.running > 0 else { return nil }
+        if line.running(of: gate.key) >= limits.perKey ?? .max { return Slots(queue: gate.queue, key: gate.key) }
+        return line.running >= limits.concurrency ?? .max ? Slots(queue: gate.queue) : nil
+    }
+
+    /// Returns nil unless the run has no running step, and waits for nothing but children. Not every such wait is recorded,
+    /// so the latest open child stands in for a missing record.
+    private mutating func onlyAwaitedChild(of run: Run) -> String? {
+        guard run.status == .running, run.progress.isEmpty, let children = run.relations?.children else { return nil }
+        budget -= children.count + run.timers.count + run.attempts.count + (run.messages?.asks.count ?? 0)
+        var isBusy = false
+        run.timers.visit { if !$1.hasFired, !Run.Timer.isTimeout($1.fingerprint, name: $0.name) { isBusy = true } }
+        run.attempts.visit { if $1.nextAt != nil { isBusy = true } }
+        run.messages?.asks.visit { if $1.outcome == nil, Mailbox($0.name) != nil { isBusy = true } }
+        guard !isBusy else { return nil }
+        var latest: (time: Int64, id: String)?
+        children.visit { key, child in
+            guard child.end == nil else { return }
+            let wait = run.steps[ReplayMarker(.awaited, RecordKey(.step, ChildKey.end(of: key))).key]
+            let candidate = (wait?.recordedAt ?? child.startedAt, child.workflowID)
+            if candidate > latest ?? (.min, "") { latest = candidate }
+        }
+        return latest?.id
+    }
+}
