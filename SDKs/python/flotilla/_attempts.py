@@ -97,7 +97,8 @@ class Attempt(Work):
         if (codec := self.invocation.result) is None:
             return encode(result), 0
         payload, is_exact = codec.check(result, is_internal=True)
-        payload = mark_unset(result, payload, codec.has_models)
+        # Version 0.2.0 would pass the list to the model. Without it, the workflow records the defaults.
+        payload = mark_unset(result, payload, codec.has_models and self.execution.is_upgraded)
         return payload, 0 if is_exact or b"{" not in payload else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:

@@ -369,6 +369,7 @@ class BlockingClient(_Facade):
     get_queue = _blocking(Client.get_queue)
     list_queues = _iterating(Client.list_queues)
     delete_queue = _blocking(Client.delete_queue)
+    requeue = _blocking(Client.requeue)
     create_job = _blocking(Client.create_job)
     get_job = _blocking(Client.get_job)
     list_jobs = _iterating(Client.list_jobs)

@@ -55,10 +55,10 @@ class _Field(NamedTuple):
     is_withheld: bool = False
 
 
-def mark_unset(value: object, payload: bytes, has_models: bool) -> bytes:
+def mark_unset(value: object, payload: bytes, lists_fields: bool) -> bytes:
     """Makes a step's result list the fields that it omits as unset and None, which saves a record of its defaults."""
     payload = payload.replace(_MARK, _ESCAPED_MARK)
-    if not has_models:
+    if not lists_fields:
         return payload
     given, is_marked = parse(payload), False
     for each in list(_added(value, given, ())):

@@ -29,6 +29,7 @@ _IN_BRANCH = options(inBranch=True)
 _EFFECTS = frozenset(
     {frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL, frames.SLEEP}
 )
+_HELD = options(held=True)
 _HANDLING = options(handling=True)
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
@@ -66,6 +67,10 @@ class Execution(WorkflowLoop):
         self.has_failed = False
         #: The failure of that run.
         self.recorded_failure: dict[str, Any] | None = None
+        #: No node of version 0.2.0 can continue the run, and the engine answers a new patch at once.
+        self.is_upgraded = True
+        #: Whether it answers each recorded patch at once. The callers of the others let their siblings run.
+        self.patches: dict[str, bool] | None = None
         #: Set once the engine has accepted `continue_as_new`.
         self.continuation: Continuation | None = None
         #: In a replay, the latest error of the function's own that has ended a task or a block.
@@ -103,13 +108,17 @@ class Execution(WorkflowLoop):
             raise self._interrupt
         if self._refused:
             self._log_refusals()
-        self.host.output.append(self._idle)
+        if self.is_held and (self._ready or self.conditions or self.cleaning):
+            self.host.output.append(frames.pack(frames.IDLE, execution=self.number, options=_HELD))
+        else:
+            self.host.output.append(self._idle)
 
     def _turn(self) -> None:
         if self._start is not None:
             self._main = self.create_task(self._start(), context=self.host.context.copy())
             self._start = None
         events, self.events = self.events, []
+        held, self.is_held = len(self._ready) if self.is_held else 0, False
         for kind, flags, number, owner, name, payload in events:
             if kind <= frames.RETHROW:
                 if flags & frames.HEARD:
@@ -125,12 +134,14 @@ class Execution(WorkflowLoop):
                     branch.cancel()
             elif kind == frames.CHECK:
                 self._check(number, payload)
+        # The task that has held the loop continues first.
+        self._ready.rotate(-held)
         is_idle = self.drain()
-        while is_idle and self.has_heard and self._cancel_blocked_task():
+        while is_idle and self.has_heard and not self.is_held and self._cancel_blocked_task():
             is_idle = self.drain()
         if not is_idle:
             self.pause("the workflow function is in a busy loop; wait with flotilla.condition or a sleep instead")
-        if self.conditions:
+        if self.conditions and not self.is_held:
             for number, look in list(self.conditions.items()):
                 if (value := look()) is not None:
                     self.post(frames.FOUND, number, payload=value)
@@ -161,7 +172,7 @@ class Execution(WorkflowLoop):
     def end(self) -> None:
         """Unwinds the function, because the run has finished, was evicted or has moved."""
         self.is_over = self.is_replaying = self._is_silent = True
-        self.is_in_turn = False
+        self.is_in_turn = self.is_held = False
         if self.branches or self._generators:
             self.run(self.unwind)
         # These form cycles, and the collector should not be needed to free a run's values.
@@ -223,6 +234,9 @@ class Execution(WorkflowLoop):
         call.label = name
         if kind >= frames.BRANCH:
             call.cause = self.cause_of_calls(branch)
+        elif kind == frames.PATCHED and self.patches is not None and not self._is_silent:
+            # Adding or removing a patch must not change the order in which tasks run.
+            self.is_held = self.patches.get(name, self.is_upgraded)
         return call
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: Context | None = None) -> Timer:  # type: ignore[override]

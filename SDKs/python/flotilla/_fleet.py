@@ -107,6 +107,11 @@ class FleetRequests(Session):
         """Deletes a workflow queue. Unless `force` is set, it must be empty."""
         await self.request("DELETE", path("workflow-queues", name), query={"force": force or None})
 
+    async def requeue(self, id: str, *, priority: int | None = None, delay: Duration | None = None) -> Document:
+        """Changes the priority or the delay of a queued run. The delay counts from now, and 0 ends it."""
+        body = present(priority=priority, delay=duration(delay))
+        return await self._document("POST", path("workflows", id, "requeue"), body)
+
     async def create_job(
         self, /, url: str, body: object = None, *, id: str | None = None, **fields: object
     ) -> Document:

@@ -134,6 +134,7 @@ class Host(Connection):
     def _begin(self, number: int, name: str, facts: dict[str, Any], payload: bytes) -> None:
         execution = self._executions[number] = Execution(self, number)  # type: ignore[abstract]
         execution.has_failed = facts.get("hasFailed", False)
+        execution.is_upgraded, execution.patches = facts.get("isUpgraded", True), facts.get("patches")
         info = RunInfo(facts["workflowId"], facts["runId"], name, facts["version"], facts["execution"])
         execution.begin(info, functools.partial(self._workflows[name, info.version]._run, payload))
         if self.observe is not None:

@@ -296,6 +296,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         #: The tasks that are to be cancelled when their cleanup has ended.
         self.cleaning: list[Branch] = []
         self.is_in_turn = False
+        #: A task waits for a reply that must come before any other code runs.
+        self.is_held = False
         self.is_over = False
         self.is_replaying = False
         self.nanoseconds = 0
@@ -425,7 +427,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         return False
 
     def drain(self) -> bool:
-        """Runs callbacks until every task waits. Returns false if that does not happen."""
+        """Runs callbacks until every task waits or the loop is held. Returns false if that does not happen."""
         ready = self._ready
         for rounds in range(_ROUNDS_MAX):
             if not ready and self.cleaning:
@@ -443,6 +445,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                         # Its task has failed with it, which must not end the node.
                         if is_interrupt(problem):
                             raise
+                    if self.is_held:
+                        return True
         return False
 
     def unwind(self) -> None:

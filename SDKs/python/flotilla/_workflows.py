@@ -223,6 +223,8 @@ class StartOptions:
     delay: Duration | None = None
     #: A delay that also cancels the previous debounced run of this key, unless that has started.
     debounce: Duration | None = None
+    #: The longest time for which later debounced starts can extend the delay.
+    debounce_max: Duration | None = None
     #: Cancels the run after so long.
     timeout: Duration | None = None
     #: How long the run may clean up after its timeout.
@@ -237,6 +239,7 @@ class StartOptions:
             priority=self.priority,
             delay=duration(self.delay),
             debounce=duration(self.debounce),
+            debounceMax=duration(self.debounce_max),
             timeout=duration(self.timeout),
             gracePeriod=duration(self.grace_period),
             reuseId=self.reuse_id,

@@ -15,6 +15,7 @@ from pydantic import BaseModel, Field
 
 import flotilla
 from flotilla._codec import Codec
+from flotilla._host import Host
 from support import result_of, until, until_paused
 
 pytestmark = pytest.mark.flotilla
@@ -154,6 +155,35 @@ async def test_a_result_keeps_its_unset_fields_without_another_record(
     first, second = await across_a_deploy(program, None, tmp_path)
     assert first == second
     assert first[1] == {"models": {1: [{}, {"code": None}]}}
+
+
+async def test_a_result_has_no_list_of_unset_fields_while_old_nodes_may_read_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def program(deploy: int, seen: list[Any]) -> list[Any]:
+        kind = classes(deploy)["Model"]
+
+        @flotilla.step
+        async def fetch() -> kind:
+            return kind()
+
+        @flotilla.workflow
+        async def main() -> None:
+            model = await fetch()
+            seen.append((model.code, model.model_fields_set))
+            await flotilla.Signal("proceed").receive()
+
+        return [main]
+
+    def begin_among_old_nodes(host: Host, number: int, name: str, facts: dict[str, Any], payload: bytes) -> None:
+        begin(host, number, name, facts | {"isUpgraded": False}, payload)
+
+    begin = Host._begin
+    monkeypatch.setattr(Host, "_begin", begin_among_old_nodes)
+    assert await across_a_deploy(program, None, tmp_path) == [(None, set())] * 2
+    async with flotilla.Node([], data=tmp_path) as node:
+        history = await node.get_run("run").history()
+    assert [each["value"] for each in history["events"] if each.get("name") == "fetch"] == [{}]
 
 
 async def test_data_that_looks_like_the_list_of_unset_fields_is_kept() -> None:

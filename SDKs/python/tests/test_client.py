@@ -182,6 +182,30 @@ async def test_continue_as_new_is_followed_by_result() -> None:
         assert await (await node.start("countdown")).result() == "done"
 
 
+async def test_requeue_changes_the_priority_and_ends_the_delay() -> None:
+    async with node_with(same) as node:
+        await node.set_queue("one", concurrency=1)
+        run = await node.start(same, 2, id="a/b", options=flotilla.StartOptions(queue="one", delay=timedelta(days=1)))
+        assert (await node.requeue(run.id, priority=7))["queue"]["priority"] == 7
+        await node.requeue(run.id, delay=0)
+        assert await run.result() == 2
+        with pytest.raises(flotilla.NotFound):
+            await node.requeue("missing", priority=1)
+
+
+async def test_debounce_max_limits_how_long_later_starts_postpone_a_run() -> None:
+    hour = timedelta(hours=1)
+    options = flotilla.StartOptions(queue="one", key="k", debounce=10 * hour, debounce_max=12 * hour)
+    async with flotilla.testing.simulation([same]) as sim:
+        await sim.set_queue("one", concurrency=1)
+        await sim.start(same, 1, options=options)
+        await sim.skip(9 * hour)
+        run = await sim.start(same, 2, options=options)
+        assert "until 2030-01-01T12:" in (await run.describe())["queue"]["reason"]
+        await sim.skip(3 * hour)
+        assert await run.result() == 2
+
+
 async def test_a_queue_limits_runs_and_a_timeout_cancels_them() -> None:
     async with node_with(adding, same) as node:
         await node.set_queue("one", concurrency=1, rate="100/1m")
