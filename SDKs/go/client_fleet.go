@@ -30,9 +30,11 @@ type ScheduleInfo struct {
 	}
 }
 
-// Schedule creates the named schedule for this workflow, or replaces it. Options: StartOptions, WithAttributes.
+// Schedule creates the named schedule for this workflow, or replaces it.
+//
+// Options: StartOptions, DebounceMax, WithAttributes.
 func (wf *Workflow[I, O]) Schedule(ctx context.Context, c Caller, name string, when Schedule, input I, opts ...Option) error {
-	o, err := collect("Schedule", "StartOptions, WithAttributes", opts)
+	o, err := collect("Schedule", "StartOptions, DebounceMax, WithAttributes", opts)
 	if err != nil {
 		return err
 	}

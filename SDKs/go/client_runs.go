@@ -19,9 +19,9 @@ type Run[O any] struct {
 // Start starts a run, and returns when the start is durable. An empty ID gets a random one. If a run with this ID and
 // input exists, Start returns it; with another input, it fails with ErrConflict.
 //
-// Options: StartOptions, WithAttributes, Traceparent, Signal.With.
+// Options: StartOptions, DebounceMax, WithAttributes, Traceparent, Signal.With.
 func (wf *Workflow[I, O]) Start(ctx context.Context, c Caller, id string, input I, opts ...Option) (*Run[O], error) {
-	o, err := collect("Start", "StartOptions, WithAttributes, Traceparent, Signal.With", opts)
+	o, err := collect("Start", "StartOptions, DebounceMax, WithAttributes, Traceparent, Signal.With", opts)
 	if err != nil {
 		return nil, err
 	}
@@ -143,6 +143,18 @@ func (c *Client) ResumeAccepting(ctx context.Context, id string) error {
 
 // Retry continues a failed run, and redoes the steps whose errors failed it.
 func (c *Client) Retry(ctx context.Context, id string) error { return c.control(ctx, id, "retry", "") }
+
+// Requeue changes the priority or the delay of a queued or delayed run, or both. It fails with ErrWrongState once the
+// run has started.
+//
+// Options: WithPriority, WithDelay.
+func (c *Client) Requeue(ctx context.Context, id string, opts ...Option) error {
+	o, err := collect("Requeue", "WithPriority, WithDelay", opts)
+	if err != nil {
+		return err
+	}
+	return c.command(ctx, "POST", runPath(id, "requeue"), o.all())
+}
 
 // Fork starts a new run with the records of a run from before one of its steps.
 func (c *Client) Fork(ctx context.Context, id, fromStep, newID string) (RunInfo, error) {

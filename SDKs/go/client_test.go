@@ -222,6 +222,33 @@ func TestAQueueAdmitsRunsWithinItsLimit(t *testing.T) {
 	eventually(t, "the queue is deleted", func() bool { return node.DeleteQueue(ctx, "mail") == nil })
 }
 
+func TestRequeueChangesARunUntilItStarts(t *testing.T) {
+	ctx, node := limited(t), openNode(t, Config{}, echo)
+	must(t, node.SetQueue(ctx, "mail", QueueLimits{Concurrency: 1}))
+	run, err := echo.Start(ctx, node, "run", "hello", StartOptions{Queue: "mail", Priority: 3, Delay: time.Hour})
+	must(t, err)
+	fails(t, node.Requeue(ctx, "run"), ErrInvalidInput, "give a priority or a delay")
+	fails(t, node.Requeue(ctx, "run", WithPriority(1001)), ErrInvalidInput, "priority")
+	must(t, node.Requeue(ctx, "run", WithPriority(0)))
+	must(t, node.Requeue(ctx, "run", WithDelay(0)))
+	must(t, second(run.Result(ctx)))
+	fails(t, node.Requeue(ctx, "run", WithPriority(1)), ErrWrongState, "")
+}
+
+func TestDebounceMaxMustCoverTheDebounce(t *testing.T) {
+	// Released programs may leave out the keys.
+	debounced := StartOptions{"mail", "ann", 0, 0, time.Hour, 0, 0, ""}
+	parent := simple(func(w *Context) (None, error) {
+		return none, second(echo.StartChild(w, "hello", debounced, DebounceMax(time.Minute)))
+	})
+	ctx, node := limited(t), openNode(t, Config{}, echo, parent)
+	must(t, node.SetQueue(ctx, "mail", QueueLimits{Concurrency: 1}))
+	fails(t, second(echo.Start(ctx, node, "", "hello", DebounceMax(time.Minute), debounced)), ErrInvalidInput, "at least as long")
+	fails(t, second(parent.Run(ctx, node, "", none)), ErrFailed, "at least as long")
+	must(t, second(echo.Start(ctx, node, "", "hello", debounced, DebounceMax(time.Hour))))
+	must(t, echo.Schedule(ctx, node, "daily", Schedule{Every: 24 * time.Hour}, "hello", debounced, DebounceMax(time.Hour)))
+}
+
 func TestAScheduleCanBeReplacedTriggeredPausedAndDeleted(t *testing.T) {
 	ctx, node := limited(t), openNode(t, Config{}, echo)
 	must(t, echo.Schedule(ctx, node, "report", Schedule{Every: 24 * time.Hour}, "old"))

@@ -13,3 +13,13 @@ func HoldFailuresFor(t *testing.T, limit time.Duration) {
 	closeWithin = limit
 	t.Cleanup(func() { closeWithin = before })
 }
+
+// ForgetErrorsAfter undoes the registrations of a test, which must not be parallel.
+func ForgetErrorsAfter(t *testing.T) {
+	before := registered()
+	t.Cleanup(func() {
+		registry.Lock()
+		defer registry.Unlock()
+		registry.errors = before[:len(before):len(before)]
+	})
+}

@@ -73,3 +73,23 @@ func TestAPanicKeepsItsRegisteredErrorAndIsStillNamedPanic(t *testing.T) {
 	}
 	equal(t, strings.Count(log.String(), "not registered"), 0)
 }
+
+type notedTime struct {
+	time.Time
+	note string
+}
+
+type notedDay struct{ notedTime }
+
+func (d notedDay) MarshalJSON() ([]byte, error) { return json.Marshal(d.Truncate(24 * time.Hour)) }
+
+func TestAFieldBesideATimeThatIsEmbeddedIndirectlyIsRefused(t *testing.T) {
+	type visit struct{ notedTime }
+	type trip struct{ visit }
+	at := time.Unix(1000, 0).UTC()
+	refusesResult(t, visit{notedTime{at, "late"}}, "at .notedTime.note")
+	refusesResult(t, map[string]trip{"Rome": {visit{notedTime{at, "late"}}}}, ".visit.notedTime.note")
+	equal(t, strings.Count(logOfResult(t, trip{visit{notedTime{Time: at}}}), "come back"), 0)
+	// A type with a method of its own decides what its value is.
+	logOfResult(t, notedDay{notedTime{at, "late"}})
+}

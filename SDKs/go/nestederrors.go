@@ -42,7 +42,7 @@ func describeHeld(err error, sizeMax int) (held heldErrors, ok bool) {
 	held.Cause = recordOutermost(err, sizeMax)
 	for _, entry := range registered() {
 		if findError(err, func(link error) bool { return entry.matches(link) || entry.matches(entry.converted(link)) }) {
-			held.Types = append(held.Types, entry.name)
+			held.Types = append(held.Types, entry.key())
 		}
 	}
 	for _, foreign := range foreignCauses(err) {
@@ -71,7 +71,7 @@ func (h heldErrors) restore(inner []error) (chain []error, problem error) {
 func (h heldErrors) includes(link error) bool {
 	for _, entry := range registered() {
 		for _, name := range h.Types {
-			if name == entry.name && entry.matches(link) {
+			if name == entry.key() && entry.matches(link) {
 				return true
 			}
 		}

@@ -223,6 +223,22 @@ func (s StartOptions) apply(o *options) string {
 	return "StartOptions"
 }
 
+// DebounceMax limits how long later debounced starts can postpone the work, counted from the first of them. It
+// requires StartOptions.Debounce, and must be at least as long. Zero means no limit.
+func DebounceMax(limit time.Duration) Option {
+	// A new field of StartOptions would break unkeyed literals.
+	return optionFunc(func(o *options) string {
+		setNonzero(o.group("options"), "debounceMax", limit)
+		return "DebounceMax"
+	})
+}
+
+// WithPriority makes Requeue change the run's priority.
+func WithPriority(priority int) Option { return member("WithPriority", "priority", priority) }
+
+// WithDelay makes Requeue change the run's delay, which counts from the change. Zero ends the delay.
+func WithDelay(delay time.Duration) Option { return member("WithDelay", "delay", durationText(delay)) }
+
 // TaskOptions is an option that says where and for how long a task runs.
 type TaskOptions struct {
 	// Queue is the task queue (default: "default").

@@ -15,6 +15,7 @@ const (
 	causeSizeMax   = 60_000
 	wrappedSizeMax = 10_000
 	wrappedMax     = 16
+	markSizeMax    = 80
 )
 
 type registeredError struct {
@@ -28,6 +29,18 @@ type registeredError struct {
 	sentinel error
 	// declared is nil for a sentinel.
 	declared reflect.Type
+	// mark tells a sentinel from the others of its name. It is empty for a type.
+	mark string
+	// sharesName says that another sentinel had the name first. Only then is the mark recorded.
+	sharesName bool
+}
+
+// key is the same for the entries that are recorded as one error.
+func (r registeredError) key() string {
+	if r.sharesName {
+		return r.name + " " + r.mark
+	}
+	return r.name
 }
 
 // annex holds the members that the SDK adds to the JSON of an error. Other decoders ignore them.
@@ -48,6 +61,8 @@ type annex struct {
 	Elements json.RawMessage `json:"$elements,omitempty"`
 	// IsPointer says that the error was a pointer to the registered type.
 	IsPointer bool `json:"$pointer,omitempty"`
+	// Sentinel is the mark of a sentinel that is not the first of its name.
+	Sentinel string `json:"$sentinel,omitempty"`
 }
 
 func (a annex) isEmpty() bool {
@@ -66,7 +81,8 @@ var registry struct {
 
 // RegisterError lets errors of type E survive recording, so that errors.As finds them in the error of a step or a run.
 // They pass through JSON, in the first execution too. A field of type error keeps its message, and a field
-// that cannot be encoded comes back as zero. Registering a struct type also covers pointers to it.
+// that cannot be encoded comes back as zero. Registering a struct type also covers pointers to it. An interface
+// type only names the failure.
 //
 // The name identifies the type in histories and in other languages. If a recorded error no longer decodes as E, its
 // run is paused. Call it during initialization.
@@ -116,7 +132,8 @@ func RegisterError[E error](name string) {
 	})
 }
 
-// RegisterSentinel is RegisterError for an error value, such as sql.ErrNoRows, which errors.Is then finds.
+// RegisterSentinel is RegisterError for an error value, such as sql.ErrNoRows, which errors.Is then finds. Give each
+// sentinel a name of its own.
 func RegisterSentinel(name string, sentinel error) {
 	register(registeredError{
 		name: name, sentinel: sentinel,
@@ -132,7 +149,49 @@ func RegisterSentinel(name string, sentinel error) {
 func register(entry registeredError) {
 	registry.Lock()
 	defer registry.Unlock()
+	if entry.sentinel != nil {
+		namesakes := named(entry.name, registry.errors)
+		number := 1
+		for _, other := range namesakes {
+			if isSame(other.sentinel, entry.sentinel) {
+				return
+			} else if other.mark == markOf(entry.sentinel, number) {
+				number++
+			}
+		}
+		entry.mark = markOf(entry.sentinel, number)
+		entry.sharesName = len(namesakes) > 0 && namesakes[0].sentinel != nil
+	}
 	registry.errors = append(registry.errors, entry)
+}
+
+// markOf numbers the sentinels that have both the same name and the same message.
+func markOf(sentinel error, number int) string {
+	return fmt.Sprintf("%s #%d", cutEscaped(fmt.Sprint(sentinel), markSizeMax), number)
+}
+
+func named(name string, entries []registeredError) (found []registeredError) {
+	for _, entry := range entries {
+		if entry.name == name {
+			found = append(found, entry)
+		}
+	}
+	return found
+}
+
+// warnOfRegistered logs doubtful registrations. Version 0.2.0 accepted them, so they are not refused.
+func (s *session) warnOfRegistered() {
+	for _, entry := range registered() {
+		if entry.sharesName {
+			text := "several sentinels are registered as '" + entry.name + "', and Reject and older processes take " +
+				"them all for the first; give each a name of its own"
+			s.warnOnce(text, text)
+		} else if t := entry.declared; t != nil && t.Kind() == reflect.Interface && converterOf(t) == nil {
+			text := "the error '" + entry.name + "' is registered as the interface " + t.String() + ", which JSON " +
+				"cannot restore, so errors.As will not find it; register its concrete types instead"
+			s.warnOnce(text, text)
+		}
+	}
 }
 
 func registered() []registeredError {
@@ -186,12 +245,12 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 		findError(err, func(link error) bool {
 			for _, entry := range registered() {
 				link := link
-				if usesIs && !seen[entry.name] {
+				if usesIs && !seen[entry.key()] {
 					link = entry.converted(link)
 				}
 				isDue := usesIs || entry.sentinel == nil || isSame(link, entry.sentinel)
-				if isDue && len(links) < wrappedMax && !seen[entry.name] && entry.matches(link) {
-					seen[entry.name] = true
+				if isDue && len(links) < wrappedMax && !seen[entry.key()] && entry.matches(link) {
+					seen[entry.key()] = true
 					if other := entry.mistakenFor(link, entry.record(link, nil, causeSizeMax)); other != "" {
 						dropped = entry.name
 						warnings = append(warnings, "the error '"+entry.name+"' is recorded without its fields, because "+
@@ -335,6 +394,9 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		return len(value) <= sizeMax && restored != nil && problem == nil
 	}
 	extra, members := annex{Causes: inner}, map[string]json.RawMessage{}
+	if r.sharesName {
+		extra.Sentinel = r.mark
+	}
 	var held map[string]heldErrors
 	if r.sentinel == nil {
 		if isNilPointer(err) {
@@ -452,6 +514,18 @@ func timeoutsOf(fields []errorField) map[string]bool {
 	return timeouts
 }
 
+// alone returns a value whose JSON has only this field.
+func (f errorField) alone() any {
+	if !strings.Contains(f.Tag.Get("json")+",", ",string,") {
+		return object{memberName(f.StructField): faithful(f.value)}
+	}
+	// encoding/json decides which types the option applies to.
+	field := reflect.StructField{Name: f.Name, Type: f.Type, Tag: f.Tag}
+	owner := reflect.New(reflect.StructOf([]reflect.StructField{field}))
+	owner.Elem().Field(0).Set(f.value)
+	return owner.Interface()
+}
+
 func decodableMembers(fields []errorField, fits func([]byte) bool) map[string]json.RawMessage {
 	members := map[string]json.RawMessage{}
 	for _, field := range fields {
@@ -459,7 +533,7 @@ func decodableMembers(fields []errorField, fits func([]byte) bool) map[string]js
 		if field.Tag.Get("json") == "-" || field.Anonymous && name == field.Name {
 			continue
 		}
-		if alone, err := encode(object{name: faithful(field.value)}, "an error"); err == nil && fits(alone) {
+		if alone, err := encode(field.alone(), "an error"); err == nil && fits(alone) {
 			_ = json.Unmarshal(alone, &members) // It is an object.
 		}
 	}
@@ -566,10 +640,14 @@ func restoreChain(records []recordedError) (chain []error, problem error) {
 }
 
 func (r recordedError) restore(inner []error) (restored, problem error) {
-	for _, entry := range registered() {
-		if entry.name == r.Type {
+	entries, mark := named(r.Type, registered()), annexOf(r.Value).Sentinel
+	for _, entry := range entries {
+		if mark == "" || mark == entry.mark || entries[0].sentinel == nil {
 			return entry.restore(r.Value, inner)
 		}
+	}
+	if len(entries) > 0 {
+		return nil, fmt.Errorf("the sentinel %q is not registered as '%s'", mark, r.Type)
 	}
 	if r.Type == "TaskFailure" {
 		if task, err := decode[*TaskFailure](r.Value); err == nil && task != nil {

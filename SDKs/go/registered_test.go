@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/url"
 	"os"
 	"strings"
@@ -205,4 +206,78 @@ func TestEveryChangedFieldOfAnErrorIsLogged(t *testing.T) {
 			t.Errorf("%s is not in the log: %s", field, &log)
 		}
 	}
+}
+
+func TestSentinelsThatShareANameComeBackAsThemselves(t *testing.T) {
+	ForgetErrorsAfter(t)
+	log, all := new(journal), []error{errors.New("no user"), errors.New("no order"), errors.New("no user")}
+	for _, sentinel := range all {
+		RegisterSentinel("Absent", sentinel)
+	}
+	found := func(err error) []bool {
+		return []bool{errors.Is(err, all[0]), errors.Is(err, all[1]), errors.Is(err, all[2])}
+	}
+	_, err := runOnce(t, Config{ReplayAlways: true, Log: log.log}, func(w *Context) (_ None, err error) {
+		for _, sentinel := range all {
+			for _, thrown := range []error{sentinel, &gatewayError{Err: sentinel}} {
+				thrown := thrown
+				err = Do(w, "find", func(context.Context) error { return thrown })
+				equal(t, found(err), found(sentinel))
+			}
+		}
+		return none, err
+	})
+	equal(t, found(err), found(all[2]))
+	equal(t, strings.Count(log.String(), "several sentinels are registered as 'Absent'"), 1)
+}
+
+func TestARunPausesIfItsSentinelNoLongerSharesTheName(t *testing.T) {
+	ForgetErrorsAfter(t)
+	config, noOrder := Config{Data: t.TempDir()}, errors.New("no order")
+	workflow := simple(func(w *Context) (None, error) {
+		_ = Do(w, "find", func(context.Context) error { return noOrder })
+		return none, second(word.Receive(w))
+	})
+	RegisterSentinel("Absent", errors.New("no user"))
+	t.Run("with both", func(t *testing.T) {
+		ForgetErrorsAfter(t)
+		RegisterSentinel("Absent", noOrder)
+		node := openNode(t, config, workflow)
+		must(t, second(workflow.Start(limited(t), node, "run", none)))
+		eventually(t, "the step is recorded", func() bool {
+			history, _ := node.ExportHistory(limited(t), "run")
+			return strings.Contains(string(history), "no order")
+		})
+	})
+	node := openNode(t, config, workflow)
+	must(t, word.Send(limited(t), node, "run", "go"))
+	if run := settled(t, node); run.Status != "paused" || !strings.Contains(run.Reason, "no order") {
+		t.Errorf("the run is %s: %s", run.Status, run.Reason)
+	}
+}
+
+func TestRegisteringASentinelTwiceIsNotLogged(t *testing.T) {
+	RegisterSentinel("SoldOut", errSoldOut)
+	equal(t, strings.Count(logOfResult(t, 1), "SoldOut"), 0)
+}
+
+func TestRegisteringAnInterfaceIsLogged(t *testing.T) {
+	ForgetErrorsAfter(t)
+	RegisterError[net.Error]("Network")
+	equal(t, strings.Count(logOfResult(t, 1), "'Network' is registered as the interface net.Error"), 1)
+}
+
+type quotedError struct {
+	Account int64  `json:"account,string"`
+	Owner   string `json:",omitempty,string"`
+	Retry   func()
+}
+
+func (quotedError) Error() string { return "quoted" }
+
+func TestAFieldWithTheStringOptionSurvivesBesideOneWithoutJSON(t *testing.T) {
+	RegisterError[quotedError]("Quoted")
+	want, got := quotedError{Account: 7, Owner: "Ann"}, quotedError{}
+	errors.As(second(runOnce(t, Config{}, func(*Context) (None, error) { return none, want })), &got)
+	equal(t, got, want)
 }

@@ -479,19 +479,42 @@ func encodesItself(v reflect.Value) bool {
 
 // besideEmbedded compares the fields that a struct omits if its methods are those of an embedded field, such as a
 // time.Time.
-func (c comparison) besideEmbedded(a, b reflect.Value) difference {
-	if a.Kind() != reflect.Struct {
+func (c comparison) besideEmbedded(a, b reflect.Value) (worst difference) {
+	if a.Kind() != reflect.Struct || !b.IsValid() {
 		return difference{}
 	}
 	lendsMethods := func(field reflect.StructField) bool {
 		return field.Anonymous && implements(pointee(field.Type), marshalers)
 	}
 	for i := 0; i < a.NumField(); i++ {
-		if lendsMethods(a.Type().Field(i)) {
-			return c.fields(a, b, func(field reflect.StructField) bool { return !lendsMethods(field) })
+		lender := a.Type().Field(i)
+		if !lendsMethods(lender) {
+			continue
+		}
+		if worst.severity == unchanged {
+			worst = c.fields(a, b, func(field reflect.StructField) bool { return !lendsMethods(field) })
+		}
+		// The lender may have borrowed the methods itself.
+		d := c.besideEmbedded(reflect.Indirect(a.Field(i)), reflect.Indirect(b.Field(i)))
+		if d.severity > worst.severity && !isLeftOut(a.Type(), lender) && encodesAsField(a, i) {
+			worst = difference{d.severity, "." + lender.Name + d.path, d.text}
 		}
 	}
-	return difference{}
+	return worst
+}
+
+// encodesAsField reports whether a struct has the JSON of one of its fields, and so probably no method of its own.
+func encodesAsField(v reflect.Value, i int) bool {
+	if v.CanAddr() {
+		v = exposed(v)
+	} else if v.CanInterface() {
+		v = addressable(v)
+	} else {
+		return true // The struct that embeds it decides.
+	}
+	whole, _ := encode(v.Addr().Interface(), "it")
+	part, _ := encode(exposed(v.Field(i)).Addr().Interface(), "it")
+	return bytes.Equal(whole, part)
 }
 
 // dynamic compares the contents of interfaces.

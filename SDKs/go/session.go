@@ -88,6 +88,7 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 	for _, declared := range catalog.types {
 		s.warnOfType(declared.Type, declared.kind, declared.name)
 	}
+	s.warnOfRegistered()
 	if s.conn, err = link.Open(config.Subprocess, s.dispatch); err != nil {
 		return nil, &Error{Code: ErrInvalidConfiguration, Message: err.Error(), cause: err}
 	}

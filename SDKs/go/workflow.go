@@ -183,9 +183,9 @@ func (h handle) perform(w *Context, f wire.Frame, o *options, prepare func(*call
 
 // StartChild starts a run as a child of the calling workflow.
 //
-// Options: ID, Named, WithAttributes, StartOptions, ParentPolicy.
+// Options: ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy.
 func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Child[O], error) {
-	o, err := collect("StartChild", "ID, Named, WithAttributes, StartOptions, ParentPolicy", opts)
+	o, err := collect("StartChild", "ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy", opts)
 	if err != nil {
 		return nil, err
 	}
