@@ -254,7 +254,27 @@ final class RoundTrip {
             boolean isSame = definesEquals(type) ? a.equals(b) : a instanceof Throwable || text(a).equals(text(b));
             return isSame && !JdkValues.hidesState(a, b) ? JdkValues.ofEqual(a, b) : JdkValues.ofUnequal(a, b);
         }
-        return type == b.getClass() ? fields(a, b, seen) : replacement(a, b);
+        return type == b.getClass() ? fields(a, b, seen).orWorse(ofAnonymous(a, b), "") : replacement(a, b);
+    }
+
+    /** An initializer alone loses nothing. The rest is only logged, since JSON may have what an override returns. */
+    private static Difference ofAnonymous(Object a, Object b) {
+        Class<?> type = a.getClass();
+        Class<?> base = type.getSuperclass();
+        // The methods of an anonymous AbstractList, for example, only supply its elements.
+        if (!type.isAnonymousClass() || type == b.getClass() || isOfJdk(type) || base == Object.class
+                || Modifier.isAbstract(base.getModifiers())) {
+            return Difference.NONE;
+        }
+        boolean hasState = Fields.of(type, base).stream().anyMatch(RoundTrip::isState);
+        boolean mayOverride = Arrays.stream(type.getDeclaredMethods()).anyMatch(
+                method -> !method.isSynthetic() && (method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC)) == 0);
+        return hasState || mayOverride ? new Difference(Severity.IGNORED, "", "an anonymous subclass of "
+                + base.getSimpleName() + " loses its own fields and methods; declare a named class") : Difference.NONE;
+    }
+
+    private static boolean isState(Field field) {
+        return !field.isAnnotationPresent(JsonIgnore.class) && !Modifier.isTransient(field.getModifiers());
     }
 
     /** A tree is JSON already, but Jackson reads its decimals as doubles. */
@@ -281,6 +301,7 @@ final class RoundTrip {
     private Difference besideElements(Object a, Object b, Set<Pair> seen) {
         Difference worst = JdkValues.ofBehavior(a, b);
         if (isOfJdk(a.getClass())) return worst;
+        worst = worst.orWorse(ofAnonymous(a, b), "");
         boolean isSameClass = a.getClass() == b.getClass();
         for (Member member : beans.computeIfAbsent(a.getClass(), this::beanOf).members) {
             Field field = member.field;
@@ -408,10 +429,24 @@ final class RoundTrip {
             return new Difference(Severity.CHANGED, "", "its keys change; give their class a converter or @JsonValue");
         }
         if (b.size() > a.size() || b.size() < a.size() && missing > 0) return worst.orWorse(resized(a.size(), b.size()), "");
-        if (unmatched.isEmpty()) return worst;
+        if (unmatched.isEmpty()) return worst.orWorse(equalKeys(a.keySet(), others.keySet(), seen), "");
         return worst.orWorse(missing > 0 ? new Difference(Severity.DECLARED, "", "its keys change; declare their class")
                 : new Difference(Severity.IGNORED, "", "it loses a key whose value is null or empty;"
                         + " write it with @JsonInclude(content = ALWAYS), and declare the class of the keys"), "");
+    }
+
+    /** {@code equals} may compare only IDs. A loss is only logged, since the key still finds its entry. */
+    private Difference equalKeys(Set<?> keys, Set<?> others, Set<Pair> seen) {
+        if (keys.stream().allMatch(RoundTrip::isScalar)) return Difference.NONE;
+        Map<Object, Object> copies = new HashMap<>();
+        for (Object copy : others) copies.put(copy, copy);
+        for (Object key : keys) {
+            Difference found = compare(key, copies.get(key), seen);
+            if (!found.exceeds(Severity.REGROUPED)) continue;
+            return new Difference(Severity.IGNORED, "", "its keys lose what equals ignores in " + nameOf(key) + found.path
+                    + "; move that into the values, add a converter, or mark a cache as transient");
+        }
+        return Difference.NONE;
     }
 
     /** Jackson writes a key with {@code toString}, and reads it with any constructor that takes a string. */
@@ -515,8 +550,7 @@ final class RoundTrip {
         reading.findProperties();
         ignored.addAll(reading.getIgnoredPropertyNames());
         List<Field> fields = Fields.of(type, Object.class).stream()
-                .filter(field -> !field.isAnnotationPresent(JsonIgnore.class)
-                        && !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible()).toList();
+                .filter(field -> isState(field) && field.trySetAccessible()).toList();
         List<Getter> getters = new ArrayList<>();
         getters.add(new Getter("*", bean.findAnyGetter(), true, false));
         for (BeanPropertyDefinition property : bean.findProperties()) {

@@ -1,5 +1,6 @@
 package flotilla;
 
+import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Objects;
@@ -169,6 +170,21 @@ public final class Run<O> {
     /** Continues a failed run from the step that made it fail. */
     public CompletableFuture<RunInfo> retry() {
         return control("retry", null);
+    }
+
+    /** Changes the priority of a queued run. Fails with {@code WRONG_STATE} once the run has started. */
+    public CompletableFuture<RunInfo> requeue(int priority) {
+        return requeue(priority, null);
+    }
+
+    /** Changes the delay of a queued or delayed run. The delay counts from now, and zero ends it. */
+    public CompletableFuture<RunInfo> requeue(Duration delay) {
+        return requeue(null, delay);
+    }
+
+    /** Changes the priority and the delay of a queued run. One of them may be null, which leaves it as it is. */
+    public CompletableFuture<RunInfo> requeue(Integer priority, Duration delay) {
+        return to("POST", "/requeue").body(Json.object("priority", priority, "delay", delay)).send(RunInfo::of);
     }
 
     private CompletableFuture<RunInfo> control(String action, String reason) {

@@ -45,6 +45,14 @@ public final class StartOptions {
         return new StartOptions(json.with("options", json.get("options").with("debounce", quiet)));
     }
 
+    /**
+     * Limits how long later debounced starts can postpone the work, counted from the first of them. It requires
+     * {@link #debounce}, and must be at least as long.
+     */
+    public StartOptions debounceMax(Duration limit) {
+        return new StartOptions(json.with("options", json.get("options").with("debounceMax", limit)));
+    }
+
     /** Cancels the run if it takes longer than this. */
     public StartOptions timeout(Duration timeout) {
         return new StartOptions(json.with("options", json.get("options").with("timeout", timeout)));

@@ -178,6 +178,31 @@ class ClientTest {
     }
 
     @Test
+    void requeueChangesARunUntilItStarts() {
+        try (Node own = Fixtures.node(QUICK).open()) {
+            get(own.queues().set("mail", Queues.Limits.none().concurrency(1)));
+            Run<String> run = get(own.start(QUICK, "late", null, StartOptions.defaults().queue("mail").delay(DAY)));
+            failure(ErrorCode.INVALID_INPUT, run.requeue(null, null));
+            failure(ErrorCode.INVALID_INPUT, run.requeue(1001, DAY));
+            assertEquals("late", get(run.requeue(0)).id());
+            get(run.requeue(Duration.ZERO));
+            assertEquals("ok", get(run.result()));
+            failure(ErrorCode.WRONG_STATE, run.requeue(1));
+        }
+    }
+
+    @Test
+    void debounceMaxMustCoverTheDebounce() {
+        try (Node own = Fixtures.node(QUICK).open()) {
+            get(own.queues().set("mail", Queues.Limits.none().concurrency(1)));
+            StartOptions debounced = StartOptions.defaults().queue("mail").debounce(DAY);
+            var refused = own.start(QUICK, "short", null, debounced.debounceMax(Duration.ofHours(1)));
+            assertContains("at least as long", failure(ErrorCode.INVALID_INPUT, refused).getMessage());
+            get(own.start(QUICK, "long", null, debounced.debounceMax(DAY)));
+        }
+    }
+
+    @Test
     void aScheduleStartsRuns() {
         Schedules schedules = client.schedules();
         Schedule yearly = Schedule.cron("0 0 1 1 *").timeZone(ZoneId.of("Europe/Paris")).overlap(Schedule.Overlap.ALLOW)

@@ -13,7 +13,9 @@ import java.time.DateTimeException;
 import java.time.format.DateTimeParseException;
 import java.util.Collection;
 import java.util.Date;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import org.junit.jupiter.api.Test;
 
@@ -82,6 +84,44 @@ class LoggedChangeTest {
 
     private static final class Rejected extends RuntimeException {
         Comparable<String> rank = "first";
+    }
+
+    static final class Sku {
+        public final String id;
+        public String label;
+
+        public Sku(String id) {
+            this.id = id;
+        }
+
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Sku sku && id.equals(sku.id);
+        }
+
+        @Override
+        public int hashCode() {
+            return id.hashCode();
+        }
+
+        @Override
+        public String toString() {
+            return id;
+        }
+    }
+
+    private static class Price {
+        public int cents;
+
+        int total() {
+            return cents;
+        }
+    }
+
+    private record Offer(Price price, Map<Sku, Integer> stock) {}
+
+    private static String logOfOffer(Price price, Map<Sku, Integer> stock) {
+        return logOfResult(new Offer(price, stock), new JacksonCodec());
     }
 
     private static String logOfResult(Object value, JacksonCodec codec) {
@@ -313,5 +353,39 @@ class LoggedChangeTest {
             outputOf(w -> w.step("read", Amount.class, step -> new Amount(Tariff.FLAT)));
             assertContains("Tariff becomes String", lines.all.toString());
         }
+    }
+
+    @Test
+    void aKeyThatLosesAFieldWhichEqualsIgnoresIsLogged() {
+        var sku = new Sku("k1");
+        assertEquals("", logOfOffer(null, Map.of(sku, 1)));
+        sku.label = "kettle";
+        assertContains("at .stock: its keys lose what equals ignores in Sku.label", logOfOffer(null, Map.of(sku, 1)));
+    }
+
+    @Test
+    void anAnonymousSubclassWithAnOverrideOrAFieldIsLogged() {
+        assertContains("at .price: an anonymous subclass of Price", logOfOffer(new Price() {
+            @Override
+            int total() {
+                return cents / 2;
+            }
+        }, null));
+        assertContains("at .price: an anonymous subclass of Price", logOfOffer(new Price() {
+            int discount = 5;
+        }, null));
+        assertContains("at .stock: an anonymous subclass of HashMap", logOfOffer(null, new HashMap<>() {
+            @Override
+            public Integer get(Object key) {
+                return getOrDefault(key, 0);
+            }
+        }));
+    }
+
+    @Test
+    void doubleBraceInitializationIsNotLogged() {
+        List<Integer> parts = List.of(2, 3);
+        assertEquals("", logOfOffer(new Price() {{ parts.forEach(part -> cents += part); }},
+                new HashMap<>() {{ put(new Sku("k1"), parts.size()); }}));
     }
 }
