@@ -11,12 +11,31 @@ package import FlotillaWorkflows
 extension WorkflowRouter {
     /// Clusters that are asked at the same time.
     private static let breadth = 64
+    /// How often a list or a count is repeated because runs have moved meanwhile.
+    private static let attemptsMax = 20
 
     /// The runs of all clusters in the order of their starts, or against it. Each cluster's part is as of a moment after
-    /// the call; a run that moves between two clusters meanwhile may be named twice, or by the next page only.
+    /// the call. A run that moves between two pages may be on both, or, from the newest on, on neither.
     package func list(
         _ filter: WorkflowFilter, order: ListOrder = .oldest, after: String?, limit: Int
     ) async throws -> WorkflowPage {
+        var (earlier, attempt) = (Set<MoveMarks.Mark>(), 0)
+        while true {
+            var (page, missed) = try await listOnce(filter, order: order, after: after, limit: limit)
+            // A difference that stays comes from a forced recovery or an older node, and not from a move.
+            let targets = Set(missed.subtracting(earlier).map(\.peer))
+            guard !targets.isEmpty, !page.isPartial, attempt < Self.attemptsMax else {
+                page.unavailable += targets.sorted().map(directory.name(of:))
+                return page
+            }
+            try await core.loop.sleep(for: .milliseconds(2 * attempt))
+            (earlier, attempt) = (missed, attempt + 1)
+        }
+    }
+
+    private func listOnce(
+        _ filter: WorkflowFilter, order: ListOrder, after: String?, limit: Int
+    ) async throws -> (WorkflowPage, missed: Set<MoveMarks.Mark>) {
         let limit = max(1, min(limit, WorkflowLimits.listLimitMax))
         guard var place = ListPlace(after) else {
             throw WorkflowError(
@@ -52,6 +71,8 @@ extension WorkflowRouter {
         }
         page.asOf = parts.map(\.reply.asOf).min() ?? 0
         var taken = Array(repeating: 0, count: parts.count)
+        // A moving run can be in two parts.
+        var listed: Set<RunID> = []
         while page.runs.count < limit {
             let heads = parts.indices.filter { taken[$0] < parts[$0].reply.runs.count }
             func start(of part: Int) -> (Int64, String, GroupID) {
@@ -64,7 +85,7 @@ extension WorkflowRouter {
             guard let first = heads.min(by: isNext) else { break }
             let run = parts[first].reply.runs[taken[first]]
             taken[first] += 1
-            page.runs.append(run.info)
+            if listed.insert(run.info.runID).inserted { page.runs.append(run.info) }
             place.set(parts[first].group, run.position)
         }
         // A cluster that does not answer makes no further page, or whoever reads all pages would never be done.
@@ -81,7 +102,7 @@ extension WorkflowRouter {
             hasMore = hasMore || !isExhausted || part.reply.next != nil
         }
         if hasMore { page.next = place.text }
-        return page
+        return (page, MoveMarks.missed(by: Dictionary(uniqueKeysWithValues: parts.map { ($0.group, $0.reply.moves) })))
     }
 
     private typealias Crossings = [GroupID: Set<[RunCensus.Moves.Link]>]
@@ -89,7 +110,7 @@ extension WorkflowRouter {
     /// Counts each run once, also while it moves. Otherwise the count names the run's cluster as unavailable.
     package func count(_ filter: WorkflowFilter) async throws -> WorkflowCount {
         let filter = filter.resolved(at: core.loop.wallNow.nanoseconds)
-        var (earlier, attemptsLeft) = (Crossings(), 20)
+        var (earlier, attemptsLeft) = (Crossings(), Self.attemptsMax)
         while true {
             let groups = try await workflowGroups(for: filter)
             var (count, crossed) = try await count(filter, in: groups)
@@ -103,7 +124,7 @@ extension WorkflowRouter {
                 }
                 return count
             }
-            try await core.loop.sleep(for: .milliseconds(2 * (20 - attemptsLeft)))
+            try await core.loop.sleep(for: .milliseconds(2 * (Self.attemptsMax - attemptsLeft)))
             (earlier, attemptsLeft) = (crossed, attemptsLeft - 1)
         }
     }

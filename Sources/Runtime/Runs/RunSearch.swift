@@ -64,6 +64,28 @@ package struct RunSearch: Sendable {
     package func list(
         in state: WorkflowState, namespace: String, order: ListOrder, after position: UInt64, limit: Int, examine: Int
     ) -> (runs: [ListedRun], position: UInt64, isAtEnd: Bool) {
+        var look = listSettled(
+            in: state, namespace: namespace, order: order, after: position, limit: limit, examine: examine)
+        // A bulk operation could not change a moving run, and finds it in its next pass.
+        guard !state.transfers.outgoing.isEmpty, filter.unlessChanged == nil else { return look }
+        func precedes(_ one: UInt64, _ other: UInt64) -> Bool { order == .oldest ? one < other : one > other }
+        for moving in state.transfers.outgoing.values where moving.key.namespace == ByteText(namespace) {
+            let run = moving.run
+            guard precedes(position, run.sequence), look.isAtEnd || !precedes(look.position, run.sequence),
+                filter.includes(run, moving.key, status: run.status)
+            else { continue }
+            look.runs.append(ListedRun(info: WorkflowInfo(run, key: moving.key), position: run.sequence))
+        }
+        look.runs.sort { precedes($0.position, $1.position) }
+        guard look.runs.count > limit else { return look }
+        look.runs.removeLast(look.runs.count - limit)
+        return (look.runs, look.runs.last?.position ?? position, false)
+    }
+
+    /// The same without the runs that are moving to another group.
+    private func listSettled(
+        in state: WorkflowState, namespace: String, order: ListOrder, after position: UInt64, limit: Int, examine: Int
+    ) -> (runs: [ListedRun], position: UInt64, isAtEnd: Bool) {
         // A status and a type may each have many runs and none in common.
         if state.knownCount(filter)?.isEmpty == true { return ([], position, true) }
         var found: [ListedRun] = []

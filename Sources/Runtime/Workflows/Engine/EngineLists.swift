@@ -57,33 +57,35 @@ extension WorkflowEngine {
             throw WorkflowError(
                 .invalidPage, "'\(after ?? "")' is not a valid pagination cursor; use 'next' from the previous page")
         }
-        let asOf = environment.loop.wallNow.nanoseconds
-        let (runs, next) = try await list(filter, after: position, limit: limit)
-        return WorkflowPage(runs: runs.map(\.info), next: next.map { "\($0)" }, asOf: asOf)
+        let part: ListRuns.Reply = try await list(filter, after: position, limit: limit)
+        return WorkflowPage(runs: part.runs.map(\.info), next: part.next.map { "\($0)" }, asOf: part.asOf)
     }
 
-    /// - Returns: with where to go on; nil at the end.
     package func list(
         _ filter: WorkflowFilter, order: ListOrder = .oldest, after position: UInt64, limit: Int
-    ) async throws -> (runs: [ListedRun], next: UInt64?) {
+    ) async throws -> ListRuns.Reply {
+        let asOf = environment.loop.wallNow.nanoseconds
         let limit = max(1, min(limit, WorkflowLimits.listLimitMax))
-        let filter = filter.resolved(at: environment.loop.wallNow.nanoseconds)
+        let filter = filter.resolved(at: asOf)
         return try await namingErrors { [environment] in
-            let search = try await environment.readMachine { RunSearch(filter, in: $0.state) }.resolved()
+            let (unresolved, before) = try await environment.readMachine {
+                (RunSearch(filter, in: $0.state), MoveMarks(before: $0.state))
+            }
+            let search = unresolved.resolved()
             var runs: [ListedRun] = []
             var position = position
             while true {
                 let (start, rest) = (position, limit - runs.count)
-                let look = try await environment.withMachine { machine in
-                    search.list(
+                let (look, moves) = try await environment.withMachine { machine in
+                    let look = search.list(
                         in: machine.state, namespace: defaultNamespace, order: order, after: start, limit: rest,
                         examine: WorkflowLimits.listExamineMax)
+                    return (look, before.finished(after: machine.state))
                 }
                 runs += look.runs
                 position = look.position
-                if look.isAtEnd { return (runs, nil) }
-                if runs.count == limit {
-                    return (runs, position)
+                if look.isAtEnd || runs.count == limit {
+                    return ListRuns.Reply(runs: runs, next: look.isAtEnd ? nil : position, asOf: asOf, moves: moves)
                 }
             }
         }

@@ -354,14 +354,13 @@ package struct ListRuns: RunRequest {
         /// Nil at the end.
         package var next: UInt64?
         package var asOf: Int64
+        package var moves: MoveMarks?
     }
 
     package var subject: String? { nil }
     package var patience: Duration { .seconds(3) }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
-        let asOf = engine.environment.loop.wallNow.nanoseconds
-        let (runs, next) = try await engine.list(filter, after: after, limit: limit)
-        return Reply(runs: runs, next: next, asOf: asOf)
+        try await engine.list(filter, after: after, limit: limit)
     }
 
     package init(filter: WorkflowFilter, after: UInt64, limit: Int) {
@@ -383,10 +382,8 @@ package struct ListNewestRuns: RunRequest {
     package var subject: String? { nil }
     package var patience: Duration { .seconds(3) }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
-        let asOf = engine.environment.loop.wallNow.nanoseconds
-        let (runs, next) = try await engine.list(
+        try await engine.list(
             filter, order: .newest, after: before == 0 ? .max : before, limit: limit)
-        return Reply(runs: runs, next: next, asOf: asOf)
     }
 
     package init(filter: WorkflowFilter, before: UInt64, limit: Int) {

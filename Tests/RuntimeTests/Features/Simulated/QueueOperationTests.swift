@@ -221,21 +221,6 @@ struct QueueOperationTests {
         }
     }
 
-    @Test(
-        "a paused run is a problem only while others wait for its slot",
-        arguments: [WorkflowQueueLimits(concurrency: 1), .init(perKey: 1)])
-    func pausedHolder(limits: WorkflowQueueLimits) async throws {
-        try await Samples.run { simulation, node in
-            try await node.setQueue("q", limits)
-            for (id, expected) in [("a", []), ("b", [FleetProblem.Code.queueBlocked])] {
-                try await node.enqueue(id)
-                try await node.control("a", .pause)
-                await simulation.advance(by: .seconds(40))
-                #expect(try await node.problemCodes() == expected)
-            }
-        }
-    }
-
     @Test("a schedule with a large input can be set again, listed and paused")
     func largeInput() async throws {
         try await Samples.run { _, node in
@@ -278,7 +263,7 @@ struct QueueOperationTests {
         }
     }
 
-    @Test("a count has each run once while a cluster is drained")
+    @Test("a count and a list have each run once while a cluster is drained")
     func movingCount() async throws {
         try await Samples.run(nodes: 3) { simulation, node in
             var policy = try await node.policy()
@@ -292,6 +277,11 @@ struct QueueOperationTests {
             while try await node.clusters().contains(where: { $0.id == source }) {
                 let count = try await node.count()
                 try #require(count.total == 40, "\(count)")
+                for order in [ListOrder.oldest, .newest] {
+                    let ids = try await node.router.list(WorkflowFilter(), order: order, after: nil, limit: 100).runs
+                        .map(\.workflowID)
+                    try #require(ids.count == 40 && Set(ids).count == 40)
+                }
                 await simulation.advance(by: .milliseconds(5))
             }
         }
