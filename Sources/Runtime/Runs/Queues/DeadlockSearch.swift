@@ -1,13 +1,12 @@
 import FlotillaValues
 
-/// Finds runs that wait for the slots of paused runs, or of parents that wait for them, in any of the group's queues.
+/// Finds parents that hold the slots that their descendants wait for, in any of the group's queues.
 ///
 /// A run is blocked if all runs that could let it continue are blocked. So it is enough to find one run that is not, among
 /// those that it reaches. A run in another group counts as such a run.
 struct DeadlockSearch {
     /// A step or a wait is recorded as started only after a second or two, so a younger deadlock may be none.
     static let ageMin: Int64 = 5_000_000_000
-    private static let pauseAgeMin: Int64 = 30_000_000_000
 
     /// The slots of a queue, or those of one of its keys.
     private struct Slots: Hashable {
@@ -22,13 +21,13 @@ struct DeadlockSearch {
 
     init(_ state: WorkflowState, at now: Int64) { (self.state, self.now) = (state, now) }
 
-    /// Says why a waiting run of the line cannot start until an operator acts.
-    mutating func blockage(of line: QueueLine, perKey: Int?) -> String? {
+    /// Returns a parent that keeps a waiting run of the line from ever starting.
+    mutating func deadlockedParent(in line: QueueLine, perKey: Int?) -> RunKey? {
         // One run stands for those that wait for any slot, and one for those of each key that holds slots.
         let keys = perKey == nil ? [] : holders(of: line).compactMap { state.gate(of: $0)?.key }
         var free: Set<Slots> = []
         for case let waiter? in [line.next(perKey: perKey)] + keys.map(line.first(of:)) {
-            if let key = state.startOrder[waiter], let blockage = blockage(of: key, unless: &free) { return blockage }
+            if let key = state.startOrder[waiter], let parent = blocker(of: key, unless: &free) { return parent }
         }
         return nil
     }
@@ -40,8 +39,8 @@ struct DeadlockSearch {
     }
 
     /// - Parameter free: the slots that are known to be freed some time.
-    private mutating func blockage(of start: RunKey, unless free: inout Set<Slots>) -> String? {
-        var (parent, paused): (RunKey?, RunKey?)
+    private mutating func blocker(of start: RunKey, unless free: inout Set<Slots>) -> RunKey? {
+        var parent: RunKey?
         var pending: [(key: RunKey, behind: Slots?)] = [(start, nil)]
         var (seen, seenSlots): (Set<RunKey>, Set<Slots>) = ([], [])
         while let (key, behind) = pending.popLast() {
@@ -56,8 +55,6 @@ struct DeadlockSearch {
                 where slots.key == nil || slots.key == state.gate(of: holder)?.key {
                     pending.append((holder, slots))
                 }
-            } else if let run, run.status == .paused, now &- (run.intervention?.requestedAt ?? 0) > Self.pauseAgeMin {
-                paused = key
             } else if let run, !run.isQueued, now &- run.lastPlace > Self.ageMin, let id = onlyAwaitedChild(of: run) {
                 pending.append((RunKey(key.namespace.text, id), behind))
                 parent = parent ?? key
@@ -66,9 +63,7 @@ struct DeadlockSearch {
                 return nil
             }
         }
-        guard budget > 0 else { return nil }
-        return paused.map { "its runs wait behind paused runs such as '\($0.workflowID)'" }
-            ?? parent.map { "parents such as '\($0.workflowID)' hold the slots that their children wait for" }
+        return budget > 0 ? parent : nil
     }
 
     private func fullSlots(for gate: RunGate, in line: QueueLine) -> Slots? {

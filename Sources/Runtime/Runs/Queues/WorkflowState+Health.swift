@@ -19,8 +19,10 @@ extension WorkflowState {
             guard line.waiting > 0, let limits = record(of: line)?.limits else { return health }
             if limits.concurrency == 0 {
                 health.blockage = "it has waiting runs, and its concurrency is 0"
-            } else if age > DeadlockSearch.ageMin, !timeoutClock.isHeld {
-                health.blockage = search.blockage(of: line, perKey: limits.perKey)
+            } else if age > DeadlockSearch.ageMin, !timeoutClock.isHeld,
+                let parent = search.deadlockedParent(in: line, perKey: limits.perKey)
+            {
+                health.blockage = "parents such as '\(parent.workflowID)' hold the slots that their children wait for"
             }
             return health
         }
