@@ -82,6 +82,8 @@ struct SimulationRequests: RequestTarget {
         for id in page["workflows"]?.elements.compactMap({ $0["id"]?.text }) ?? [] {
             let run = try await get("/v1/workflows/" + PercentEncoding.encode(id))
             deadlines += [run?["timeoutAt"]] + (run?["waits"]?.elements ?? []).map { $0["until"] }
+            // The reason of a delayed run ends with the time.
+            deadlines.append(run?["queue"]?["reason"]?.text?.split(separator: " ").last.map { .string(String($0)) })
         }
         guard let first = deadlines.compactMap({ $0?.text.flatMap(WallTime.init(rfc3339:)) }).min(),
             let now = simulation.wallNow
