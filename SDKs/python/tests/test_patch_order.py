@@ -10,10 +10,7 @@ from support import echo, node_with, redeploy, result_of
 
 pytestmark = pytest.mark.flotilla
 
-needs_facts = pytest.mark.skip(reason="BEGIN lacks the option `patches`")
 
-
-@needs_facts
 @pytest.mark.parametrize(("before", "after"), [([], ["a"]), (["a"], []), (["a"], ["b", "a", "a", "b"])])
 async def test_the_same_task_gets_a_lock_after_a_deploy(before: list[str], after: list[str]) -> None:
     deploys, booked = [before], []
@@ -44,7 +41,6 @@ async def test_the_same_task_gets_a_lock_after_a_deploy(before: list[str], after
         assert await run.result() == booked == ["ann"]
 
 
-@needs_facts
 async def test_a_condition_does_not_see_the_state_at_a_patch() -> None:
     seen = set()
 

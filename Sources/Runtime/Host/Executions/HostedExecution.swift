@@ -82,7 +82,8 @@ final class HostedExecution: Sendable {
         let facts = JSONValue.object([
             "version": .integer(Int64(type.version)), "workflowId": .string(context.workflowID),
             "runId": .string(context.runID.description), "execution": .integer(Int64(context.executionNumber)),
-            "hasFailed": .bool(execution.recorded.status == .failed),
+            "hasFailed": .bool(execution.recorded.status == .failed), "isUpgraded": .bool(execution.isUpgraded),
+            "patches": .object(execution.recordedPatches.mapValues(JSONValue.bool)),
         ])
         let begin = Frame(kind: .begin, name: type.name, options: facts.canonicalBytes, payload: input)
         do {
@@ -121,7 +122,8 @@ final class HostedExecution: Sendable {
             if let (items, outbox) = state.interrupted.take(), !state.hasReturned {
                 (state.items, state.outbox) = (state.items + items, outbox + state.outbox)
             }
-            (state.isInTurn, state.allowsShortcut) = (false, state.items.count == 1)
+            // The only option is `held`: other branches have yet to make their calls.
+            (state.isInTurn, state.allowsShortcut) = (false, state.items.count == 1 && frame.options.isEmpty)
             execution.mark?.leave()
             return true
         }

@@ -27,7 +27,17 @@ struct PatchAnswer {
 extension RunExecution {
     /// Whether the answer reaches a hosted function before the calls of its other branches start.
     package func keepsTurn(atPatch id: String) -> Bool {
-        state.withLock { $0.patches[ByteText(StepKey.patchPrefix + id)]?.isImmediate } ?? followsRelease4
+        state.withLock { $0.patches[ByteText(StepKey.patchPrefix + id)]?.isImmediate } ?? isUpgraded
+    }
+
+    /// Whether each recorded patch keeps its caller's turn.
+    package var recordedPatches: [String: Bool] {
+        var patches: [String: Bool] = [:]
+        for (key, step) in recorded.steps.members where key.isPatchMarker {
+            let id = String(decoding: key.name.text.utf8.dropFirst(StepKey.patchPrefix.utf8.count), as: UTF8.self)
+            patches[id] = step.fingerprint == Fingerprint.immediatePatch
+        }
+        return patches
     }
 
     package func isPatched(_ id: String) async throws -> Bool {
@@ -43,7 +53,7 @@ extension RunExecution {
         guard !isDryRun || known != nil || isNew && !hasFinished else { return false }
         var answer = PatchAnswer(
             isTaken: known ?? isNew,
-            isImmediate: recorded.steps[step].map { $0.fingerprint == Fingerprint.immediatePatch } ?? followsRelease4)
+            isImmediate: recorded.steps[step].map { $0.fingerprint == Fingerprint.immediatePatch } ?? isUpgraded)
         if semantics == .v1 || answer.isTaken && !answer.isImmediate {
             answer.isTaken = try await value(at: step) { _ in isNew }
         } else if known == nil {

@@ -39,6 +39,8 @@ package final class RunExecution: Sendable {
     package let key: RunKey
     /// The run as it was when this execution began. The copy shares its storage with the state machine.
     package let recorded: Run
+    /// `followsRelease4` as it was when this execution began, which a hosted function is told.
+    package let isUpgraded: Bool
     package let environment: EngineEnvironment
     package let mode: Mode
     package let stop: Promise<Stop>
@@ -66,6 +68,7 @@ package final class RunExecution: Sendable {
         self.mode = mode
         self.stop = stop
         self.cancel = cancel
+        isUpgraded = Self.followsRelease4(recorded, key, in: environment)
         executionName = recorded.execution == 1 ? "\(recorded.runID)" : "\(recorded.runID).\(recorded.execution)"
         var cancellation = CancellationState()
         if let position = recorded.steps[StepKey.endRequest] {
