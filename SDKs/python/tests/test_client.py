@@ -202,7 +202,6 @@ async def test_debounce_max_limits_how_long_later_starts_postpone_a_run() -> Non
         await sim.skip(9 * hour)
         run = await sim.start(same, 2, options=options)
         assert "until 2030-01-01T12:" in (await run.describe())["queue"]["reason"]
-        await sim.skip(3 * hour)
         assert await run.result() == 2
 
 
