@@ -116,6 +116,11 @@ class Workflows(FleetTest):
         self.cli.run("queue", "delete", "imports")
         self.assertEqual(ids(self.cli.json("queue", "list")["queues"], "name"), ["exports"])
 
+    def test_a_delayed_run_starts_when_its_delay_is_ended(self):
+        self.cli.start("delayed", ["step:early"], "--delay", "24h")
+        self.cli.run("workflow", "requeue", "delayed", "--delay", "0s")
+        self.assertEqual(self.cli.result("delayed"), ["early"])
+
     def test_a_schedule_is_paused_fired_replaced_and_deleted(self):
         def describe():
             return self.cli.json("schedule", "describe", "report")
