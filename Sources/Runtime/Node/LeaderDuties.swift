@@ -21,15 +21,15 @@ package final class LeaderDuties: Sendable {
         var silent: Set<NodeID> = []
         /// The hold that the groups are to record. Nil while it is unknown, or older members could not record it.
         var isHeld: Bool?
-        /// The held groups whose hold has ended by this node's view, before and after `confirmResumes` has checked it.
+        /// The groups whose hold differs from this node's view, and the answers that `confirmHolds` has got for them.
         var toConfirm: Set<GroupID> = []
-        var confirmed: Set<GroupID> = []
+        var confirmed: [GroupID: Bool] = [:]
         /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
         var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
 
     private let state = Lock(State())
-    private let resumes = Bell()
+    private let confirmations = Bell()
     private let executorTimeout: Duration
     private let retention: RetentionKeeper
 
@@ -119,14 +119,14 @@ package final class LeaderDuties: Sendable {
         return .later(min(soon, wallNow &+ (due &- time.nanoseconds)))
     }
 
-    /// Keeps a node that has missed a hold from ending it in the groups that it leads. Until the task is cancelled.
+    /// Keeps a node with a stale view from changing the hold of the groups that it leads. Until the task is cancelled.
     /// - Parameter isHeld: reads the management group's latest state.
-    func confirmResumes(by isHeld: () async throws -> Bool) async {
-        for await _ in resumes.rings {
+    func confirmHolds(by isHeld: () async throws -> Bool) async {
+        for await _ in confirmations.rings {
             let groups = state.withLock { exchange(&$0.toConfirm, with: []) }
-            guard !groups.isEmpty, (try? await isHeld()) == false else { continue }
+            guard !groups.isEmpty, let answer = try? await isHeld() else { continue }
             state.withLock { state in
-                state.confirmed.formUnion(groups)
+                for group in groups { state.confirmed[group] = answer }
                 state.noted.add(groups.sorted())
             }
         }
@@ -134,19 +134,19 @@ package final class LeaderDuties: Sendable {
 
     /// No run can clean up during a hold, so none may time out.
     private func queueDuty(
-        in machine: WorkflowStateMachine, of group: GroupID, _ core: NodeCore, isHeld: Bool, isConfirmed: Bool
+        in machine: WorkflowStateMachine, of group: GroupID, _ core: NodeCore, isHeld: Bool, confirmed: Bool?
     ) -> LeaderDuty {
         let wallNow = core.loop.wallNow
-        if machine.state.timeoutClock.isHeld, !isHeld, !isConfirmed {
+        if isHeld, state.withLock({ $0.isHeld == nil }) {
+            // An unrecorded hold ends without any change in the group.
+            return machine.state.queuesDueAt.map { .later(max($0, wallNow.nanoseconds &+ 1_000_000_000)) } ?? .nothing
+        }
+        guard isHeld == machine.state.timeoutClock.isHeld || isHeld == confirmed else {
             state.withLock { _ = $0.toConfirm.insert(group) }
-            resumes.ring()
+            confirmations.ring()
             return .asked
         }
-        guard isHeld, state.withLock({ $0.isHeld == nil }) else {
-            return machine.queueDuty(now: core.loop.now, wallNow: wallNow, isHeld: isHeld)
-        }
-        // An unrecorded hold ends without any change in the group.
-        return machine.state.queuesDueAt.map { .later(max($0, wallNow.nanoseconds &+ 1_000_000_000)) } ?? .nothing
+        return machine.queueDuty(now: core.loop.now, wallNow: wallNow, isHeld: isHeld)
     }
 
     private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>, _ retentionTime: WallTime?) {
@@ -154,7 +154,7 @@ package final class LeaderDuties: Sendable {
         let mayArchive = core.featureLevel.agreed >= FeatureLevel.release2
         let mayAssign = core.featureLevel.agreed >= FeatureLevel.release3
         let group = core.hosted[id]
-        let isConfirmed = state.withLock { $0.confirmed.remove(id) != nil }
+        let confirmed = state.withLock { $0.confirmed.removeValue(forKey: id) }
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
             guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }
             var operations = machine.executors.filter { executor in
@@ -168,7 +168,7 @@ package final class LeaderDuties: Sendable {
             let assigning =
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
             let queues = queueDuty(
-                in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, isConfirmed: isConfirmed)
+                in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, confirmed: confirmed)
             let duties = [duty, archiving, assigning, queues]
             for case .ask(let operation) in duties { operations.append(operation) }
             return (operations, duties)

@@ -158,7 +158,7 @@ final class NodeServices: Sendable {
             group.addTask { await self.engines.run() }
             group.addTask { await self.followHold() }
             group.addTask {
-                await self.machines.duties.confirmResumes { try await self.groupAccess.freshView().isHeld }
+                await self.machines.duties.confirmHolds { try await self.groupAccess.freshView().isHeld }
             }
             group.addTask {
                 await ClusterReconciler(

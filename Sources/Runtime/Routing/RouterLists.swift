@@ -22,9 +22,10 @@ extension WorkflowRouter {
         var (earlier, attempt) = (Set<MoveMarks.Mark>(), 0)
         while true {
             var (page, missed) = try await listOnce(filter, order: order, after: after, limit: limit)
-            // A difference that stays comes from a forced recovery or an older node, and not from a move.
+            // A difference that stays comes from a forced recovery, and not from a move.
             let targets = Set(missed.subtracting(earlier).map(\.peer))
-            guard !targets.isEmpty, !page.isPartial, attempt < Self.attemptsMax else {
+            if targets.isEmpty || page.isPartial { return page }
+            guard attempt < Self.attemptsMax else {
                 page.unavailable += targets.sorted().map(directory.name(of:))
                 return page
             }
@@ -102,7 +103,11 @@ extension WorkflowRouter {
             hasMore = hasMore || !isExhausted || part.reply.next != nil
         }
         if hasMore { page.next = place.text }
-        return (page, MoveMarks.missed(by: Dictionary(uniqueKeysWithValues: parts.map { ($0.group, $0.reply.moves) })))
+        return (
+            page,
+            MoveMarks.missed(
+                by: Dictionary(uniqueKeysWithValues: parts.map { ($0.group, $0.reply.moves) }).compactMapValues(\.self))
+        )
     }
 
     private typealias Crossings = [GroupID: Set<[RunCensus.Moves.Link]>]

@@ -28,6 +28,8 @@ extension WorkflowState {
         for (_, key) in startOrder.elements where runs[key].map({ $0.epoch < base }) ?? false {
             _ = update(key) { ($0.epoch, $0.pausedOwner, $0.lease) = (base, nil, nil) }
         }
+        // The lost entries may have ended the hold.
+        forgetHeldExecutors()
         transfers.outgoingBase = max(transfers.outgoingBase, base)
         for (target, count) in transfers.outgoingCounts { transfers.outgoingCounts[target] = max(count, base) }
     }

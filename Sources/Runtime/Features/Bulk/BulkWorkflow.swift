@@ -47,8 +47,8 @@ struct BulkState: Codable, Sendable {
     var departures: String?
     /// Whether the pass is still at the queued runs. Nil if they need not come first, and below `FeatureLevel.release4`.
     var takesQueued: Bool?
-    /// Whether the pass has missed the queued runs of a cluster. It then ends no run that holds a slot.
-    var sparesSlots: Bool?
+    /// The clusters whose queued runs the pass has missed. It ends no run that holds a slot of their queues.
+    var missed: [String]?
     /// Whether `ids` must be changed one at a time.
     var isSerial: Bool?
 }
@@ -73,6 +73,7 @@ private struct BulkRunner {
         var targets: [Target]
         var next: String?
         var isPartial = false
+        var unavailable: [String]?
         var listedAt: Int64
         /// The fencing token of the owner that listed it.
         var token: UInt64
@@ -146,8 +147,8 @@ private struct BulkRunner {
         } else {
             state.cursor = batch.next
             if batch.next == nil, state.takesQueued == true {
-                (state.takesQueued, state.sparesSlots) = (false, batch.isPartial)
-            } else if batch.next == nil, try await endPass(isPartial: batch.isPartial || state.sparesSlots == true) {
+                (state.takesQueued, state.missed) = (false, batch.unavailable)
+            } else if batch.next == nil, try await endPass(isPartial: batch.isPartial || state.missed != nil) {
                 return false
             }
         }
@@ -188,7 +189,12 @@ private struct BulkRunner {
             if state.order.requeuesRuns, page.runs.contains(where: { $0.queue != nil }) {
                 (page.runs, batch.isSerial) = (page.runs.inQueueOrder(), true)
             }
-            if state.sparesSlots == true { page.runs.removeAll { $0.queue?.name != nil && !$0.isQueued } }
+            page.runs.removeAll { run in
+                guard let missed = state.missed, let queue = run.queue?.name, !run.isQueued else { return false }
+                let home = router.directory.home(of: InternalID.queue(queue))
+                return missed.contains(router.directory.name(of: home))
+            }
+            if page.isPartial { batch.unavailable = page.unavailable }
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
                 Target(id: $0.workflowID, runID: $0.runID)
             }

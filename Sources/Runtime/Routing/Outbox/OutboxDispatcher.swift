@@ -210,7 +210,7 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
                 return
             }
             attempt += 1
-            guard hasPlace || beginRetry() else { continue }
+            guard !delivery.sparesSlot, hasPlace || beginRetry() else { continue }
             let result = await deliver(delivery, of: group)
             if !hasPlace { state.withLock { $0.retries -= 1 } }
             guard case .failed = result else { return }

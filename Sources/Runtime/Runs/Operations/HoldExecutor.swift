@@ -52,7 +52,11 @@ extension WorkflowState {
     mutating func setHeld(_ isHeld: Bool, at time: Int64) {
         timeoutClock.setHeld(isHeld, at: time)
         changes.hold = true
-        for node in isHeld ? [] : executors.map(\.key) { executors[node]?.firstHeldTenure = nil }
+        if !isHeld { forgetHeldExecutors() }
+    }
+
+    mutating func forgetHeldExecutors() {
+        for node in executors.map(\.key) { executors[node]?.firstHeldTenure = nil }
     }
 
     /// Whether a run's owner may have started steps that it has not recorded.

@@ -17,24 +17,23 @@ package struct MoveMarks: Codable, Sendable {
         received = state.transfers.inboxes.sorted { $0.key < $1.key }.map { Mark(peer: $0, number: $1.next &- 1) }
     }
 
-    /// - Returns: nil if no run has ever moved.
-    package func finished(after state: WorkflowState) -> MoveMarks? {
+    package func finished(after state: WorkflowState) -> MoveMarks {
         var marks = self
         marks.completed = state.transfers.outgoingCounts.sorted { $0.key < $1.key }.map { peer, last in
             var number = last
             while state.transfers.outgoing[Transfers.ID(target: peer, number: number)] != nil { number &-= 1 }
             return Mark(peer: peer, number: number)
         }
-        return marks.received.isEmpty && marks.completed.isEmpty ? nil : marks
+        return marks
     }
 
     /// The transfers that the lists of these groups may have missed.
-    package static func missed(by groups: [GroupID: MoveMarks?]) -> Set<Mark> {
+    package static func missed(by groups: [GroupID: MoveMarks]) -> Set<Mark> {
         Set(
             groups.flatMap { source, marks in
-                (marks?.completed ?? []).filter { sent in
+                marks.completed.filter { sent in
                     guard let target = groups[sent.peer] else { return false }
-                    return sent.number > target?.received.first { $0.peer == source }?.number ?? 0
+                    return sent.number > target.received.first { $0.peer == source }?.number ?? 0
                 }
             })
     }
