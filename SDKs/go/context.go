@@ -81,9 +81,13 @@ func IsCancelled(w *Context, opts ...Option) (bool, error) {
 }
 
 // Patched guards a change of code. It returns false in runs that passed this point before the change, and true in
-// all others.
+// all others. No other branch runs until it returns, unless the run first reached it while the fleet had nodes of
+// version 0.2.0.
 func Patched(w *Context, change string) (bool, error) {
-	return ask[bool](w, wire.Patched, "Patched", []Option{Named(change)})
+	payload, err := w.perform(wire.Frame{Kind: wire.Patched, Name: change}, &options{}, func(c *call) {
+		w.execution.holdAtPatch(c.branch, change)
+	})
+	return recorded[bool](w, "Patched", payload, err)
 }
 
 // Task has a worker run the named task, and returns its result.

@@ -42,6 +42,8 @@ type execution struct {
 	// The baton guards the rest.
 	root, current *branch
 	runnable      []*branch
+	// atPatch holds the branches that run first in the next turn: the caller of a patch, and those that were runnable.
+	atPatch []*branch
 	// branches holds those whose goroutines are alive.
 	branches     map[*branch]struct{}
 	lastBranch   int
@@ -74,6 +76,9 @@ type identity struct {
 	WorkflowID string
 	RunID      string
 	Execution  int
+	// Patches says whether each recorded patch is answered at once, and IsUpgraded whether the others are.
+	Patches    map[string]bool
+	IsUpgraded bool
 }
 
 func newExecution(s *session, begin wire.Frame) *execution {
@@ -146,11 +151,15 @@ func (e *execution) pass() {
 			e.runnable = e.runnable[1:]
 			b.resume()
 			return
-		case e.hasRun && len(e.conditions) > 0:
+		case e.hasRun && len(e.conditions) > 0 && e.atPatch == nil:
 			e.hasRun = false
 			e.chore(e.evaluateConditions)
 		case e.isInTurn:
-			e.write(wire.Frame{Kind: wire.Idle})
+			idle := wire.Frame{Kind: wire.Idle}
+			if e.atPatch != nil && (len(e.atPatch) > 1 || len(e.conditions) > 0) {
+				idle.Options = []byte(`{"held":true}`)
+			}
+			e.write(idle)
 			e.session.conn.QueueBytes(e.out)
 			if e.out, e.isInTurn = e.out[:0], false; cap(e.out) > 4096 {
 				e.out = nil
@@ -160,6 +169,16 @@ func (e *execution) pass() {
 		case !e.takeInput():
 			return
 		}
+	}
+}
+
+// holdAtPatch ends the turn when b waits, so that adding or removing a patch keeps the order of the branches. A patch
+// that is not answered at once lets the others run, as in version 0.2.0.
+func (e *execution) holdAtPatch(b *branch, change string) {
+	facts := e.identity()
+	if isImmediate, isRecorded := facts.Patches[change]; isImmediate || !isRecorded && facts.IsUpgraded {
+		b.isScheduled = true
+		e.atPatch, e.runnable = append([]*branch{b}, e.runnable...), nil
 	}
 }
 
@@ -192,6 +211,9 @@ func (e *execution) apply(f wire.Frame) {
 		e.spawn(&scope{}, false, runRoot)
 	case wire.Turn:
 		e.isInTurn = true
+		if e.atPatch != nil {
+			e.runnable, e.atPatch = append(e.atPatch, e.runnable...), nil
+		}
 		e.isReplaying.Store(f.Flags&wire.Replaying != 0)
 	case wire.Value, wire.Failure, wire.Rethrow:
 		if c := e.calls[f.Call]; c != nil {

@@ -69,6 +69,8 @@ final class Execution {
     private final ArrayDeque<Fiber> ready = new ArrayDeque<>();
     /** The branches that have a thread. */
     private final Set<Fiber> fibers = new LinkedHashSet<>();
+    /** The caller of a patch, which runs first in the next turn. No branch runs until then. */
+    private Fiber atPatch;
     private int lastCall;
     private boolean isInTurn;
     private boolean hasRunCode;
@@ -142,7 +144,7 @@ final class Execution {
                 unwindNext();
                 return;
             }
-            Fiber next = ready.poll();
+            Fiber next = atPatch == null ? ready.poll() : null;
             if (next != null) {
                 resume(next);
                 return;
@@ -157,6 +159,10 @@ final class Execution {
                 if (!isOver && mailbox.isEmpty() || !isHeld.compareAndSet(false, true)) return;
             } else if (message.query == null) {
                 isInTurn = true;
+                if (atPatch != null) {
+                    ready.addFirst(atPatch);
+                    atPatch = null;
+                }
                 message.turn.forEach(this::apply);
             } else if (message.query.start(Threads::startAlone, () -> answer(message.query))) {
                 return;
@@ -197,7 +203,7 @@ final class Execution {
 
     private void endTurn() {
         // Only branches change what conditions read. This also keeps predicates off the exchange thread.
-        if (hasRunCode && !conditions.isEmpty()) {
+        if (hasRunCode && !conditions.isEmpty() && atPatch == null) {
             conditions.values().removeIf(condition -> {
                 Frame end = condition.get();
                 if (end != null) send(end);
@@ -206,7 +212,9 @@ final class Execution {
         }
         hasRunCode = false;
         isInTurn = false;
-        send(new Frame(Wire.IDLE));
+        var idle = new Frame(Wire.IDLE);
+        if (atPatch != null && !(ready.isEmpty() && conditions.isEmpty())) idle.options("held", true);
+        send(idle);
         host.link.flushSoon();
     }
 
@@ -264,6 +272,16 @@ final class Execution {
     void send(Frame frame) {
         frame.execution = number;
         if (!isOver) host.link.enqueue(frame.encode());
+    }
+
+    /**
+     * Ends the turn when the branch waits, so that adding or removing a patch keeps the order of the branches. A patch
+     * that is not answered at once lets the others run, as in version 0.2.0.
+     */
+    void holdAtPatch(Fiber fiber, String change) {
+        if (!facts.get("patches").members().getOrDefault(change, facts.get("isUpgraded")).isTrue()) return;
+        fiber.isReady = true;
+        atPatch = fiber;
     }
 
     void schedule(Fiber fiber) {

@@ -188,7 +188,9 @@ final class Fiber implements Runnable {
     }
 
     boolean patched(String change) {
-        return Json.wrap(call(new Frame(Wire.PATCHED, change)).payload).isTrue();
+        send(new Frame(Wire.PATCHED, change));
+        execution.holdAtPatch(this, change);
+        return Json.wrap(value(next()).payload).isTrue();
     }
 
     Frame value(Frame reply) {

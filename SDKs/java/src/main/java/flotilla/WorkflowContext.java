@@ -207,7 +207,10 @@ public final class WorkflowContext extends RunContext {
         return recorded(Wire.IS_CANCELLED, name).isTrue();
     }
 
-    /** Returns false in runs that passed this point before the named change was deployed, and true in all others. */
+    /**
+     * Returns false in runs that passed this point before the named change was deployed, and true in all others. No
+     * other branch runs until it returns, unless the run first reached it while the fleet had nodes of version 0.2.0.
+     */
     public boolean patched(String change) {
         return execution.fiber().patched(change);
     }
