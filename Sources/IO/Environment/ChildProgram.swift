@@ -10,6 +10,8 @@ package enum ChildProgram {
         package var signal: Int32?
         /// The limit that it exceeded.
         package var limit: Limit?
+        /// Whether it left a process behind that still held its standard output when it was stopped.
+        package var mayLackOutput = false
     }
 
     /// The joint limits of a program and its descendants. A program that exceeds a limit is stopped.
@@ -34,13 +36,14 @@ package enum ChildProgram {
     ///   - environment: added to this process's own; nil removes a variable.
     ///   - directory: the working directory; nil for this process's own.
     ///   - grace: the time from SIGTERM to SIGKILL.
+    ///   - linger: how long a descendant, such as `tee`, may continue to write the output after a successful exit.
     /// - Throws: `ChildProgramError` if it cannot be started.
     package static func run(
         _ words: [String], input: [UInt8], environment: [String: String?] = [:], directory: String? = nil,
-        limits: Limits = Limits(), grace: Duration = .zero
+        limits: Limits = Limits(), grace: Duration = .zero, linger: Duration = .zero
     ) async throws -> End {
         let policy = ProgramSupervisor.Policy(
-            limits: limits, measureInterval: .milliseconds(50), grace: { grace }, directory: directory)
+            limits: limits, measureInterval: .milliseconds(50), grace: { grace }, directory: directory, linger: linger)
         let end = try await ProgramSupervisor.with(policy) { supervisor in
             var (output, errors) = ([UInt8](), [UInt8]())
             var end = try supervisor.run(words, environment: environment, input: input, started: {}) { stream, bytes in

@@ -31,6 +31,8 @@ struct ProgramPipes: ~Copyable {
         pthread_sigmask(SIG_BLOCK, &brokenPipe, nil)
     }
 
+    var isOutputOpen: Bool { ownEnds[1] >= 0 }
+
     mutating func closeChildEnds() {
         for end in childEnds { close(end) }
         childEnds = []

@@ -13,6 +13,8 @@ final class ProgramSupervisor: Sendable {
         var lease: ProgramLease?
         /// The working directory; nil for this process's own.
         var directory: String?
+        /// How long descendants that hold the standard output may outlive a program that has succeeded.
+        var linger = Duration.zero
     }
 
     private struct State {
@@ -82,8 +84,13 @@ final class ProgramSupervisor: Sendable {
                     (end.status, end.signal) = signal == 0 ? (report.value >> 8 & 0xFF, nil) : (nil, signal)
                 } else {
                     (isStopping, orderAt) = (true, .now)
+                    end.mayLackOutput = hasExited && pipes.isOutputOpen && policy.linger > .zero && end.status == 0
                     if report.value != 0 { end.limit = end.limit ?? .time }
                 }
+            }
+            if hasExited, !isStopping, !pipes.isOutputOpen {
+                isStopping = true
+                update { $0.mustStop = true }
             }
             let now = ContinuousClock.now
             if orderAt <= now {
@@ -173,7 +180,8 @@ final class ProgramSupervisor: Sendable {
 
     private func orders(_ state: State) -> flotilla_orders {
         let grace = state.skipsGrace ? 0 : policy.grace().bounded
-        var orders = flotilla_orders(stop_at: state.deadline, kill_at: .max, grace: grace, orphan_grace: grace)
+        var orders = flotilla_orders(
+            stop_at: state.deadline, kill_at: .max, grace: grace, orphan_grace: grace, linger: policy.linger.bounded)
         if let lease = policy.lease {
             // The clock is read first, so that a suspension between the two reads cannot extend the lease.
             let now = SystemClock.continuous.nanoseconds

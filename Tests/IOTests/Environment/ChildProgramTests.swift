@@ -85,6 +85,15 @@ import Testing
         #expect(end.status == 0 && kill(pid, 0) != 0)
     }
 
+    @Test("a child that holds the output may finish it, and others are not waited for")
+    func lingeringChild() async throws {
+        let script = "sleep 1000 >/dev/null & (while kill -0 $$; do sleep 0.01; done; echo 42) &"
+        let whole = try await ChildProgram.run(["sh", "-c", script], input: [], linger: .seconds(1_000))
+        #expect(whole.output == Array("42\n".utf8) && !whole.mayLackOutput)
+        let cut = try await ChildProgram.run(["sh", "-c", "sleep 1000 &"], input: [], linger: .milliseconds(10))
+        #expect(cut.status == 0 && cut.mayLackOutput)
+    }
+
     @Test("a child that keeps writing does not keep the program running")
     func talkingChild() async throws {
         let end = try await shell("yes >&2 & echo 1")

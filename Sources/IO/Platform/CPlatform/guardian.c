@@ -141,24 +141,25 @@ _Noreturn void flotilla_guardian_run(const int *descriptors) {
     flotilla_orders orders;
     pid_t program = start(descriptors, &orders);
     bool has_exited = false;
-    int64_t stopped_at = 0, killed_at = 0;
+    int64_t stopped_at = 0, killed_at = 0, lingers_until = INT64_MAX;
     while (true) {
         int status;
         pid_t child;
         while ((child = waitpid(-1, &status, WNOHANG | __WALL)) > 0) {
             if (child != program || has_exited) continue;
             has_exited = true;
+            lingers_until = status == 0 ? now() + orders.linger : 0;
             flotilla_guardian_send(control, flotilla_event_exited, status);
         }
         if (child < 0) _exit(0);
 
-        int64_t time = now();
-        if (!stopped_at && (has_exited || time >= orders.stop_at)) {
+        int64_t time = now(), stop_at = MIN(orders.stop_at, lingers_until);
+        if (!stopped_at && time >= stop_at) {
             stopped_at = time;
             flotilla_guardian_send(control, flotilla_event_stopping, !has_exited && orders.stop_at != 0);
             if (orders.grace > 0) signal_tree(program, SIGTERM);
         }
-        int64_t wake_at = stopped_at ? MIN(orders.kill_at, stopped_at + orders.grace) : orders.stop_at;
+        int64_t wake_at = stopped_at ? MIN(orders.kill_at, stopped_at + orders.grace) : stop_at;
         if (stopped_at && time >= wake_at) {
             if (!killed_at) killed_at = time;
             // What is left belongs to another user, or is stuck in the kernel.

@@ -242,8 +242,18 @@ struct WorkerProgram: Sendable {
             let end = try await ChildProgram.run(
                 sandbox?.words(around: shell) ?? shell, input: task.input.bytes + [UInt8(ascii: "\n")],
                 environment: variables.merging(sandbox?.environment ?? [:]) { own, _ in own }, limits: limits,
-                grace: killAfter)
+                grace: killAfter, linger: .seconds(3))
             guard end.limit == nil, end.status == 0 else { return ["failure": failure(end)] }
+            // Released programs succeed in both cases, and their results may not matter.
+            if end.mayLackOutput {
+                Terminal.writeLine(
+                    "\(task.name): the result may be incomplete, because a background process that held the output was "
+                        + "stopped; wait for that process, or redirect its output", to: .error)
+            }
+            if String(validating: end.output, as: UTF8.self) == nil {
+                Terminal.writeLine(
+                    "\(task.name): the output is not UTF-8, so its invalid bytes become U+FFFD", to: .error)
+            }
             return Self.outcome(printing: end.output)
         } catch is CancellationError {
             return nil

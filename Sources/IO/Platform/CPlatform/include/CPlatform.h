@@ -45,6 +45,8 @@ typedef struct {
     int64_t grace;
     /// Replaces `grace` if the supervisor dies.
     int64_t orphan_grace;
+    /// The time from a successful exit of the program to the SIGTERM for its descendants.
+    int64_t linger;
 } flotilla_orders;
 
 typedef enum __attribute__((enum_extensibility(closed))) {
