@@ -116,6 +116,10 @@ class Workflows(FleetTest):
         self.cli.run("queue", "delete", "imports")
         self.assertEqual(ids(self.cli.json("queue", "list")["queues"], "name"), ["exports"])
 
+    def test_a_duration_that_looks_like_months_gets_a_warning(self):
+        started = self.cli.run("workflow", "start", "sample_words", "--input", "[]", "--timeout", "3M")
+        self.assertIn("--timeout 3M means minutes", started.errors)
+
     def test_a_delayed_run_starts_when_its_delay_is_ended(self):
         self.cli.start("delayed", ["step:early"], "--delay", "24h")
         self.cli.run("workflow", "requeue", "delayed", "--delay", "0s")

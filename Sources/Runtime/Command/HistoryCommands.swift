@@ -129,6 +129,7 @@ enum HistoryCommands {
             return Terminal.writeLine("Removed \(id).")
         }
         guard options.arguments.isEmpty else { throw options.fail("an ID and --finished are mutually exclusive") }
+        options.warnOfCapitalMinutes(in: "older-than")
         if let age = options.string("older-than"), DurationText.parse(age, limit: DurationText.ageLimit) == nil {
             throw options.fail("--older-than \(age): expected a duration such as 30m, 12h or 7d (at most 3650d)")
         }

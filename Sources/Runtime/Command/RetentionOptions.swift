@@ -1,3 +1,4 @@
+import FlotillaAPI
 import FlotillaIO
 import FlotillaNode
 import FlotillaValues
@@ -22,6 +23,7 @@ enum RetentionOptions {
     ].under("Retention")
 
     static func apply(_ options: ParsedOptions, to configuration: inout NodeConfiguration) throws(UsageError) {
+        options.warnOfCapitalMinutes(in: "keep-finished", "keep-failed", "id-window")
         if let retention = try retention("keep-finished", options) { configuration.retention = retention }
         configuration.failedRetention = try retention("keep-failed", options)
         if let text = options.string("id-window") {

@@ -11,4 +11,16 @@ extension ParsedOptions {
         }
         return duration
     }
+
+    /// Warns of a value such as `1M`, which reads as a month or a million. Released versions take it for minutes.
+    package func warnOfCapitalMinutes(in names: String...) {
+        for name in names {
+            for part in string(name)?.split(separator: ",") ?? []
+            where part.last == "M" && Double(part.dropLast()) != nil {
+                Terminal.writeLine(
+                    "warning: --\(name) \(part) means minutes; write \(part.lowercased()) for that, or 30d for a month",
+                    to: .error)
+            }
+        }
+    }
 }

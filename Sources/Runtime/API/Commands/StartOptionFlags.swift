@@ -19,6 +19,7 @@ package enum StartOptionFlags {
     package static func value(_ flags: ParsedOptions) throws -> JSONValue? {
         func duration(_ name: String) throws -> Duration? {
             guard let text = flags.string(name) else { return nil }
+            flags.warnOfCapitalMinutes(in: name)
             guard let duration = DurationText.parse(text, limit: DurationText.ageLimit) else {
                 throw flags.fail("--\(name) \(text): expected a duration such as 30s, 5m or 2d")
             }

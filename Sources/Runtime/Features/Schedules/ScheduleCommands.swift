@@ -146,6 +146,7 @@ package enum ScheduleCommands {
             ("every", "everySeconds"), ("jitter", "jitterSeconds"), ("catch-up", "catchUpSeconds"),
         ] {
             guard let text = options.string(name) else { continue }
+            options.warnOfCapitalMinutes(in: name)
             guard let seconds = DurationText.wholeSeconds(text) else {
                 throw options.fail("--\(name) \(text): expected whole seconds, such as 90, 90s, 15m or 12h")
             }
