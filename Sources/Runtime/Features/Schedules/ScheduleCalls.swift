@@ -21,6 +21,7 @@ extension WorkflowRouter {
         try await checkWorkflow(of: schedule)
         var state = ScheduleState(name: name, schedule: schedule, anchor: now, last: now)
         state.isPaused = isPaused
+        if core.featureLevel.agreed >= FeatureLevel.release4 { state.isUpgraded = true }
         let id = ScheduleWorkflow.id(of: name)
         if try await beginSchedule(state, id: id) { return state.description }
         // One that was deleted may not have been removed at once.

@@ -43,6 +43,16 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var pauses: [Pause]?
     /// The problem that the fleet's status shows.
     var reported: String?
+    /// Set from `FeatureLevel.release4` on, as are the next two. A paused schedule has no plan that would say so.
+    var isUpgraded: Bool?
+    /// The last firing that a backfill has queued.
+    var lastBackfilled: Int64?
+    /// Whether a pause keeps the queued firings from starting. A later backfill releases them.
+    var holdsQueue: Bool?
+
+    var isBackfilling: Bool {
+        lastBackfilled.map { queue.contains($0) || running?.workflowID == workflowID(of: $0) } ?? false
+    }
 
     /// The workflow id of a firing: the same whoever decides about it, so that it is started once.
     package func workflowID(of firing: Int64) -> String {

@@ -58,14 +58,14 @@ package struct ScheduleKeeper {
     package let context: WorkflowContext
     /// Whether the last plan did, so that a wait is logged once per execution.
     var waitsForTimeZone = false
-    /// `ScheduleState.Plan.keepsOverdue` of the last plan.
-    var keepsOverdue = false
+
+    private var isUpgraded: Bool { state.isUpgraded == true }
 
     /// No single error ends a schedule.
     mutating func handleEventOrBackOff() async throws {
         do {
             try await handleEvent()
-        } catch let error as WorkflowError where error.code != .cancelled && keepsOverdue {
+        } catch let error as WorkflowError where error.code != .cancelled && isUpgraded {
             state.problem = error.description
             try await report(error.message)
             try await context.sleep(for: .seconds(10), name: "backoff")
@@ -74,7 +74,7 @@ package struct ScheduleKeeper {
 
     /// Shows a problem in the fleet's status, or withdraws it. Older nodes would not replay the call.
     private mutating func report(_ problem: String?) async throws {
-        guard problem != state.reported, keepsOverdue || state.reported != nil else { return }
+        guard problem != state.reported, isUpgraded || state.reported != nil else { return }
         state.reported = problem
         let text = problem.map {
             String(decoding: $0.printable.utf8.prefix(WorkflowLimits.attributeValueBytesMax - 3), as: UTF8.self)
@@ -111,7 +111,8 @@ package struct ScheduleKeeper {
                 return plan
             }
             waitsForTimeZone = plan.waitsForTimeZone
-            (checksDelay, keepsOverdue) = (plan.checksDelay == true, plan.keepsOverdue == true)
+            checksDelay = plan.checksDelay == true
+            if plan.keepsOverdue == true { self.state.isUpgraded = true }
             next = plan.next
             due = plan.due ?? next.map { $0 + state.schedule.jitter(of: $0, state.name) }
             self.state.advance(to: plan.last)
@@ -135,9 +136,14 @@ package struct ScheduleKeeper {
 
     private mutating func handle(_ firing: Int64) async throws {
         guard state.running != nil, state.schedule.overlap != .allow else { return try await start(firing) }
-        switch state.schedule.overlap {
+        // A regular firing neither ends a backfill nor is lost to it.
+        switch state.isBackfilling ? .queue : state.schedule.overlap {
         case .skip, .allow: state.skipped += 1
-        case .queue: enqueue([firing])
+        case .queue:
+            if state.queue.count >= ScheduleState.queueMax {
+                try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
+            }
+            enqueue([firing])
         case .cancel:
             state.skipped += state.queue.count
             state.queue = [firing]
@@ -167,6 +173,11 @@ package struct ScheduleKeeper {
         guard let running = state.running else { return }
         _ = try await context.execution.end(of: running.child, id: running.workflowID)
         state.running = nil
+        if state.holdsQueue != true { try await startQueued() }
+    }
+
+    private mutating func startQueued() async throws {
+        state.holdsQueue = nil
         while state.running == nil, !state.queue.isEmpty { try await start(state.queue.removeFirst()) }
     }
 
@@ -214,30 +225,34 @@ package struct ScheduleKeeper {
                 }
                 state.apply(amendment, at: Schedule.wholeSeconds(try await context.now()))
             case .command(.pause(let note)):
-                if keepsOverdue, !state.isPaused { try await keepOverdueFirings() }
+                if isUpgraded, !state.isPaused { try await keepOverdueFirings() }
                 (state.isPaused, state.note) = (true, note)
+                if isUpgraded { state.holdsQueue = true }
                 try await report(nil)
             // Both commands restart the timing, so repeating one would drop the overdue firings.
-            case .command(.resume) where keepsOverdue && !state.isPaused: break
-            case .command(.replace(state.schedule)) where keepsOverdue: break
+            case .command(.resume) where isUpgraded && !state.isPaused: break
+            case .command(.replace(state.schedule)) where isUpgraded: break
             case .command(.resume):
                 (state.isPaused, state.note) = (false, "")
                 let (known, now) = (state, try await context.now().nanoseconds)
                 state.endPause(at: try await context.step("resume") { _ in try known.dueTime(by: now) })
+                if state.holdsQueue == true { try await startQueued() }
             case .command(.replace(let schedule)):
                 let now = Schedule.wholeSeconds(try await context.now())
                 try await check(schedule, now)
-                let mayBeOverdue = keepsOverdue || state.pauses != nil
+                let mayBeOverdue = isUpgraded || state.pauses != nil
                 let hasSameTimes =
                     schedule.everySeconds == state.schedule.everySeconds && schedule.cron == state.schedule.cron
                     && schedule.timeZone == state.schedule.timeZone && schedule.until == state.schedule.until
                 state.schedule = schedule
                 if !mayBeOverdue || !hasSameTimes { (state.anchor, state.last, state.pauses) = (now, now, nil) }
-            case .command(.trigger): try await handle(try await context.now().nanoseconds)
+            case .command(.trigger):
+                if state.queue.isEmpty { state.holdsQueue = nil }
+                try await handle(try await context.now().nanoseconds)
             case .command(.backfill(let start, let end)): try await backfill(from: start, to: end)
             }
         } catch let error as WorkflowError
-            where error.code == .invalidInput || error.code == .stepFailed || error.code != .cancelled && keepsOverdue
+            where error.code == .invalidInput || error.code == .stepFailed || error.code != .cancelled && isUpgraded
         {
             return try await request.reject(error.message)
         }
@@ -266,6 +281,19 @@ package struct ScheduleKeeper {
         if !problem.isEmpty { throw WorkflowError(.invalidInput, problem) }
     }
 
+    private mutating func enqueue(backfilled firings: [Int64]) throws {
+        guard isUpgraded else { return enqueue(firings) }
+        let added = Set(firings).subtracting(state.queue).sorted()
+        guard state.queue.count + added.count <= ScheduleState.queueMax else {
+            throw WorkflowError(
+                .invalidInput,
+                "\(state.queue.count) firings are queued, and \(added.count) more would exceed the limit of "
+                    + "\(ScheduleState.queueMax); backfill a shorter range, or try again later")
+        }
+        enqueue(added)
+        state.lastBackfilled = added.last ?? state.lastBackfilled
+    }
+
     private mutating func backfill(from start: Int64, to end: Int64) async throws {
         let state = self.state
         let firings = try await context.step("backfill") { _ in
@@ -279,10 +307,8 @@ package struct ScheduleKeeper {
         if state.schedule.overlap == .allow {
             for firing in firings { try await self.start(firing) }
         } else {
-            enqueue(firings)
-            while self.state.running == nil, !self.state.queue.isEmpty {
-                try await self.start(self.state.queue.removeFirst())
-            }
+            try enqueue(backfilled: firings)
+            try await startQueued()
         }
     }
 }
