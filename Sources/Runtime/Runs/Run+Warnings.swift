@@ -30,6 +30,8 @@ extension Run {
         return all.prefix(Self.warningsMax) + ["and \(all.count - Self.warningsMax) more"]
     }
 
+    package var unreceivedCount: UInt64 { unreceivedMessages.reduce(0) { $0 + $1.count } }
+
     /// The signals and updates that a finished run never received, by mailbox. A former execution has passed its own on.
     var unreceivedMessages: [(box: Mailbox, count: UInt64)] {
         guard status.isFinished, status != .continued, let messages, messages.waitingCount > 0 else { return [] }

@@ -91,6 +91,8 @@ package struct WorkflowChanges: Sendable {
     package var punctual: Set<RunKey> = []
     /// The runs in `runs` that their timers woke after the deadline.
     package var late: [RunKey] = []
+    /// The runs in `runs` that were ended from outside, so that no execution reports their unreceived messages.
+    package var stopped: [RunKey] = []
     /// Runs that got a message.
     package var told: [RunKey] = []
     /// Runs with a new reply or stream value, which clients may be waiting for.

@@ -17,7 +17,7 @@ public final class WorkflowStateMachine: StateMachine {
     /// Changes of runs by the entries that made them.
     package var activity = RunActivity(isWhole: true)
     /// Whether this replica leads its group.
-    private var isLeader = false
+    package private(set) var isLeader = false
     /// Told, on the leader, that something happened which others may want to know.
     private let attention: @Sendable (GroupID) -> Void
     /// Told, on the leader, that the group may have something to move or to tell; see `RunMigrator`.

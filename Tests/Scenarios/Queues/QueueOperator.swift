@@ -65,10 +65,9 @@ final class QueueOperator: @unchecked Sendable {
                 let page = try await node.list(
                     WorkflowFilter(statuses: [.running, .parked], type: "queued"), limit: 1_000)
                 guard !page.isPartial else { throw ScenarioFailure("\(page.unavailable) do not respond") }
-                return try await (
-                    page.runs.map(\.workflowID).sorted(), node.schedule(Self.pulse).fired,
-                    node.facts(maxAge: .zero).problems
-                )
+                let fired = try await node.schedule(Self.pulse).fired
+                let problems = try await node.facts(maxAge: .zero).problems
+                return (page.runs.map(\.workflowID).sorted(), fired, problems)
             }
             if let last, last.open == open {
                 guard problems.isEmpty, !open.isEmpty || last.fired == fired else { return }

@@ -90,6 +90,7 @@ extension WorkflowState {
                 run.intervention = request
                 run.finishedAt = context.time
             }
+            changes.stopped.append(key)
             closeRelations(key, time: context.time)
         case (.pause, .running), (.pause, .parked):
             // An owner that pauses its own run has stopped it already.

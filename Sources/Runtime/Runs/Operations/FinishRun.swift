@@ -88,7 +88,7 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
             case .cancelled: run.status = .cancelled
             }
             guard context.featureLevel >= FeatureLevel.release4 else { return }
-            answer.unreceivedCount = run.unreceivedMessages.reduce(0) { $0 + $1.count }
+            answer.unreceivedCount = run.unreceivedCount
         }
         state.closeRelations(key, time: context.time)
         return answer

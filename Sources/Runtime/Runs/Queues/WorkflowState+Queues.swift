@@ -155,6 +155,7 @@ extension WorkflowState {
             (run.status, run.finishedAt) = (.cancelled, request.requestedAt)
             (run.cancellation, run.intervention) = (request, nil)
         }
+        changes.stopped.append(key)
         closeRelations(key, time: request.requestedAt)
     }
 

@@ -88,6 +88,12 @@ extension WorkflowEngine: WorkflowObserver {
             hasPutOff = state.resting.hasPutOff || state.suspects.nextTrial != nil
             return state.readAfter != nil || !state.inbox.isEmpty
         }
+        // A node that is not registered yet is replaying its log.
+        for key in machine.isLeader && isRegistered ? changes.stopped : [] {
+            guard let run = machine.state.runs[key], run.unreceivedCount > 0 else { continue }
+            environment.context.tools.get(UnreceivedMessages.self)?.note(
+                run.unreceivedCount, key.workflowID.text, type: run.type.name)
+        }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
         for (listener, reason) in draining { listener.drain(for: reason) }

@@ -221,6 +221,19 @@ struct QueueOperationTests {
         }
     }
 
+    @Test("the signals of superseded and terminated runs count as unreceived")
+    func unreceived() async throws {
+        try await Samples.run { _, node in
+            try await node.setQueue("q", .init())
+            for id in ["a", "b"] {
+                try await node.start(Samples.held, id: id, input: 0, options: .init(queue: "q", debounce: .seconds(60)))
+                try await node.signal(id, Samples.go, 1)
+            }
+            try await node.control("b", .terminate)
+            #expect(try await node.running().unreceivedMessages.total == 2)
+        }
+    }
+
     @Test("a schedule with a large input can be set again, listed and paused")
     func largeInput() async throws {
         try await Samples.run { _, node in
