@@ -21,6 +21,13 @@ enum FleetCommands {
         }
         guard status["isHeld"] == .bool(true) else { throw CommandError("the fleet was resumed in the meantime") }
         progress.line("The fleet is on hold. It answers reads, and runs nothing until 'flotilla fleet resume'.")
+        if let ids = status["interruptedRuns"]?.elements.compactMap(\.text) {
+            progress.line(
+                "Steps were cut off, and run again after the resume, in runs such as: \(ids.joined(separator: ", ").printable)"
+            )
+            progress.line(
+                "On a worker, a step that ignores cancellation may still be running. Kill the worker to end it.")
+        }
         guard let unreachable = nodes(status["unreachableNodes"]) else { return }
         progress.line("Node \(unreachable) did not answer, and stops as soon as it learns of the hold.")
     }

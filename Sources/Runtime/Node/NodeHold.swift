@@ -32,8 +32,19 @@ extension Node {
             case true?: break
             }
         }
+        guard status.busyNodes.isEmpty, view.featureLevel >= FeatureLevel.release4 else { return status }
+        let reachable = view.nodes.keys.filter { !status.unreachableNodes.contains($0.rawValue) }
+        let replies = await services.askEach(reachable) { _ in ListInterruptedRuns() }
+        let ids = Set(replies.flatMap { (try? $0.reply.get()) ?? [] })
+        if !ids.isEmpty { status.interruptedRuns = Array(ids.sorted().prefix(EngineContext.interruptedRunsMax)) }
         return status
     }
+}
+
+private struct ListInterruptedRuns: RemoteRequest {
+    typealias Reply = [String]
+    static let name = "listInterruptedRuns"
+    var patience: Duration { .seconds(1) }
 }
 
 /// Asks whether a node is on hold and runs nothing any more.
@@ -76,6 +87,12 @@ extension NodeServices {
             } else {
                 logger.info("the fleet has resumed")
             }
+        }
+    }
+
+    var interruptedRunsAnswer: NodeAnswer {
+        NodeAnswer(to: ListInterruptedRuns.self) { [engines] _ in
+            engines.context.interruptedRuns.withLock { $0.sorted() }
         }
     }
 

@@ -269,7 +269,8 @@ final class NodeServices: Sendable {
         AnsweringNode(
             core: core, engines: engines, reports: machines.reportCollector, load: environment.load,
             machine: { await self.machine() },
-            answers: features.flatMap(\.answers) + [holdAnswer, resetTimeAnswer, backupAnswer] + backupSource.answers)
+            answers: features.flatMap(\.answers) + [holdAnswer, interruptedRunsAnswer, resetTimeAnswer, backupAnswer]
+                + backupSource.answers)
     }
 
     var groupAccess: NodeGroupAccess {

@@ -4,7 +4,10 @@ import FlotillaValues
 
 /// Backups, the hold and the fleet's time.
 enum RecoveryRoutes {
-    private static let hold: Schema = ["isHeld": .flag, "busyNodes": .list(.whole), "unreachableNodes": .list(.whole)]
+    private static let hold: Schema = [
+        "isHeld": .flag, "busyNodes": .list(.whole), "unreachableNodes": .list(.whole),
+        "interruptedRuns?": .list(.text),
+    ]
 
     static let all: [Route] = [
         Route(

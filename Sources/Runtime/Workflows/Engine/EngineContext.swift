@@ -46,6 +46,9 @@ package final class EngineContext: Sendable {
     /// Set while the fleet or this node is on hold: no workflow function runs.
     package let isHeld = Lock(false)
     package let isFleetHeld = Lock(false)
+    /// See `HoldStatus.interruptedRuns`.
+    package let interruptedRuns = Lock<Set<String>>([])
+    package static let interruptedRunsMax = 100
     /// Whether an operator has drained this node. It is then also held.
     package let isDrained = Lock(false)
     /// Set while this node's workflow code does not respond: the node takes no runs that other nodes can execute.

@@ -62,7 +62,20 @@ extension WorkflowEngine {
     func followHold(of group: WorkflowState) {
         let since = group.timeoutClock.heldSince
         guard groupHold.withLock({ exchange(&$0.since, with: since) }) != since else { return }
+        if since == nil { environment.context.interruptedRuns.withLock { $0 = [] } }
         if isHeld { ring() } else { resumeAfterHold() }
+    }
+
+    /// On the loop. Remembers the runs whose steps have come into doubt during the hold.
+    func noteInterruptions(of keys: [RunKey], in group: WorkflowState) {
+        guard let since = group.timeoutClock.heldSince else { return }
+        for key in keys where !InternalID.isInternal(key.workflowID.text) {
+            let isInterrupted = group.runs.read(key) { $0.interruptedAt >= since && !$0.status.isFinished } == true
+            environment.context.interruptedRuns.withLock { ids in
+                ids.remove(key.workflowID.text)
+                if isInterrupted, ids.count < EngineContext.interruptedRunsMax { ids.insert(key.workflowID.text) }
+            }
+        }
     }
 
     /// Tells a held group once the last execution has ended, so that a restart or a pause puts no step in doubt.

@@ -10,6 +10,7 @@ extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands.
     package func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine) {
         if changes.hold || changes.everything { followHold(of: machine.state) }
+        noteInterruptions(of: changes.runs, in: machine.state)
         let isRegistered = isRegistered(in: machine.state)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []

@@ -70,6 +70,7 @@ struct HeldControlTests {
             }
             await simulation.advance(by: .seconds(1))
             try await simulation.hold()
+            #expect(try await simulation.node(1).holdStatus().interruptedRuns == ["cut off"])
             try await simulation.node(1).start(order, id: "new", input: 1)
             try await simulation.node(1).signal("waiting", Samples.go, 1)
             for id in ids {
@@ -134,7 +135,8 @@ extension SimulatedCluster {
     fileprivate func hold() async throws {
         try await node(1).holdFleet()
         try await wait(until: "the hold has taken effect") {
-            try await self.node(1).holdStatus() == HoldStatus(isHeld: true)
+            let status = try await self.node(1).holdStatus()
+            return status.isHeld && status.busyNodes.isEmpty && status.unreachableNodes.isEmpty
         }
     }
 }
