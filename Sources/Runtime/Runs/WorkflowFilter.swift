@@ -34,6 +34,8 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     private var withoutInternal: Bool?
     /// Only runs that existed before this moment. Unlike `startedBefore`, it holds on to a run that continues as new.
     package var createdBefore: Int64?
+    /// Only runs whose first execution began at this moment or later. Older nodes ignore it.
+    package var createdFrom: Int64?
     /// Leaves out the executions since `createdBefore` that a bulk operation is done with. Older nodes ignore it.
     package var unlessChanged: BulkOrder.Change?
 
@@ -79,6 +81,7 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
             && (idPrefix.map { key.workflowID.text.utf8.starts(with: $0.utf8) } ?? true)
             && (startedFrom.map { $0 <= run.startedAt } ?? true) && (startedBefore.map { $0 > run.startedAt } ?? true)
             && (run.startedAt < createdBefore ?? .max || unlessChanged?.isApplied(to: run) != true)
+            && (createdFrom.map { !run.existed(before: $0) } ?? true)
             && attributes.allSatisfy { run.attribute(ByteText($0.key)) == ByteText($0.value) }
     }
 }

@@ -93,6 +93,8 @@ public struct BulkRequest: Codable, Sendable {
         let change = subject == .jobs && action == .cancel ? .terminate : action
         var order = BulkOrder(action: change, filter: filter, reason: reason, signal: signal)
         (order.accepts, order.target) = (accepts, target)
+        // A subscription that has just continued as new is not a recent run.
+        if order.endsRuns { order.filter.createdFrom = filter.startedFrom }
         return order
     }
 

@@ -143,6 +143,21 @@ struct QueueOperationTests {
         }
     }
 
+    @Test("a bulk operation does not end an old run as a recent one because it has continued as new")
+    func recentRuns() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.poller]) { simulation in
+            let node = try simulation.node(1)
+            for id in ["old", "recent"] {
+                try await node.start(Self.poller, id: id, input: 0)
+                await simulation.advance(by: .seconds(10.5))
+            }
+            var filter = WorkflowFilter()
+            filter.since = .seconds(15)
+            _ = try await node.bulk.wait(for: node.bulk.start(BulkRequest(.terminate, filter)).id)
+            #expect(try await node.list(WorkflowFilter(status: .terminated)).runs.map(\.workflowID) == ["recent"])
+        }
+    }
+
     @Test("a queued run's priority and delay can be changed until it starts")
     func requeue() async throws {
         try await Samples.run { simulation, node in
