@@ -32,6 +32,7 @@ package struct CloseChild: RunRequest {
     package var policy: ParentClosePolicy
     /// See `OutboxDelivery.sparesSlot`.
     var sparesSlot: Bool?
+    var hasTimedOut: Bool?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
@@ -39,7 +40,7 @@ package struct CloseChild: RunRequest {
         if sparesSlot == true, try await engine.environment.withMachine({ $0.state.holdsWantedSlot(key) }) {
             return Reply(isSpared: true)
         }
-        try await engine.closeChild(id, of: parent, policy)
+        try await engine.closeChild(id, of: parent, policy, hasTimedOut: hasTimedOut == true)
         return Reply()
     }
 }

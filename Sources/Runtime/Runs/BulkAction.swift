@@ -102,7 +102,7 @@ package struct BulkOrder: Codable, Sendable {
         let began = filter.createdBefore ?? .max
         let isDone =
             switch action {
-            case .cancel: run.cancellation != nil || change.isApplied(to: run)
+            case .cancel: run.cancellation != nil && !run.isStoppedByTimeout || change.isApplied(to: run)
             case .terminate: run.status == .terminated
             case .pause: run.status == .paused
             // A run that has paused or failed again is not changed a second time.

@@ -149,6 +149,7 @@ package struct Run: Sendable {
         var time: Int64 = 0
         var pausedOwner: PausedOwner?
         var formerCancellationAt: Int64 = 0
+        var isCancelledByParentsTimeout = false
     }
 
     /// Counts the starts of the group; lists go by it.
@@ -239,6 +240,12 @@ package struct Run: Sendable {
     var formerCancellationAt: Int64 {
         get { interruption?.formerCancellationAt ?? 0 }
         set { changeInterruption { $0.formerCancellationAt = newValue } }
+    }
+
+    /// Whether the parent's retry continues the run, unless it has cleaned up. From `FeatureLevel.release4` on.
+    var isCancelledByParentsTimeout: Bool {
+        get { interruption?.isCancelledByParentsTimeout ?? false }
+        set { changeInterruption { $0.isCancelledByParentsTimeout = newValue } }
     }
 
     private mutating func changeInterruption(_ change: (inout Interruption) -> Void) {

@@ -202,6 +202,8 @@ extension WorkflowState {
     package func visibleRun(_ key: RunKey) -> Run? {
         guard var run = runs[key] else { return nil }
         run.shiftTimeout(by: timeoutClock.lag)
+        // The deadline depends on when the hold ends.
+        if timeoutClock.isHeld, run.gate?.phase == .admitted { run.gate?.dueAt = 0 }
         if let gate = run.gate, run.isQueued {
             let obstacle = obstacle(of: run, gate)
             run.gate?.obstacle = obstacle

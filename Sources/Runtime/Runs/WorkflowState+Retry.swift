@@ -6,16 +6,17 @@ import FlotillaValues
 extension WorkflowState {
     /// Reopens a run that failed or timed out, or that its parent's end terminated.
     mutating func retry(_ key: RunKey, _ context: ApplyContext) throws(Refused) {
-        guard let (sequence, plan) = runs.read(key, { ($0.sequence, $0.planAfterTimeout ?? $0.retryPlan) }) else {
+        guard
+            let (sequence, plan) = runs.read(
+                key, { ($0.sequence, $0.status == .failed ? $0.retryPlan : $0.planAfterTimeout) })
+        else {
             throw absence(of: key)
         }
         if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
         transition(key) { run in
-            if let plan, run.status != .failed, run.isTimedOut {
-                // The steps that it has interrupted stay in doubt.
-                let time = run.steps.remove(.endRequest)?.recordedAt
-                if time != nil { run.acceptHistory(afterFailureAt: time, redoing: plan.interruptedSteps, context) }
-                (run.cancellation, run.intervention) = (nil, nil)
+            let timeoutPlan = run.planAfterTimeout
+            if let plan, run.status != .failed {
+                // The steps that the timeout has interrupted stay in doubt.
                 run.forget(plan, context)
             } else if let plan {
                 if run.hasRecords(after: plan) {
@@ -31,6 +32,8 @@ extension WorkflowState {
                 run.intervention = nil
                 run.forget(RetryPlan(), context)
             }
+            // A run whose cleanup has failed continues with that cleanup.
+            if let timeoutPlan, !timeoutPlan.isCompensated { run.withdrawCancellation(timeoutPlan, context) }
             run.status = .parked
             (run.owner, run.failure, run.finishedAt, run.retryPlan) = (nil, nil, nil, nil)
         }
@@ -58,6 +61,14 @@ extension WorkflowState {
 }
 
 extension Run {
+    fileprivate mutating func withdrawCancellation(_ plan: RetryPlan, _ context: ApplyContext) {
+        if let time = steps.remove(.endRequest)?.recordedAt {
+            acceptHistory(afterFailureAt: time, redoing: plan.interruptedSteps, context)
+        }
+        for step in plan.interruptedSteps { attempts.remove(step) }
+        (cancellation, intervention, isCancelledByParentsTimeout) = (nil, nil, false)
+    }
+
     /// Whether the history may continue after the first call that a retry redoes, for example with cleanup.
     fileprivate func hasRecords(after plan: RetryPlan) -> Bool {
         guard plan.timers.isEmpty, plan.children.isEmpty, plan.interruptedSteps.isEmpty else { return true }

@@ -34,7 +34,8 @@ extension NodeGroupAccess: OutboxAccess {
             return DeliveryOutcome(runID: started.runID)
         case .closeChild(let policy):
             let request = CloseChild(
-                id: id, parent: delivery.runID, policy: policy, sparesSlot: delivery.sparesSlot ? true : nil)
+                id: id, parent: delivery.runID, policy: policy, sparesSlot: delivery.sparesSlot ? true : nil,
+                hasTimedOut: delivery.hasTimedOut ? true : nil)
             guard try await router.perform(request, on: id).isSpared != true else {
                 throw WorkflowError(.unavailable, "the child keeps its slot until its queued siblings have ended")
             }

@@ -19,6 +19,8 @@ package struct OutboxDelivery: Sendable {
     package var trace: TraceContext?
     /// Whether a child that holds a slot is closed later, because its slot could start a sibling that is about to be closed.
     var sparesSlot = false
+    /// Whether a timeout has ended the sender.
+    var hasTimedOut = false
 
     package var address: RunAddress { RunAddress(workflowID: from.workflowID.text, runID: runID) }
 }
@@ -291,7 +293,7 @@ extension OutboxDelivery {
 extension OutboxDelivery {
     fileprivate init(_ run: Run, _ key: RunKey, _ number: UInt64, _ message: OutboxMessage) {
         self.init(from: key, runID: run.runID, execution: run.execution, number: number, message: message)
-        trace = run.span
+        (trace, hasTimedOut) = (run.span, run.isStoppedByTimeout)
         sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }

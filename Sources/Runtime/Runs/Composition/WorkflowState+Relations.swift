@@ -26,7 +26,7 @@ extension WorkflowState {
         }
         // A run that is tried again asks how its children ended.
         let mayBeRetried =
-            run.status == .failed || run.isTimedOut || run.status == .terminated && relations.isClosedByParent
+            run.status == .failed || run.isStoppedByTimeout || run.status == .terminated && relations.isClosedByParent
         if isLast, !mayBeRetried { relations.children = BucketedMap() }
         if isLast, let parent = relations.parent {
             relations.add(

@@ -62,6 +62,15 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         if accepts, action == .resume, state.runs.read(key, { $0.isPausedForDifference }) == true {
             state.update(key) { $0.acceptHistory(byOperator: true, context) }
         }
+        // The operator's decision replaces the timeout, so that a retry of timed-out runs does not undo it.
+        if action == .cancel || action == .terminate,
+            state.runs.read(key, { !$0.status.isFinished && $0.isStoppedByTimeout }) == true
+        {
+            state.transition(key) { run in
+                run.cancellation?.reason = reason
+                run.isCancelledByParentsTimeout = false
+            }
+        }
         return try state.control(workflowID, action, reason: reason, context)
     }
 }

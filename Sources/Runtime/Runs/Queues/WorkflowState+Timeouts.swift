@@ -21,7 +21,8 @@ extension WorkflowState {
         } else if runs.read(key, { $0.awaitsWorkerToCleanUp }) == true {
             startGracePeriod(of: key, Self.workerCheckInterval, context)
         } else {
-            _ = try? control(key.workflowID.text, .terminate, reason: reason, context)
+            let operatorsReason = gate.hasExpired ? runs[key]?.cancellation?.reason : nil
+            _ = try? control(key.workflowID.text, .terminate, reason: operatorsReason ?? reason, context)
         }
     }
 
@@ -55,6 +56,9 @@ extension Run {
             && (cancellation ?? intervention)?.reason.hasPrefix(Self.timeoutPrefix) == true
     }
 
+    /// The same, also for the timeout of an ancestor.
+    package var isStoppedByTimeout: Bool { isTimedOut || isCancelledByParentsTimeout && status != .completed }
+
     fileprivate var hasUndeliveredCancellation: Bool { cancellation != nil && steps[.endRequest] == nil }
 
     fileprivate var awaitsWorkerToCleanUp: Bool {
@@ -63,7 +67,7 @@ extension Run {
 
     /// How to continue a run as if it had not timed out. Any call after the cancellation may have undone work.
     var planAfterTimeout: RetryPlan? {
-        guard isTimedOut, status == .cancelled || status == .terminated else { return nil }
+        guard isStoppedByTimeout, [.cancelled, .terminated, .failed].contains(status) else { return nil }
         var plan = RetryPlan()
         guard let position = steps[.endRequest] else { return plan }
         let time = position.recordedAt

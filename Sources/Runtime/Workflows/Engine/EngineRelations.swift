@@ -11,8 +11,9 @@ extension WorkflowEngine {
         try await proposing(.reportEnd(parent, child: child, outcome))
     }
 
-    package func closeChild(_ id: String, of parent: RunID, _ policy: ParentClosePolicy) async throws {
-        try await proposing(.closeChild(workflowID: id, parent: parent, policy))
+    package func closeChild(_ id: String, of parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool) async throws
+    {
+        try await proposing(.closeChild(workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut))
     }
 
     /// - Throws: `WorkflowError` with `unavailable` while the child is still cleaning up after its cancellation.

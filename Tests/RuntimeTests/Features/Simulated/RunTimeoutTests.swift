@@ -137,4 +137,60 @@ struct RunTimeoutTests {
             await Samples.expect(.wrongState) { try await node.control("order", .retry) }
         }
     }
+
+    @Test(
+        "a run that an operator ends after its timeout cannot be retried", arguments: [BulkAction.cancel, .terminate])
+    func overruled(action: BulkAction) async throws {
+        try await Samples.run { simulation, node in
+            try await node.start(Samples.held, id: "r", input: 0, options: Self.options)
+            try await node.control("r", .pause)
+            await simulation.advance(by: .seconds(9))
+            #expect(try await node.bulk.wait(for: node.bulk.start(BulkRequest(action, WorkflowFilter())).id).done == 1)
+            if action == .cancel { try await node.control("r", .resume) }
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.count().timedOut == 0)
+            await Samples.expect(.wrongState) { try await node.control("r", .retry) }
+        }
+    }
+
+    @Test(
+        "a retry continues the descendants that the timeout has cancelled, and a run that it has failed",
+        arguments: [false, true])
+    func cancelledChildren(fails: Bool) async throws {
+        let effects = Notes()
+        let name = Workflow<Int, Int>("nested", version: 1) { _, _ in 0 }
+        let nested = Workflow<Int, Int>("nested", version: 1) { depth, context in
+            try await context.step("charge") { _ in effects.add("charge \(depth)") }
+            do {
+                guard depth < 2 else { return try await context.receive(Samples.go) }
+                return try await context.child(name, id: "r\(depth + 1)", input: depth + 1, whenParentEnds: .cancel)
+                    .result()
+            } catch is WorkflowError where fails {
+                throw Samples.Refusal()
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [nested]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(nested, id: "r0", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(20))
+            try await node.control("r0", .retry)
+            await simulation.advance(by: .seconds(2))
+            try await node.signal("r2", Samples.go, 7)
+            #expect(try await node.result(of: "r0", as: Int.self) == 7)
+        }
+        #expect(effects.lines == ["charge 0", "charge 1", "charge 2"])
+    }
+
+    @Test("a child that has timed out keeps its grace period when its parent ends")
+    func siblings() async throws {
+        let parent = Workflow<Int, Int>("fan", version: 1) { _, context in
+            _ = try await context.child(Samples.tidy, id: "slow", input: 3, options: Self.options)
+            return try await context.child(Samples.held, input: 0, options: Self.options).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all + [parent]) { simulation in
+            try await simulation.node(1).start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(20))
+            #expect(try await simulation.node(1).describe("slow").steps.contains { $0.name == "undo" })
+        }
+    }
 }

@@ -8,11 +8,14 @@ extension RelationOperation {
         package var workflowID: String
         package var parent: RunID
         package var policy: ParentClosePolicy
+        /// Whether a timeout has ended the parent. From `FeatureLevel.release4` on.
+        var hasTimedOut: Bool
     }
 
-    package static func closeChild(workflowID: String, parent: RunID, _ policy: ParentClosePolicy) -> RelationOperation
-    {
-        .closeChild(CloseChild(workflowID: workflowID, parent: parent, policy: policy))
+    package static func closeChild(
+        workflowID: String, parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool = false
+    ) -> RelationOperation {
+        .closeChild(CloseChild(workflowID: workflowID, parent: parent, policy: policy, hasTimedOut: hasTimedOut))
     }
 }
 
@@ -23,6 +26,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
     func write(to writer: inout ProtobufWriter) {
         writer.write(RunAddress(workflowID: workflowID, runID: parent))
         writer.varint(3, UInt64(policy.rawValue))
+        writer.bool(11, hasTimedOut)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -30,7 +34,9 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         guard let policy = fields.policy else {
             throw WireError(.invalidValue, "a parent's end without its policy")
         }
-        self.init(workflowID: fields.address.workflowID, parent: fields.address.runID, policy: policy)
+        self.init(
+            workflowID: fields.address.workflowID, parent: fields.address.runID, policy: policy,
+            hasTimedOut: fields.hasTimedOut)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -38,6 +44,11 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         guard let run = state.runs[key] else { throw state.absence(of: key) }
         guard run.relations?.parent?.runID == parent, !run.status.isFinished else {
             return OperationResult(wasDone: true)
+        }
+        // Its grace period ends it, and it may be compensating.
+        if run.isTimedOut, run.status == .running { return OperationResult(wasDone: true) }
+        if hasTimedOut, policy == .cancel, run.cancellation == nil {
+            state.update(key) { $0.isCancelledByParentsTimeout = true }
         }
         let reason = "its parent has ended"
         if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.release3 {

@@ -53,6 +53,7 @@ struct RelationFields {
     private(set) var number: UInt64 = 0
     private(set) var value: [UInt8]?
     private(set) var isFailure = false
+    private(set) var hasTimedOut = false
     private(set) var child = StepKey("", 0)
     private(set) var parent: RunRelations.Parent?
 
@@ -77,6 +78,7 @@ struct RelationFields {
             case 10:
                 var inner = try reader.message()
                 parent = try RunRelations.Parent(from: &inner)
+            case 11: hasTimedOut = try reader.bool()
             default: throw reader.unknownField(in: "\(operation)")
             }
         }

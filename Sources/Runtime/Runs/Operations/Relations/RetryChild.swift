@@ -41,15 +41,16 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         }
         guard known.retry ?? 0 < parent.retry ?? 0 else { return OperationResult(wasDone: true) }
         let wasClosed = run.relations?.isClosedByParent == true
-        guard run.status.isFinished || !wasClosed else {
+        guard run.status.isFinished || !wasClosed && !run.isTimedOut else {
             throw Refused(.notYet, "workflow '\(workflowID)' is still cleaning up after its cancellation")
         }
         state.update(key) { $0.withRelations { ($0.parent, $0.isClosedByParent) = (parent, false) } }
         switch run.status {
         case .running, .parked, .paused, .continued: break
         case .failed where run.retryPlan?.isCompensated != true: try state.retry(key, context)
-        case _ where run.planAfterTimeout?.isCompensated == false: try state.retry(key, context)
-        case .terminated where wasClosed: try state.retry(key, context)
+        case _ where run.status != .failed && run.planAfterTimeout?.isCompensated == false:
+            try state.retry(key, context)
+        case .terminated where wasClosed && run.planAfterTimeout == nil: try state.retry(key, context)
         case .cancelled where wasClosed && run.content?.inputBytes == nil:
             // It has undone its work, so it starts over.
             state.beginNextExecution(of: key, type: run.type, input: run.input, formerID: formerID, context)
