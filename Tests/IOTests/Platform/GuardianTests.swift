@@ -13,7 +13,7 @@ import Testing
             try pipes.open()
             let arguments = ["/bin/sh", "-c", script].map { (word: String) in strdup(word) } + [nil]
             defer { for pointer in arguments { free(pointer) } }
-            let orders = flotilla_orders(stop_at: .max, kill_at: .max, grace: 0, orphan_grace: grace)
+            let orders = flotilla_orders(stop_at: .max, kill_at: .max, grace: 0, orphan_grace: grace, linger: 0)
             let control = flotilla_guardian_start(arguments, [nil], nil, pipes.childEnds, orders)
             try #require(control >= 0)
             pipes.closeChildEnds()
