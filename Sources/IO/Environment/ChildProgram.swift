@@ -11,7 +11,9 @@ package enum ChildProgram {
         /// The limit that it exceeded.
         package var limit: Limit?
         /// Whether it left a process behind that still held its standard output when it was stopped.
-        package var mayLackOutput = false
+        package var mayLackOutput: Bool { bytesAtExit != nil }
+        /// In that case, the size of its output when it exited.
+        var bytesAtExit: Int?
     }
 
     /// The joint limits of a program and its descendants. A program that exceeds a limit is stopped.
@@ -49,6 +51,8 @@ package enum ChildProgram {
             var end = try supervisor.run(words, environment: environment, input: input, started: {}) { stream, bytes in
                 if stream == .output { output += bytes } else { errors = (errors + bytes).suffix(errorBytesMax) }
             }
+            // A process that never ends is more likely a monitor than a filter, and would spoil the result.
+            if let count = end.bytesAtExit, count > 0 { output = Array(output.prefix(count)) }
             (end.output, end.errors) = (output, errors)
             return end
         }

@@ -64,6 +64,11 @@ struct ProgramPipes: ~Copyable {
         return (hasRead, polled[3].revents != 0)
     }
 
+    /// Reads no more than the largest pipe buffer, because another process could still be writing.
+    mutating func drain(_ output: (Terminal.Stream, ArraySlice<UInt8>) -> Void) {
+        for _ in 0..<16 { guard exchange(watching: -1, timeout: .zero, output).hasRead else { break } }
+    }
+
     private mutating func closeOwnEnd(_ index: Int) {
         close(ownEnds[index])
         ownEnds[index] = -1

@@ -64,7 +64,7 @@ final class ProgramSupervisor: Sendable {
         guard first.event == .started else { throw Self.failure(words, first.value) }
         started()
 
-        var (end, outputBytes) = (ChildProgram.End(), 0)
+        var (end, outputBytes, bytesAtExit) = (ChildProgram.End(), 0, 0)
         var (isStopping, hasExited) = (false, false)
         func take(_ stream: Terminal.Stream, _ bytes: ArraySlice<UInt8>) {
             if stream == .output { outputBytes += bytes.count }
@@ -79,12 +79,13 @@ final class ProgramSupervisor: Sendable {
                 var report = flotilla_report()
                 guard flotilla_guardian_report(control, &report) != 0 else { break }
                 if report.event == .exited {
-                    hasExited = true
+                    pipes.drain(take)
+                    (hasExited, bytesAtExit) = (true, outputBytes)
                     let signal = report.value & 0x7F
                     (end.status, end.signal) = signal == 0 ? (report.value >> 8 & 0xFF, nil) : (nil, signal)
                 } else {
                     (isStopping, orderAt) = (true, .now)
-                    end.mayLackOutput = hasExited && pipes.isOutputOpen && policy.linger > .zero && end.status == 0
+                    if pipes.isOutputOpen, policy.linger > .zero, end.status == 0 { end.bytesAtExit = bytesAtExit }
                     if report.value != 0 { end.limit = end.limit ?? .time }
                 }
             }
@@ -114,8 +115,7 @@ final class ProgramSupervisor: Sendable {
             kill(-first.value, SIGKILL)
             end.signal = SIGKILL
         }
-        // Bounded by the largest pipe buffer, because a process outside the tree could still be writing.
-        for _ in 0..<16 { guard pipes.exchange(watching: -1, timeout: .zero, take).hasRead else { break } }
+        pipes.drain(take)
         return end
     }
 
