@@ -127,6 +127,9 @@ extension HTTPRequest {
         if let encoding = list("content-encoding"), encoding.lowercased() != "identity" {
             throw .unsupportedMedia("the body is encoded with \(encoding); send it without a content encoding")
         }
+        if body.count > JSONSize.valuesMax, JSONSize.values(in: body, depthMax: 1) > JSONSize.valuesMax {
+            throw .tooLarge("the body has more than \(JSONSize.valuesMax) members")
+        }
         let members: [(key: String, value: JSONText)]?
         do throws(JSONError) {
             members = try JSONText.members(of: body)

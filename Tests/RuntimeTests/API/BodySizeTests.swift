@@ -18,7 +18,7 @@ import Testing
         arguments: [
             ("POST", "/v1/workflows", #"{"type": {"input": @}}"#), ("POST", "/v1/jobs", #"{"jobs": @}"#),
             ("POST", "/v1/workflows", #"{"type": "a", "signal": {"name": @}}"#),
-            ("PUT", "/v1/services", #"{"services": @}"#),
+            ("PUT", "/v1/services", #"{"services": @}"#), ("POST", "/v1/workflows", "@"),
         ])
     func refused(method: String, path: String, body: String) async {
         #expect(await HTTPAPI(node: FakeNode()).respond(to: request(method, path, body)).status == 413)
