@@ -8,6 +8,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var child: StepKey
         package var workflowID: String
         package var isToEnd = false
+        /// Whether a firing has already queued behind it during a backfill.
+        var isOverdue: Bool?
     }
 
     /// A pause that began while earlier firings were overdue. It leaves out only the firings in `(start, end]`.

@@ -144,6 +144,10 @@ package struct ScheduleKeeper {
                 try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
             }
             enqueue([firing])
+            // Each run gets a whole interval, and one that hangs must not stop the schedule.
+            guard state.schedule.overlap == .cancel else { return }
+            if state.running?.isOverdue == true { try await endRunning() }
+            state.running?.isOverdue = true
         case .cancel:
             state.skipped += state.queue.count
             state.queue = [firing]

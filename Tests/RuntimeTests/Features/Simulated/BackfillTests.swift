@@ -49,6 +49,18 @@ struct BackfillTests {
         }
     }
 
+    @Test("the policy 'cancel' ends a run that hangs during a backfill")
+    func hungRun() async throws {
+        try await Samples.run { simulation, node in
+            var schedule = Schedule("held", everySeconds: 60, input: 0)
+            schedule.overlap = .cancel
+            try await node.createSchedule("s", schedule)
+            _ = try await node.changeSchedule("s", Self.backfill(1..<4))
+            await simulation.advance(by: .seconds(125))
+            #expect(try await Self.drain(simulation) == [.cancelled: 1, .completed: 4])
+        }
+    }
+
     @Test("a pause keeps queued firings for the resume")
     func paused() async throws {
         try await Samples.run { simulation, node in
