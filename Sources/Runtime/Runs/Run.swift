@@ -149,7 +149,7 @@ package struct Run: Sendable {
         var time: Int64 = 0
         var pausedOwner: PausedOwner?
         var formerCancellationAt: Int64 = 0
-        var isCancelledByParentsTimeout = false
+        var isClosedByParentsTimeout = false
     }
 
     /// Counts the starts of the group; lists go by it.
@@ -243,9 +243,9 @@ package struct Run: Sendable {
     }
 
     /// Whether the parent's retry continues the run, unless it has cleaned up. From `FeatureLevel.release4` on.
-    var isCancelledByParentsTimeout: Bool {
-        get { interruption?.isCancelledByParentsTimeout ?? false }
-        set { changeInterruption { $0.isCancelledByParentsTimeout = newValue } }
+    var isClosedByParentsTimeout: Bool {
+        get { interruption?.isClosedByParentsTimeout ?? false }
+        set { changeInterruption { $0.isClosedByParentsTimeout = newValue } }
     }
 
     private mutating func changeInterruption(_ change: (inout Interruption) -> Void) {

@@ -87,7 +87,7 @@ extension Run {
         if let build { writer.stringAlways(114, build) }
         writer.bool(115, hasOutdatedExecution)
         writer.signed(116, formerCancellationAt)
-        writer.bool(117, isCancelledByParentsTimeout)
+        writer.bool(117, isClosedByParentsTimeout)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -209,7 +209,7 @@ private struct RunHeader {
     var semantics = SemanticsVersion.v1
     var interruptedAt: Int64 = 0
     var formerCancellationAt: Int64 = 0
-    var isCancelledByParentsTimeout = false
+    var isClosedByParentsTimeout = false
     var pausedOwner: Run.PausedOwner?
     var retryPlan: RetryPlan?
     var tenure: UInt32 = 0
@@ -293,7 +293,7 @@ private struct RunHeader {
         case 114: dispatch.build = try reader.string()
         case 115: dispatch.isOutdated = try reader.bool()
         case 116: formerCancellationAt = try reader.signed()
-        case 117: isCancelledByParentsTimeout = try reader.bool()
+        case 117: isClosedByParentsTimeout = try reader.bool()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -330,7 +330,7 @@ private struct RunHeader {
         run.deeds = deeds
         run.dispatch = dispatch.unlessEmpty
         (run.semantics, run.interruptedAt, run.formerCancellationAt) = (semantics, interruptedAt, formerCancellationAt)
-        run.isCancelledByParentsTimeout = isCancelledByParentsTimeout
+        run.isClosedByParentsTimeout = isClosedByParentsTimeout
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)
         (run.gate, run.queueRecord, run.successor) = (gate, queueRecord, successor)

@@ -8,11 +8,14 @@ extension WorkflowState {
     mutating func retry(_ key: RunKey, _ context: ApplyContext) throws(Refused) {
         guard
             let (sequence, plan) = runs.read(
-                key, { ($0.sequence, $0.status == .failed ? $0.retryPlan : $0.planAfterTimeout) })
+                key, { ($0.sequence, $0.planForRetry) })
         else {
             throw absence(of: key)
         }
         if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
+        if runs.read(key, { $0.isClosingChildrenAfterTimeout }) == true {
+            throw Refused(.notYet, "workflow '\(key.workflowID)' is still ending its children; try again")
+        }
         transition(key) { run in
             let timeoutPlan = run.planAfterTimeout
             if let plan, run.status != .failed {
@@ -61,12 +64,27 @@ extension WorkflowState {
 }
 
 extension Run {
+    /// Until then, a retry would hide the timeout from the children, which would then start over.
+    var isClosingChildrenAfterTimeout: Bool {
+        status.isFinished && isStoppedByTimeout
+            && relations?.outbox.elements.contains(where: \.value.followsParentsEnd) == true
+    }
+
+    var planForRetry: RetryPlan? {
+        let afterTimeout = planAfterTimeout
+        guard status == .failed else { return afterTimeout }
+        let hasCleanedUp =
+            afterTimeout?.isCompensated == true && retryPlan?.steps.isEmpty == true
+            && retryPlan?.children.isEmpty == true
+        return hasCleanedUp ? afterTimeout : retryPlan
+    }
+
     fileprivate mutating func withdrawCancellation(_ plan: RetryPlan, _ context: ApplyContext) {
         if let time = steps.remove(.endRequest)?.recordedAt {
             acceptHistory(afterFailureAt: time, redoing: plan.interruptedSteps, context)
         }
         for step in plan.interruptedSteps { attempts.remove(step) }
-        (cancellation, intervention, isCancelledByParentsTimeout) = (nil, nil, false)
+        (cancellation, intervention, isClosedByParentsTimeout) = (nil, nil, false)
     }
 
     /// Whether the history may continue after the first call that a retry redoes, for example with cleanup.

@@ -298,7 +298,3 @@ extension OutboxDelivery {
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }
 }
-
-extension OutboxMessage {
-    fileprivate var followsParentsEnd: Bool { if case .closeChild = content { step == nil } else { false } }
-}

@@ -148,3 +148,7 @@ package struct OutboxMessageFields {
         return message
     }
 }
+
+extension OutboxMessage {
+    package var followsParentsEnd: Bool { if case .closeChild = content { step == nil } else { false } }
+}

@@ -63,12 +63,13 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
             state.update(key) { $0.acceptHistory(byOperator: true, context) }
         }
         // The operator's decision replaces the timeout, so that a retry of timed-out runs does not undo it.
-        if action == .cancel || action == .terminate,
-            state.runs.read(key, { !$0.status.isFinished && $0.isStoppedByTimeout }) == true
+        if let end: WorkflowStatus = [.cancel: .cancelled, .terminate: .terminated][action],
+            state.runs.read(key, { (!$0.status.isFinished || $0.status == end) && $0.isStoppedByTimeout }) == true
         {
             state.transition(key) { run in
                 run.cancellation?.reason = reason
-                run.isCancelledByParentsTimeout = false
+                run.isClosedByParentsTimeout = false
+                run.relations?.isClosedByParent = false
             }
         }
         return try state.control(workflowID, action, reason: reason, context)

@@ -57,7 +57,7 @@ extension Run {
     }
 
     /// The same, also for the timeout of an ancestor.
-    package var isStoppedByTimeout: Bool { isTimedOut || isCancelledByParentsTimeout && status != .completed }
+    package var isStoppedByTimeout: Bool { isTimedOut || isClosedByParentsTimeout && status != .completed }
 
     fileprivate var hasUndeliveredCancellation: Bool { cancellation != nil && steps[.endRequest] == nil }
 

@@ -155,16 +155,18 @@ struct RunTimeoutTests {
 
     @Test(
         "a retry continues the descendants that the timeout has cancelled, and a run that it has failed",
-        arguments: [false, true])
-    func cancelledChildren(fails: Bool) async throws {
+        arguments: [false, true], [ParentClosePolicy.cancel, .terminate])
+    func cancelledChildren(fails: Bool, first: ParentClosePolicy) async throws {
         let effects = Notes()
         let name = Workflow<Int, Int>("nested", version: 1) { _, _ in 0 }
         let nested = Workflow<Int, Int>("nested", version: 1) { depth, context in
             try await context.step("charge") { _ in effects.add("charge \(depth)") }
             do {
                 guard depth < 2 else { return try await context.receive(Samples.go) }
-                return try await context.child(name, id: "r\(depth + 1)", input: depth + 1, whenParentEnds: .cancel)
-                    .result()
+                return try await context.child(
+                    name, id: "r\(depth + 1)", input: depth + 1, whenParentEnds: depth == 0 ? first : .cancel
+                )
+                .result()
             } catch is WorkflowError where fails {
                 throw Samples.Refusal()
             }
@@ -191,6 +193,25 @@ struct RunTimeoutTests {
             try await simulation.node(1).start(parent, id: "p", input: 0)
             await simulation.advance(by: .seconds(20))
             #expect(try await simulation.node(1).describe("slow").steps.contains { $0.name == "undo" })
+        }
+    }
+
+    @Test("a run cannot be retried if it has failed after its cleanup, or was cancelled after its end")
+    func endedRuns() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            _ = try? await context.receive(Samples.go)
+            try await context.step("refund") { _ in }
+            throw Samples.Refusal()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, Samples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "refunded", input: 0, options: Self.options)
+            try await node.start(Samples.held, id: "cancelled", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(9))
+            try await node.control("cancelled", .cancel)
+            for id in ["refunded", "cancelled"] {
+                await Samples.expect(.wrongState) { try await node.control(id, .retry) }
+            }
         }
     }
 }

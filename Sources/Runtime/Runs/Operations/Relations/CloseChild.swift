@@ -46,9 +46,9 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
             return OperationResult(wasDone: true)
         }
         // Its grace period ends it, and it may be compensating.
-        if run.isTimedOut, run.status == .running { return OperationResult(wasDone: true) }
-        if hasTimedOut, policy == .cancel, run.cancellation == nil {
-            state.update(key) { $0.isCancelledByParentsTimeout = true }
+        if run.isTimedOut { return OperationResult(wasDone: true) }
+        if hasTimedOut, policy != .abandon, run.cancellation == nil {
+            state.update(key) { $0.isClosedByParentsTimeout = true }
         }
         let reason = "its parent has ended"
         if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.release3 {

@@ -41,13 +41,13 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         }
         guard known.retry ?? 0 < parent.retry ?? 0 else { return OperationResult(wasDone: true) }
         let wasClosed = run.relations?.isClosedByParent == true
-        guard run.status.isFinished || !wasClosed && !run.isTimedOut else {
+        guard run.status.isFinished || !wasClosed && !run.isTimedOut, !run.isClosingChildrenAfterTimeout else {
             throw Refused(.notYet, "workflow '\(workflowID)' is still cleaning up after its cancellation")
         }
         state.update(key) { $0.withRelations { ($0.parent, $0.isClosedByParent) = (parent, false) } }
         switch run.status {
         case .running, .parked, .paused, .continued: break
-        case .failed where run.retryPlan?.isCompensated != true: try state.retry(key, context)
+        case .failed where run.planForRetry?.isCompensated != true: try state.retry(key, context)
         case _ where run.status != .failed && run.planAfterTimeout?.isCompensated == false:
             try state.retry(key, context)
         case .terminated where wasClosed && run.planAfterTimeout == nil: try state.retry(key, context)
