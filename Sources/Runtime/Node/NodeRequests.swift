@@ -99,6 +99,7 @@ extension NodeServices {
         if let mistake = directory.mistake { status.warnings.append(mistake) }
         if let warning = machines.checkpoints.warning { status.warnings.append(warning) }
         status.warnings += machines.migrationWarnings.withLock { $0.values.sorted() }
+        if let warning = engines.context.gate.warning { status.warnings.append(warning) }
         if let warning = engines.payloadWarning { status.warnings.append(warning) }
         status.warnings += [view.policyWarning, await voterWarning(of: status.groups, view)].compactMap(\.self)
         if directory.mistake == nil, let call = await core.onLoop({ self.callOfSeed }) { status.warnings.append(call) }

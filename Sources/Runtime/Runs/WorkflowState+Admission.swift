@@ -10,12 +10,17 @@ extension WorkflowState {
 
     /// The limits are those of the node that the start came by; they are counted here, so that starts that come at once
     /// by several nodes do not pass together.
-    package func checkLimits(_ start: WorkflowOperation.StartRun) throws(Refused) {
+    func checkLimits(_ start: WorkflowOperation.StartRun, _ context: ApplyContext) throws(Refused) {
         guard !mutated(.admitsAboveLimits) else { return }
-        guard start.runLimit == 0 || unfinishedCount < start.runLimit else {
+        var open = start.runLimit == 0 ? 0 : unfinishedCount
+        // A schedule never ends, so schedules alone could reach the limit.
+        if open > 0, open >= start.runLimit, context.featureLevel >= FeatureLevel.release4 {
+            open -= unfinishedCount(ofType: scheduleTypeName)
+        }
+        guard start.runLimit == 0 || open < start.runLimit else {
             throw Refused(
                 .overLimit,
-                "\(unfinishedCount) workflows of this cluster have not ended, and there may be \(start.runLimit); try "
+                "\(open) workflows of this cluster have not ended, and there may be \(start.runLimit); try "
                     + "again when some have")
         }
         guard start.typeLimit > 0 else { return }

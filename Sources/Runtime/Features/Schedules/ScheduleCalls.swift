@@ -107,7 +107,11 @@ extension WorkflowRouter {
         case .pause, .trigger, .backfill: break
         }
         let reply = try await naming(name) { id in
-            try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
+            do {
+                return try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
+            } catch let error as WorkflowError where error.code == .wrongState {
+                throw try await hasEnded(id) ? WorkflowError(.notFound, "it has ended") : error
+            }
         }
         guard reply.problem == ScheduleState.omittedInput else { return reply }
         return (try? await schedule(name)) ?? reply

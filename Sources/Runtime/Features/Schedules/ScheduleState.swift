@@ -10,6 +10,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var isToEnd = false
         /// Whether a firing has already queued behind it during a backfill.
         var isOverdue: Bool?
+        /// The first firing that was skipped for it.
+        var firstSkipped: Int64?
     }
 
     /// A pause that began while earlier firings were overdue. It leaves out only the firings in `(start, end]`.
@@ -45,12 +47,14 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var pauses: [Pause]?
     /// The problem that the fleet's status shows.
     var reported: String?
-    /// Set from `FeatureLevel.release4` on, as are the next two. A paused schedule has no plan that would say so.
+    /// Set from `FeatureLevel.release4` on, as are the next three. A paused schedule has no plan that would say so.
     var isUpgraded: Bool?
     /// The last firing that a backfill has queued.
     var lastBackfilled: Int64?
     /// Whether a pause keeps the queued firings from starting. A later backfill releases them.
     var holdsQueue: Bool?
+    /// When to try the first queued firing again, after an admission limit has refused it.
+    var retryAt: Int64?
 
     var isBackfilling: Bool {
         lastBackfilled.map { queue.contains($0) || running?.workflowID == workflowID(of: $0) } ?? false

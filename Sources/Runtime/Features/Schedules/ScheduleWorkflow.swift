@@ -119,8 +119,10 @@ package struct ScheduleKeeper {
             self.state.skipped += plan.missed
         }
         let box = Mailbox(.update, ScheduleWorkflow.control.name)
-        switch try await context.execution.nextEvent(box, child: state.running?.child, until: due) {
+        let retryAt = state.retryAt.flatMap { state.holdsQueue != true && $0 < due ?? .max ? $0 : nil }
+        switch try await context.execution.nextEvent(box, child: state.running?.child, until: retryAt ?? due) {
         case .message: try await handleCommand()
+        case .time where retryAt != nil: try await startQueued()
         case .time:
             guard let next, let due else { return }
             state.last = next
@@ -135,11 +137,13 @@ package struct ScheduleKeeper {
     }
 
     private mutating func handle(_ firing: Int64) async throws {
-        guard state.running != nil, state.schedule.overlap != .allow else { return try await start(firing) }
+        guard state.retryAt != nil || state.running != nil && state.schedule.overlap != .allow else {
+            return try await start(firing)
+        }
         // A regular firing neither ends a backfill nor is lost to it.
         switch state.isBackfilling ? .queue : state.schedule.overlap {
-        case .skip, .allow: state.skipped += 1
-        case .queue:
+        case .skip: try await skip(firing)
+        case .queue, .allow:
             if state.queue.count >= ScheduleState.queueMax {
                 try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
             }
@@ -153,6 +157,15 @@ package struct ScheduleKeeper {
             state.queue = [firing]
             try await endRunning()
         }
+    }
+
+    private mutating func skip(_ firing: Int64) async throws {
+        state.skipped += 1
+        guard isUpgraded, let running = state.running else { return }
+        let first = running.firstSkipped ?? firing
+        state.running?.firstSkipped = first
+        guard firing &- first >= 3_600 * Schedule.second else { return }
+        try await report("firings have been skipped for an hour or more, because '\(running.workflowID)' is still open")
     }
 
     private mutating func enqueue(_ firings: [Int64]) {
@@ -177,12 +190,15 @@ package struct ScheduleKeeper {
         guard let running = state.running else { return }
         _ = try await context.execution.end(of: running.child, id: running.workflowID)
         state.running = nil
+        if running.firstSkipped != nil { try await report(nil) }
         if state.holdsQueue != true { try await startQueued() }
     }
 
     private mutating func startQueued() async throws {
-        state.holdsQueue = nil
-        while state.running == nil, !state.queue.isEmpty { try await start(state.queue.removeFirst()) }
+        (state.holdsQueue, state.retryAt) = (nil, nil)
+        while state.running == nil, state.retryAt == nil, !state.queue.isEmpty {
+            try await start(state.queue.removeFirst())
+        }
     }
 
     /// Starts the workflow of a firing.
@@ -209,6 +225,12 @@ package struct ScheduleKeeper {
             state.recent.append(ScheduleDescription.Firing(time: firing, workflowID: id))
             state.recent.removeFirst(max(0, state.recent.count - ScheduleState.recentMax))
             try await report(nil)
+        } catch let error as WorkflowError where error.code == .tooManyWorkflows {
+            // Only from `FeatureLevel.release4` on. Waiting in the outbox would keep commands unanswered.
+            state.queue.insert(firing, at: 0)
+            state.retryAt = try await context.now().nanoseconds + 2 * Schedule.second
+            (state.isUpgraded, state.problem) = (true, error.description)
+            try await report("a firing waits for the limit of --max-running or --max-running-of")
         } catch let error as WorkflowError where error.code != .cancelled {
             // Started before, by a backfill, or not to be started: the next firing may be.
             state.skipped += 1
@@ -308,8 +330,9 @@ package struct ScheduleKeeper {
                 .invalidInput,
                 "the range has more than \(ScheduleState.queueMax) firings; backfill a shorter range")
         }
-        if state.schedule.overlap == .allow {
-            for firing in firings { try await self.start(firing) }
+        if state.schedule.overlap == .allow, state.retryAt == nil {
+            if state.queue.isEmpty { self.state.holdsQueue = nil }
+            for firing in firings { try await handle(firing) }
         } else {
             try enqueue(backfilled: firings)
             try await startQueued()

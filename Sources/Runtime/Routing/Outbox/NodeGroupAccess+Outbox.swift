@@ -14,6 +14,12 @@ extension NodeGroupAccess: OutboxAccess {
             return try await tell(delivery)
         } catch let error as WorkflowError where error.code.isFinal {
             return DeliveryOutcome(error)
+        } catch let error as WorkflowError
+            where error.code == .tooManyWorkflows && delivery.from.workflowID.text.hasPrefix(InternalID.schedulePrefix)
+            && core.featureLevel.agreed >= FeatureLevel.release4
+        {
+            // A schedule retries by itself.
+            return DeliveryOutcome(error)
         }
     }
 

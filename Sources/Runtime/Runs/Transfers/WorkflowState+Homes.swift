@@ -36,7 +36,7 @@ extension WorkflowState {
             try checkBeginning(start.runID, context)
         }
         // Not for good: where the id is reserved it stays so, and the same start may come again.
-        try checkLimits(start)
+        try checkLimits(start, context)
         guard let problem = capacityProblem(start) else {
             if address != nil { transfers.addresses.remove(key) }
             return nil

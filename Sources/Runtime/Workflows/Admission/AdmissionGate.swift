@@ -78,5 +78,11 @@ package final class AdmissionGate: Sendable {
         )
     }
 
+    package var warning: String? {
+        guard now != nil, memory() > limits.memoryBytes else { return nil }
+        return "this node rejects new work, because it uses more than \(limits.memoryBytes >> 20) MiB of memory: raise "
+            + "--max-memory, or prune finished runs"
+    }
+
     package func countRefusal() { state.withLock { $0.refused += 1 } }
 }

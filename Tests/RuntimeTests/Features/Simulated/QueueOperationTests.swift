@@ -249,6 +249,41 @@ struct QueueOperationTests {
         }
     }
 
+    @Test("a schedule at the admission limit says so, answers commands, and keeps its firing")
+    func admissionLimit() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.admission.workflows = 1 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all, configure: configure) {
+            simulation in
+            let node = try simulation.node(1)
+            for name in ["kept", "deleted"] {
+                try await node.createSchedule(name, Schedule("quick", everySeconds: 60, input: 0))
+            }
+            try await node.start(Samples.held, id: "a", input: 0)
+            await simulation.advance(by: .seconds(65))
+            #expect(try await Set(node.problemCodes()) == [.scheduleFailing])
+            for command in [ScheduleCommand.pause(note: ""), .resume] {
+                _ = try await node.changeSchedule("kept", command)
+            }
+            try await node.deleteSchedule("deleted")
+            try await node.finish("a")
+            await simulation.advance(by: .seconds(10))
+            #expect(try await node.count(WorkflowFilter(type: "quick")).total == 1)
+            #expect(try await node.problemCodes() == [])
+        }
+    }
+
+    @Test("a run that has made its schedule skip firings for an hour is a problem")
+    func skipping() async throws {
+        try await Samples.run { simulation, node in
+            try await node.createSchedule("s", Schedule("held", everySeconds: 3_600, input: 0))
+            for expected in [[], [], [FleetProblem.Code.scheduleFailing]] {
+                await simulation.skip(.seconds(3_600))
+                await simulation.advance(by: .seconds(5))
+                #expect(try await node.problemCodes() == expected)
+            }
+        }
+    }
+
     @Test("a schedule with a large input can be set again, listed and paused")
     func largeInput() async throws {
         try await Samples.run { _, node in
