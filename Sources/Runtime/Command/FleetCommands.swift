@@ -23,7 +23,7 @@ enum FleetCommands {
         progress.line("The fleet is on hold. It answers reads, and runs nothing until 'flotilla fleet resume'.")
         if let ids = status["interruptedRuns"]?.elements.compactMap(\.text) {
             progress.line(
-                "Steps were cut off, and run again after the resume, in runs such as: \(ids.joined(separator: ", ").printable)"
+                "Steps were cut off, and may have had their effects, in runs such as: \(ids.joined(separator: ", ").printable)"
             )
             progress.line(
                 "On a worker, a step that ignores cancellation may still be running. Kill the worker to end it.")

@@ -5,8 +5,8 @@ extension WorkflowOperation {
     /// Ends the owner's epoch after its grace period. A run that is not paused gets a new owner. Under the run's epoch.
     package struct ReleaseRun: Hashable, Sendable {
         package var address: RunAddress
-        /// From `FeatureLevel.release4` on, if the owner stopped with no step running: the `Run.interruptedAt` that its
-        /// execution began with, which stays.
+        /// From `FeatureLevel.release4` on, the new `Run.interruptedAt`: the start of the grace period if that has cut
+        /// off a step, and otherwise the one that the execution began with.
         package var interruptedAt: Int64?
     }
 
@@ -37,13 +37,15 @@ extension WorkflowOperation.ReleaseRun: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        var running: UInt64?
+        var (running, isCutOff) = (UInt64?.none, false)
         let result = try state.withOwnedRun(address, context) { run in
+            isCutOff = interruptedAt ?? .max > run.interruptedAt
             run.pausedOwner = nil
             run.endLease()
             if run.status == .running { running = run.sequence }
             return OperationResult()
         }
+        if isCutOff { state.changes.cutOff.insert(RunKey(context.namespace, address.workflowID)) }
         if let running { state.reassign(running, at: context.time) }
         if let interruptedAt {
             state.update(RunKey(context.namespace, address.workflowID)) { $0.interruptedAt = interruptedAt }

@@ -16,6 +16,7 @@ extension WorkflowState {
             // The grace period counts from now, so a run can clean up after an outage too.
             startGracePeriod(of: key, gate.gracePeriod, context)
             _ = try? control(key.workflowID.text, .cancel, reason: reason, context)
+            changes.timedOut.append(key)
         } else if gate.dueAt == 0 {
             startGracePeriod(of: key, gate.gracePeriod, context)
         } else if runs.read(key, { $0.awaitsWorkerToCleanUp }) == true {

@@ -176,10 +176,38 @@ extension RunExecution {
             .releaseRun(address, interruptedAt: recorded.interruptedAt), ownerEpoch: epoch)
     }
 
+    /// Bounds the steps in doubt, in case the grace period cuts off a running one.
+    func reportFreeze() {
+        guard followsRelease4 else { return }
+        let (isBusy, position, number) = state.withLock {
+            ($0.scheduler.hasRunningStep, $0.scheduler.deliveredUntil, $0.lifecycle.undoneDrains)
+        }
+        guard isBusy else { return }
+        let time = max(position, environment.loop.wallNow.nanoseconds)
+        if let remoteOwner { remoteOwner.noteFreeze(at: time) } else { noteFreeze(at: time, ofDrain: number) }
+    }
+
+    /// On the owner. A worker's report may belong to an earlier drain, so it counts only if none was undone.
+    package func noteFreeze(at time: Int64, ofDrain number: Int = 0) {
+        // The function may have passed records whose times it does not know.
+        afterWrites { [self] areCommitted in
+            guard areCommitted else { return }
+            inspect(about: nil) { [self] run in
+                state.withLock { $0.lifecycle.freeze = (max(time, run.lastPlace, recorded.interruptedAt), number) }
+            }
+        }
+    }
+
     /// The operation that gives up the run.
     package var release: WorkflowOperation {
         let isInOrder = hasStoppedInOrder && environment.context.featureLevel.agreed >= FeatureLevel.release4
-        return .releaseRun(address, interruptedAt: isInOrder ? recorded.interruptedAt : nil)
+        return .releaseRun(address, interruptedAt: isInOrder ? recorded.interruptedAt : frozenAt)
+    }
+
+    package var frozenAt: Int64? {
+        state.withLock {
+            $0.lifecycle.freeze?.undoneDrains == $0.lifecycle.undoneDrains ? $0.lifecycle.freeze?.time : nil
+        }
     }
 }
 

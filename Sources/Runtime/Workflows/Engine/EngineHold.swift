@@ -67,13 +67,18 @@ extension WorkflowEngine {
     }
 
     /// On the loop. Remembers the runs whose steps have come into doubt during the hold.
-    func noteInterruptions(of keys: [RunKey], in group: WorkflowState) {
+    func noteInterruptions(by changes: WorkflowChanges, in group: WorkflowState) {
         guard let since = group.timeoutClock.heldSince else { return }
-        for key in keys where !InternalID.isInternal(key.workflowID.text) {
-            let isInterrupted = group.runs.read(key) { $0.interruptedAt >= since && !$0.status.isFinished } == true
+        for key in changes.runs where !InternalID.isInternal(key.workflowID.text) {
+            guard let (status, time) = group.runs.read(key, { ($0.status, $0.interruptedAt) }) else { continue }
             environment.context.interruptedRuns.withLock { ids in
-                ids.remove(key.workflowID.text)
-                if isInterrupted, ids.count < EngineContext.interruptedRunsMax { ids.insert(key.workflowID.text) }
+                if status.isFinished {
+                    ids.remove(key.workflowID.text)
+                } else if changes.cutOff.contains(key) || status != .paused && time >= since,
+                    ids.count < EngineContext.interruptedRunsMax
+                {
+                    ids.insert(key.workflowID.text)
+                }
             }
         }
     }

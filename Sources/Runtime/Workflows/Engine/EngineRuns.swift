@@ -10,7 +10,7 @@ extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands.
     package func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine) {
         if changes.hold || changes.everything { followHold(of: machine.state) }
-        noteInterruptions(of: changes.runs, in: machine.state)
+        noteInterruptions(by: changes, in: machine.state)
         let isRegistered = isRegistered(in: machine.state)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
@@ -90,11 +90,7 @@ extension WorkflowEngine: WorkflowObserver {
             return state.readAfter != nil || !state.inbox.isEmpty
         }
         // A node that is not registered yet is replaying its log.
-        for key in machine.isLeader && isRegistered ? changes.stopped : [] {
-            guard let run = machine.state.runs[key], run.unreceivedCount > 0 else { continue }
-            environment.context.tools.get(UnreceivedMessages.self)?.note(
-                run.unreceivedCount, key.workflowID.text, type: run.type.name)
-        }
+        if machine.isLeader, isRegistered { reportOutsideEnds(changes, in: machine.state) }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
         for (listener, reason) in draining { listener.drain(for: reason) }
@@ -113,6 +109,20 @@ extension WorkflowEngine: WorkflowObserver {
         if changes.executors || changes.everything {
             state.withLock { $0.registration.note(isRegistered: isRegistered) }
             if isRegistered { updateCapabilities(in: machine.state) } else { ring() }
+        }
+    }
+
+    /// Logs and counts what no execution reports.
+    private func reportOutsideEnds(_ changes: WorkflowChanges, in group: WorkflowState) {
+        let tools = environment.context.tools
+        for key in changes.stopped {
+            guard let run = group.runs[key], run.unreceivedCount > 0 else { continue }
+            tools.get(UnreceivedMessages.self)?.note(run.unreceivedCount, key.workflowID.text, type: run.type.name)
+        }
+        for key in changes.timedOut {
+            guard let run = group.runs[key], run.isTimedOut else { continue }
+            let failure = WorkflowFailure(WorkflowError(.timedOut, "the run has timed out; see --status timed-out"))
+            tools.get(FailedRuns.self)?.note(key.workflowID.text, type: run.type.name, failure)
         }
     }
 

@@ -84,6 +84,9 @@ package protocol OwnerProxy: Sendable {
 
     var hasOpenProposal: Bool { get }
 
+    /// See `RunExecution.noteFreeze`.
+    func noteFreeze(at time: Int64)
+
     /// Calls `body` on the loop with `Run.excerpt(about:)`, unless the execution has stopped.
     func inspect(about key: StepKey?, _ body: @escaping @Sendable (Run) -> Void)
 

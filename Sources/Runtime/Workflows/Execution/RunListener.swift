@@ -111,6 +111,7 @@ extension RunExecution: RunListener {
     }
 
     package func didBeginDrain() {
+        reportFreeze()
         recallQueuedAttempts()
         executor.wake()
     }

@@ -90,6 +90,57 @@ struct HeldControlTests {
         #expect(effects.lines == ["reserve waiting", "reserve busy", "reserve cut off"])
     }
 
+    @Test("a step that the hold cuts off puts no step of another branch in doubt")
+    func otherBranches() async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            var policy = RetryPolicy(attempts: nil)
+            policy.delay = .seconds(5)
+            _ = try await context.map([0, 3, 30]) { [policy] seconds in
+                try await context.step("quote", retry: policy) { step in
+                    effects.add("quote \(seconds)")
+                    if seconds == 0 { throw Samples.Refusal() }
+                    try await step.clock.sleep(for: .seconds(seconds))
+                }
+                try await context.step("charge") { _ in effects.add("charge") }
+            }.get()
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(1))
+            try await simulation.hold()
+            try await node.control("r", .cancel)
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(40))
+        }
+        #expect(effects.lines.sorted() == ["quote 0", "quote 3", "quote 30", "quote 30"])
+    }
+
+    @Test("no step starts inside a timeout that has expired during the hold", arguments: [false, true])
+    func expiredTimeout(sleeps: Bool) async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try? await context.withTimeout(.seconds(20)) {
+                if sleeps { try await context.sleep(for: .seconds(3)) }
+                if !sleeps { try await context.step("quote") { try await $0.clock.sleep(for: .seconds(3)) } }
+                try await context.step("charge") { _ in effects.add("charge") }
+            }
+            try await context.step("close") { _ in effects.add("close") }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let run = try await simulation.node(1).start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(1))
+            try await simulation.hold()
+            await simulation.advance(by: .seconds(30))
+            try await simulation.node(1).resumeFleet()
+            _ = try await run.result()
+        }
+        #expect(effects.lines == ["close"])
+    }
+
     @Test("a hold admits no run and saves up no rate")
     func admission() async throws {
         try await Samples.run { simulation, node in

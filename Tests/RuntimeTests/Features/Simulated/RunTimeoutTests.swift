@@ -85,6 +85,7 @@ struct RunTimeoutTests {
                 await simulation.advance(by: .seconds(10))
             }
             #expect(try await node.list().runs.map(\.workflowID) == ["late", "r3"])
+            #expect(try await node.running().failedRuns.totals["held"] == 1)
         }
     }
 

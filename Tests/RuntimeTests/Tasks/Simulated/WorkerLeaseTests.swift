@@ -459,6 +459,33 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("a step that a hold cuts off puts no step of another branch in doubt")
+    func cutOffDuringHold() async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            _ = try await context.map([5, 30]) { seconds in
+                try await context.step("quote") { try await $0.clock.sleep(for: .seconds(seconds)) }
+                try await context.step("charge") { _ in effects.add("charge") }
+            }.get()
+            return 0
+        }
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [order], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(order, id: "a", input: 0)
+                await simulation.advance(by: .seconds(1))
+                try await simulation.ask { try await $0.holdFleet() }
+                await simulation.advance(by: .seconds(15))
+                #expect(try await simulation.ask { try await $0.holdStatus().interruptedRuns } == ["a"])
+                try await simulation.control("a", .cancel)
+                try await simulation.ask { try await $0.resumeFleet() }
+                await simulation.advance(by: .seconds(40))
+                let steps = try await simulation.ask { try await $0.describe("a").steps }
+                #expect(steps.count { $0.name.contains("quote") } == 2 && effects.lines.isEmpty)
+            }
+        }
+    }
+
     @Test("a rolling restart of the nodes keeps a queue's concurrency limit")
     func limitDuringRestarts() async throws {
         try await withStockFleet { simulation in

@@ -48,6 +48,9 @@ struct BodyCalls: Sendable {
         case (.cancel(let call), _): open.withLock { $0[call] }?.fulfill(())
         case (.page(let series, let first), _): return { try await page(of: series, from: first) }
         case (_, nil): end.fulfill(.released)
+        case (.frozen(let time), let execution?):
+            guard environment.context.featureLevel.agreed >= FeatureLevel.release4 else { break }
+            execution.noteFreeze(at: time)
         case (.span(let span), _?): environment.context.spans?.record(span)
         case (.propose(let type, let version, let body), let execution?):
             propose(Operation(type: type, version: version, body: body.wrappedValue), number, execution)

@@ -125,6 +125,8 @@ enum BodyCall: Codable, Sendable {
     case task(offer: TaskOffer, input: LinkBytes, step: StepKey, attempt: Int)
     case cancel(call: Int)
     case span(WorkflowSpan)
+    /// From `FeatureLevel.release4` on: a grace period has begun.
+    case frozen(at: Int64)
     case end(BodyEnd)
 }
 

@@ -180,6 +180,9 @@ final class LentBody: RemoteExecution {
                 execution.noteStopInOrder()
                 _ = try await execution.propose(execution.release)
                 return nil
+            case .released where execution.frozenAt != nil:
+                _ = try await execution.propose(execution.release)
+                return nil
             case .disconnected where lease != nil:
                 _ = try await execution.propose(
                     .lendRun(execution.address, to: workerName, reassigns: true, lease: lease))

@@ -149,6 +149,8 @@ final class BodyOwner: OwnerProxy, SpanSink {
         return answer.value?.wrappedValue ?? []
     }
 
+    func noteFreeze(at time: Int64) { say(.frozen(at: time)) }
+
     /// The owner tells of the workflow's own span, since the link ends with the run.
     func record(_ span: WorkflowSpan) { if span.kind == .step { say(.span(span)) } }
 }

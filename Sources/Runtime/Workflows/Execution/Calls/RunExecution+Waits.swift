@@ -84,6 +84,11 @@ extension RunExecution {
     {
         var traits = PendingCall.Traits()
         (traits.listens, traits.overdue) = (listens, overdue(timer: timer))
+        if traits.overdue != nil, let known = recorded.timers[timer], known.startedAt > recorded.replayBaseline {
+            traits.hasExpired =
+                Run.Timer.isTimeout(known.fingerprint, name: timer.name)
+                && known.deadline < environment.loop.wallNow.nanoseconds
+        }
         defer { close(RecordKey(.sleep, timer)) }
         let reply = try await schedule(RecordKey(.sleep, timer), .wait, traits: traits) { [self] in
             if let known = recorded.timers[timer], !isAhead(known.startedAt) {

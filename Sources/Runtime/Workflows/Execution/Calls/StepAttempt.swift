@@ -1,5 +1,6 @@
 import FlotillaActors
 import FlotillaIO
+import FlotillaRuns
 import FlotillaValues
 
 // One attempt at a step, within its limits.
@@ -34,7 +35,8 @@ extension RunExecution {
             do { return .success(try await body(context)) } catch { return .failure(error) }
         }
         guard limits.attempt.map({ $0 > .zero }) ?? true, left != .zero else {
-            return .failure(WorkflowError(.stepTimedOut, "attempt \(context.attempt) came too late to begin"))
+            let doubt = recorded.interruptedAt == 0 ? "" : "; an interrupted attempt may have had its effect"
+            return .failure(WorkflowError(.stepTimedOut, "attempt \(context.attempt) came too late to begin" + doubt))
         }
         func watched(_ body: @escaping Attempt) async -> Result<[UInt8], any Error> {
             await self.watched(

@@ -56,6 +56,8 @@ struct PendingCall {
         /// The call is an undo step, and the history lacks its start.
         var isNewUndo = false
         var overdue: OverdueWait?
+        /// The call is the timer of a timeout that expired before this execution.
+        var hasExpired = false
         /// Tells whether the wait may end as soon as it starts.
         var mayBeOver: (@Sendable () -> Bool)?
         /// Records the failure of a condition without a time limit.

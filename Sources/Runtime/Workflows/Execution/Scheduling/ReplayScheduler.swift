@@ -24,6 +24,8 @@ struct ReplayScheduler {
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
     private var overdue = OrderedMap<Deadline, RecordKey>()
+    /// The number of calls with `Traits.hasExpired`.
+    private var expiredTimeouts = 0
     private var undoStarts = UndoStarts()
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
@@ -103,7 +105,7 @@ extension ReplayScheduler {
             }
             // An earlier call that may pause the run is admitted first.
             if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing,
-                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty, !isShuttingDown
+                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty, !isShuttingDown, expiredTimeouts == 0
             {
                 insert(key, kind, traits, nil, nil, nil, .started)
                 return .begin
@@ -154,6 +156,7 @@ extension ReplayScheduler {
             number: lastNumber, kind: kind, traits: traits, phase: phase, outcome: known, work: work, watcher: watcher)
         calls.insert(call, for: key)
         if kind == .record { openRecords += 1 }
+        if traits.hasExpired { expiredTimeouts += 1 }
         if let wait = traits.overdue { overdue.insert(key, for: Deadline(time: wait.deadline, number: lastNumber)) }
         if traits.isNewUndo, known == nil { undoStarts.insert(key, number: lastNumber) }
         if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
@@ -197,6 +200,7 @@ extension ReplayScheduler {
         if let outcome = call.outcome { ready.remove(outcome.place) }
         new.remove(call.number)
         if call.kind == .record { openRecords -= 1 }
+        if call.traits.hasExpired { expiredTimeouts -= 1 }
         if let wait = call.traits.overdue { overdue.remove(Deadline(time: wait.deadline, number: call.number)) }
         if call.traits.isNewUndo { undoStarts.remove(call.number) }
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
@@ -209,7 +213,7 @@ extension ReplayScheduler {
     mutating func removeAll() -> [PendingCall.Waiter] {
         let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
-        (watchers, overdue, openRecords) = (CallWatchers(), OrderedMap(), 0)
+        (watchers, overdue, openRecords, expiredTimeouts) = (CallWatchers(), OrderedMap(), 0, 0)
         return waiters
     }
 
@@ -271,7 +275,16 @@ extension ReplayScheduler {
         return deadlines.first?.key == deadline
     }
 
-    var hasCallsToStart: Bool { new.first.map { $0.value.key != .continuation } ?? false }
+    var hasCallsToStart: Bool { nextToStart.map { $0.value.key != .continuation } ?? false }
+
+    /// An expired timeout fires before a new step starts, which it might otherwise abort halfway.
+    private var nextToStart: (key: UInt64, value: RecordKey)? {
+        guard expiredTimeouts > 0 else { return new.first }
+        return new.elements.first { _, key in
+            guard let call = calls[key], call.kind == .step else { return true }
+            return !call.traits.listens || call.traits.isNewUndo || call.traits.isInDoubt || call.traits.madeAt != nil
+        }
+    }
 
     var checksOfNewWaits: [@Sendable () -> Bool] { new.elements.compactMap { calls[$0.value]?.traits.mayBeOver } }
 
@@ -425,7 +438,7 @@ extension ReplayScheduler {
         if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
         guard !isReplay else { return .settled }
         if cancellation.isRequested, let action = recordCancellation() { return action }
-        guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : new.first,
+        guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : nextToStart,
             !undoStarts.delays(number), !isShuttingDown || calls[key]?.kind != .step
         else { return .none }
         return begin(key, number)

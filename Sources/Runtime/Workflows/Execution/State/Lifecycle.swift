@@ -29,6 +29,8 @@ struct Lifecycle {
     var isFunctionHere = false
     /// Whether the execution stopped with no step running, so that it leaves none in doubt.
     var hasStoppedInOrder = false
+    /// No step has started that was reached or due after this time, unless a drain has been undone since.
+    var freeze: (time: Int64, undoneDrains: Int)?
     /// The function has called `continueAsNew`, and only cleans up.
     var continuation: CompositionOperation.Continuation?
     /// The mailboxes whose waits have timed out because of that.
