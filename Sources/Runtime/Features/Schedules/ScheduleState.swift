@@ -8,8 +8,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var child: StepKey
         package var workflowID: String
         package var isToEnd = false
-        /// Whether a firing has already queued behind it during a backfill.
-        var isOverdue: Bool?
+        /// During a backfill, when the first firing queued behind it.
+        var overdueAt: Int64?
         /// The first firing that was skipped for it.
         var firstSkipped: Int64?
     }

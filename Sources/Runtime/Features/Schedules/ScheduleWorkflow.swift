@@ -148,10 +148,14 @@ package struct ScheduleKeeper {
                 try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
             }
             enqueue([firing])
-            // Each run gets a whole interval, and one that hangs must not stop the schedule.
+            // A run that hangs must not stop the schedule. Firings that only catch up do not count.
             guard state.schedule.overlap == .cancel else { return }
-            if state.running?.isOverdue == true { try await endRunning() }
-            state.running?.isOverdue = true
+            if let overdueAt = state.running?.overdueAt {
+                if firing > overdueAt { try await endRunning() }
+            } else {
+                let now = try await context.now().nanoseconds
+                state.running?.overdueAt = now
+            }
         case .cancel:
             state.skipped += state.queue.count
             state.queue = [firing]
@@ -196,7 +200,9 @@ package struct ScheduleKeeper {
 
     private mutating func startQueued() async throws {
         (state.holdsQueue, state.retryAt) = (nil, nil)
-        while state.running == nil, state.retryAt == nil, !state.queue.isEmpty {
+        while state.running == nil || isUpgraded && state.schedule.overlap == .allow, state.retryAt == nil,
+            !state.queue.isEmpty
+        {
             try await start(state.queue.removeFirst())
         }
     }
@@ -253,7 +259,7 @@ package struct ScheduleKeeper {
             case .command(.pause(let note)):
                 if isUpgraded, !state.isPaused { try await keepOverdueFirings() }
                 (state.isPaused, state.note) = (true, note)
-                if isUpgraded { state.holdsQueue = true }
+                if isUpgraded { (state.holdsQueue, state.retryAt) = (true, nil) }
                 try await report(nil)
             // Both commands restart the timing, so repeating one would drop the overdue firings.
             case .command(.resume) where isUpgraded && !state.isPaused: break
