@@ -93,7 +93,7 @@ package struct WorkflowChanges: Sendable {
     package var late: [RunKey] = []
     /// The runs in `runs` that were ended from outside, so that no execution reports their unreceived messages.
     package var stopped: [RunKey] = []
-    /// Runs that were released with a step in doubt.
+    /// Runs that were released with a step in doubt, during a hold.
     package var cutOff: Set<RunKey> = []
     /// The runs in `runs` whose timeouts have expired.
     package var timedOut: [RunKey] = []
@@ -127,7 +127,8 @@ package struct WorkflowChanges: Sendable {
 
     /// Whether nobody waits for any of it.
     package var isEmpty: Bool {
-        runs.isEmpty && told.isEmpty && published.isEmpty && childEnds.isEmpty && !executors && !hold && !everything
+        runs.isEmpty && told.isEmpty && published.isEmpty && childEnds.isEmpty && !executors && !hold && cutOff.isEmpty
+            && !everything
     }
 }
 

@@ -201,7 +201,8 @@ extension RunExecution {
     /// The operation that gives up the run.
     package var release: WorkflowOperation {
         let isInOrder = hasStoppedInOrder && environment.context.featureLevel.agreed >= FeatureLevel.release4
-        return .releaseRun(address, interruptedAt: isInOrder ? recorded.interruptedAt : frozenAt)
+        if !isInOrder, let frozenAt { return .releaseRun(address, interruptedAt: frozenAt, isCutOff: true) }
+        return .releaseRun(address, interruptedAt: isInOrder ? recorded.interruptedAt : nil)
     }
 
     package var frozenAt: Int64? {

@@ -69,7 +69,7 @@ extension WorkflowEngine {
     /// On the loop. Remembers the runs whose steps have come into doubt during the hold.
     func noteInterruptions(by changes: WorkflowChanges, in group: WorkflowState) {
         guard let since = group.timeoutClock.heldSince else { return }
-        for key in changes.runs where !InternalID.isInternal(key.workflowID.text) {
+        for key in changes.runs + changes.cutOff.sorted() where !InternalID.isInternal(key.workflowID.text) {
             guard let (status, time) = group.runs.read(key, { ($0.status, $0.interruptedAt) }) else { continue }
             environment.context.interruptedRuns.withLock { ids in
                 if status.isFinished {

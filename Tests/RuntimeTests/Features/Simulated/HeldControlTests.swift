@@ -118,6 +118,24 @@ struct HeldControlTests {
         #expect(effects.lines.sorted() == ["quote 0", "quote 3", "quote 30", "quote 30"])
     }
 
+    @Test("a hold names a run whose step it cuts off after a pause")
+    func pausedDuringGracePeriod() async throws {
+        let slow = Workflow<Int, Int>("slow", version: 1) { seconds, context in
+            try await context.step("work") { try await $0.clock.sleep(for: .seconds(seconds)) }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [slow]) { simulation in
+            let node = try simulation.node(1)
+            for seconds in [5, 30] { try await node.start(slow, id: "r\(seconds)", input: seconds) }
+            await simulation.advance(by: .seconds(1))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(1))
+            for id in ["r5", "r30"] { try await node.control(id, .pause) }
+            try await simulation.hold()
+            #expect(try await node.holdStatus().interruptedRuns == ["r30"])
+        }
+    }
+
     @Test("no step starts inside a timeout that has expired during the hold", arguments: [false, true])
     func expiredTimeout(sleeps: Bool) async throws {
         let effects = Notes()

@@ -34,7 +34,7 @@ extension RunExecution {
             let reply = try await end(step, with: failure(unknown, StepEffort(attempt: UInt32(clamping: first)), nil))
             return (reply, nil)
         }
-        if let nextAt = tried?.nextAt, nextAt > environment.loop.wallNow.nanoseconds {
+        if let nextAt = tried?.nextAt, nextAt > environment.loop.wallNow.nanoseconds || isDraining {
             let reply = try await nextAttempt(at: step, nextAt)
             guard case .begin = reply else { return (reply, nil) }
         }
