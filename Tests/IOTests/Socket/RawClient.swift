@@ -72,7 +72,8 @@ final class RawClient: Sendable {
 
     /// Closes with a reset.
     func reset() {
-        var linger = linger(l_onoff: 1, l_linger: 0)
+        // The layout of `struct linger`. Depending on the build order, Swift looks for its initializer in CCurl.
+        var linger: (isOn: Int32, seconds: Int32) = (1, 0)
         setsockopt(
             descriptor, SOL_SOCKET, SO_LINGER, &linger,
             socklen_t(MemoryLayout.size(ofValue: linger)))
