@@ -52,13 +52,20 @@ extension WorkflowRouter {
     }
 
     private func hasEnded(_ id: String) async throws -> Bool {
-        try await perform(DescribeRun(id: id), on: id).info.status.isFinished
+        try await runStatus(id).isFinished
+    }
+
+    private func runStatus(_ id: String) async throws -> WorkflowStatus {
+        try await perform(DescribeRun(id: id, isBrief: true), on: id).info.status
     }
 
     package func schedule(_ name: String) async throws -> ScheduleDescription {
         try await naming(name) { id in
-            guard try await !hasEnded(id) else { throw WorkflowError(.notFound, "it has ended") }
-            return try await query(id, ScheduleWorkflow.description, true)
+            let status = try await runStatus(id)
+            guard !status.isFinished else { throw WorkflowError(.notFound, "it has ended") }
+            var known = try await query(id, ScheduleWorkflow.description, true)
+            if status == .paused { (known.isPaused, known.next) = (true, []) }
+            return known
         }
     }
 
@@ -103,15 +110,20 @@ extension WorkflowRouter {
         case .replace(let wanted):
             if let known = try? await schedule(name), known.schedule == wanted { return known }
         case .resume:
+            try await naming(name) { id in
+                guard try await runStatus(id) == .paused else { return }
+                _ = try await perform(ControlRun(id: id, action: .resume, reason: ""), on: id)
+            }
             if let known = try? await schedule(name), !known.isPaused { return known }
         case .pause, .trigger, .backfill: break
         }
         let reply = try await naming(name) { id in
-            do {
-                return try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
-            } catch let error as WorkflowError where error.code == .wrongState {
-                throw try await hasEnded(id) ? WorkflowError(.notFound, "it has ended") : error
+            let status = try await runStatus(id)
+            guard !status.isFinished else { throw WorkflowError(.notFound, "it has ended") }
+            guard status != .paused else {
+                throw WorkflowError(.wrongState, "the run '\(id)' of the schedule is paused; resume the schedule first")
             }
+            return try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
         }
         guard reply.problem == ScheduleState.omittedInput else { return reply }
         return (try? await schedule(name)) ?? reply

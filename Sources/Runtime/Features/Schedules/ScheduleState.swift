@@ -47,14 +47,16 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var pauses: [Pause]?
     /// The problem that the fleet's status shows.
     var reported: String?
-    /// Set from `FeatureLevel.release4` on, as are the next three. A paused schedule has no plan that would say so.
+    /// Set from `FeatureLevel.release4` on, as are the next four. A paused schedule has no plan that would say so.
     var isUpgraded: Bool?
     /// The last firing that a backfill has queued.
     var lastBackfilled: Int64?
     /// Whether a pause keeps the queued firings from starting. A later backfill releases them.
     var holdsQueue: Bool?
-    /// When to try the first queued firing again, after an admission limit has refused it.
+    /// When to try the first queued firing again, which waits for an admission limit or for one of `watched`.
     var retryAt: Int64?
+    /// The latest runs that may be open although they are not `running`, because they can be retried or began under `allow`.
+    var watched: [String]?
 
     var isBackfilling: Bool {
         lastBackfilled.map { queue.contains($0) || running?.workflowID == workflowID(of: $0) } ?? false

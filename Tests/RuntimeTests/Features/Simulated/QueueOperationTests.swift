@@ -284,6 +284,36 @@ struct QueueOperationTests {
         }
     }
 
+    @Test("the overlap policy covers a run that was retried", arguments: [false, true])
+    func retriedRun(queues: Bool) async throws {
+        try await Samples.run { simulation, node in
+            var schedule = Schedule("held", everySeconds: 60, input: 0)
+            (schedule.overlap, schedule.options) = (queues ? .queue : .skip, StartOptions(timeout: .seconds(50)))
+            try await node.createSchedule("s", schedule)
+            let id = try #require(try await node.changeSchedule("s", .trigger).running)
+            await simulation.advance(by: .seconds(55))
+            try await node.control(id, .retry)
+            await simulation.advance(by: .seconds(10))
+            #expect(try await node.schedule("s").fired == 1)
+            try await node.finish(id)
+            await simulation.advance(by: .seconds(10))
+            #expect(try await node.schedule("s").fired == (queues ? 2 : 1))
+        }
+    }
+
+    @Test("a schedule whose own run was paused says so, refuses changes, and can be resumed")
+    func pausedRun() async throws {
+        try await Samples.run { simulation, node in
+            try await node.createSchedule("s", Schedule("quick", everySeconds: 5, input: 0))
+            try await node.control("$schedule/s", .pause)
+            try #require(try await node.schedule("s").isPaused)
+            await Samples.expect(.wrongState) { _ = try await node.changeSchedule("s", .trigger) }
+            _ = try await node.changeSchedule("s", .resume)
+            await simulation.advance(by: .seconds(6))
+            #expect(try await node.schedule("s").fired == 1)
+        }
+    }
+
     @Test("a schedule with a large input can be set again, listed and paused")
     func largeInput() async throws {
         try await Samples.run { _, node in

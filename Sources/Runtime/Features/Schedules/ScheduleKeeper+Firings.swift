@@ -1,0 +1,153 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRouting
+import FlotillaRuns
+import FlotillaValues
+import FlotillaWorkflows
+
+// Applies the overlap policy to a firing, and starts its run.
+
+extension ScheduleKeeper {
+    mutating func handle(_ firing: Int64) async throws {
+        guard state.retryAt != nil || state.running != nil && state.schedule.overlap != .allow else {
+            return try await start(firing)
+        }
+        // A regular firing neither ends a backfill nor is lost to it.
+        switch state.isBackfilling ? .queue : state.schedule.overlap {
+        case .skip: try await skip(firing)
+        case .queue, .allow:
+            if state.queue.count >= ScheduleState.queueMax {
+                try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
+            }
+            enqueue([firing])
+            // A run that hangs must not stop the schedule. Firings that only catch up do not count.
+            guard state.schedule.overlap == .cancel else { return }
+            if let overdueAt = state.running?.overdueAt {
+                if firing > overdueAt { try await endRunning() }
+            } else {
+                let now = try await context.now().nanoseconds
+                state.running?.overdueAt = now
+            }
+        case .cancel:
+            state.skipped += state.queue.count
+            state.queue = [firing]
+            try await endRunning()
+        }
+    }
+
+    private mutating func skip(_ firing: Int64) async throws {
+        state.skipped += 1
+        guard isUpgraded, let running = state.running else { return }
+        let first = running.firstSkipped ?? firing
+        state.running?.firstSkipped = first
+        guard firing &- first >= 3_600 * Schedule.second else { return }
+        try await report("firings have been skipped for an hour or more, because '\(running.workflowID)' is still open")
+    }
+
+    mutating func enqueue(_ firings: [Int64]) {
+        let room = max(0, ScheduleState.queueMax - state.queue.count)
+        state.queue += firings.prefix(room)
+        state.skipped += max(0, firings.count - room)
+    }
+
+    private mutating func endRunning() async throws {
+        guard let running = state.running, !running.isToEnd else { return }
+        state.running?.isToEnd = true
+        do {
+            // A job has nothing to clean up, and lists know cancelled jobs as terminated runs.
+            let isJob = state.name.hasPrefix(InternalID.jobPrefix)
+            try await context.execution.closeChild(running.workflowID, by: isJob ? .terminate : .cancel)
+        } catch let error as WorkflowError where error.code == .notFound {
+            // It has ended, and was removed.
+        }
+    }
+
+    mutating func handleEnd() async throws {
+        guard let running = state.running else { return }
+        let outcome = try await context.execution.end(of: running.child, id: running.workflowID)
+        if case .completed = outcome {} else if !running.isToEnd { watch([running.workflowID]) }
+        state.running = nil
+        if running.firstSkipped != nil { try await report(nil) }
+        if state.holdsQueue != true { try await startQueued() }
+    }
+
+    mutating func startQueued() async throws {
+        (state.holdsQueue, state.retryAt) = (nil, nil)
+        while state.running == nil || isUpgraded && state.schedule.overlap == .allow, state.retryAt == nil,
+            !state.queue.isEmpty
+        {
+            try await start(state.queue.removeFirst(), isQueued: true)
+        }
+    }
+
+    mutating func watch(_ ids: [String]) {
+        guard isUpgraded, !state.name.hasPrefix(InternalID.jobPrefix) else { return }
+        state.watched = Array(((state.watched ?? []) + ids).suffix(ScheduleState.recentMax))
+    }
+
+    /// Returns a watched run that is open, and forgets those that cannot open again.
+    private mutating func openWatchedRun() async throws -> String? {
+        guard let ids = state.watched, !ids.isEmpty, state.schedule.overlap != .allow else { return nil }
+        let router = context.execution.environment.context.tools.get(RunningBulk.self)?.router
+        let statuses = try await context.step("watched") { _ in
+            await concurrently(ids) { id -> WorkflowStatus? in
+                do {
+                    return try await router?.perform(DescribeRun(id: id, isBrief: true), on: id).info.status
+                } catch {
+                    return (error as? WorkflowError)?.code == .notFound ? .completed : nil
+                }
+            }
+        }
+        state.watched = zip(ids, statuses).filter { $1 != .completed }.map(\.0)
+        return zip(ids, statuses).first { $1?.isFinished == false }?.0
+    }
+
+    private mutating func postpone(_ firing: Int64) async throws {
+        state.queue.insert(firing, at: 0)
+        state.retryAt = try await context.now().nanoseconds + 2 * Schedule.second
+    }
+
+    /// Starts the workflow of a firing.
+    private mutating func start(_ firing: Int64, isQueued: Bool = false) async throws {
+        if let open = try await openWatchedRun() {
+            try await report("firings do not start while the earlier run '\(open)' is open")
+            guard isQueued || state.schedule.overlap != .skip else { return try await skip(firing) }
+            try await postpone(firing)
+            if state.schedule.overlap == .cancel { try await context.execution.closeChild(open) }
+            return
+        }
+        let schedule = state.schedule
+        let environment = context.execution.environment
+        do {
+            var version = schedule.version
+            if version == nil {
+                version = try await context.step("version") { _ in
+                    if let route = environment.context.route(of: schedule.workflow) { return route.currentVersion }
+                    if let newest = environment.context.newestVersion(schedule.workflow) { return newest }
+                    return try await environment.withMachine { $0.state.newestVersion(of: schedule.workflow) }
+                }
+            }
+            let (key, id, _) = try await context.execution.startChild(
+                WorkflowType(schedule.workflow, version: version ?? 1), name: "firing-\(firing)",
+                id: state.workflowID(of: firing),
+                schedule.inputText.map { Array($0.utf8) } ?? schedule.input.canonicalBytes, schedule.attributes,
+                schedule.overlap == .allow ? nil : .abandon, options: schedule.options?.unlessDefault)
+            if schedule.overlap != .allow { state.running = ScheduleState.Running(child: key, workflowID: id) }
+            state.fired += 1
+            state.problem = nil
+            state.recent.append(ScheduleDescription.Firing(time: firing, workflowID: id))
+            state.recent.removeFirst(max(0, state.recent.count - ScheduleState.recentMax))
+            try await report(nil)
+        } catch let error as WorkflowError where error.code == .tooManyWorkflows {
+            // Only from `FeatureLevel.release4` on. Waiting in the outbox would keep commands unanswered.
+            try await postpone(firing)
+            (state.isUpgraded, state.problem) = (true, error.description)
+            try await report("a firing waits for the limit of --max-running or --max-running-of")
+        } catch let error as WorkflowError where error.code != .cancelled {
+            // Started before, by a backfill, or not to be started: the next firing may be.
+            state.skipped += 1
+            state.problem = error.description
+            if error.code != .conflict { try await report(error.message) }
+        }
+    }
+}
