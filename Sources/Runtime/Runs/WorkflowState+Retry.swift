@@ -14,7 +14,9 @@ extension WorkflowState {
         }
         if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
         if runs.read(key, { $0.isClosingChildrenAfterTimeout }) == true {
-            throw Refused(.notYet, "workflow '\(key.workflowID)' is still ending its children; try again")
+            throw Refused(
+                .wrongState,
+                "workflow '\(key.workflowID)' is still ending its children; resume any that is paused, and try again")
         }
         transition(key) { run in
             let timeoutPlan = run.planAfterTimeout

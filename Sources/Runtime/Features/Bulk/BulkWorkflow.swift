@@ -67,6 +67,8 @@ private struct BulkRunner {
     private struct Target: Codable, Sendable {
         var id: String
         var runID: RunID?
+        /// Set for the retry of a child that has timed out.
+        var parent: String?
     }
 
     private struct Batch: Codable, Sendable {
@@ -196,7 +198,10 @@ private struct BulkRunner {
             }
             if page.isPartial { batch.unavailable = page.unavailable }
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
-                Target(id: $0.workflowID, runID: $0.runID)
+                Target(
+                    id: $0.workflowID, runID: $0.runID,
+                    parent: state.order.target == nil && state.order.action == .retry && $0.status != .failed
+                        ? $0.parent : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }
@@ -243,6 +248,10 @@ private struct BulkRunner {
 
     private func outcome(of target: Target, _ router: WorkflowRouter) async throws -> Outcome {
         guard !isOwn(target.id) else { return .reply(.notSelected) }
+        if let parent = target.parent, !InternalID.isInternal(parent) {
+            let message = "its parent '\(parent)' may have handled the timeout; retry the parent, or this run by its ID"
+            return .refused(BulkOperation.Failure(id: target.id, message: message))
+        }
         do {
             let request = ActOnRun(id: target.id, runID: target.runID, order: state.order)
             return .reply(try await router.perform(request, on: target.id))

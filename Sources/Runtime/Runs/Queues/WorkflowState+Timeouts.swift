@@ -22,8 +22,9 @@ extension WorkflowState {
         } else if runs.read(key, { $0.awaitsWorkerToCleanUp }) == true {
             startGracePeriod(of: key, Self.workerCheckInterval, context)
         } else {
-            let operatorsReason = gate.hasExpired ? runs[key]?.cancellation?.reason : nil
-            _ = try? control(key.workflowID.text, .terminate, reason: operatorsReason ?? reason, context)
+            // A run that an operator has cancelled loses its cleanup here, and has not been reported yet.
+            if runs.read(key, { $0.isTimedOut }) == false { changes.timedOut.append(key) }
+            _ = try? control(key.workflowID.text, .terminate, reason: reason, context)
         }
     }
 

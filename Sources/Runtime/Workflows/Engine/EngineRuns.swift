@@ -120,8 +120,9 @@ extension WorkflowEngine: WorkflowObserver {
             tools.get(UnreceivedMessages.self)?.note(run.unreceivedCount, key.workflowID.text, type: run.type.name)
         }
         for key in changes.timedOut {
-            guard let run = group.runs[key], run.isTimedOut else { continue }
-            let failure = WorkflowFailure(WorkflowError(.timedOut, "the run has timed out; see --status timed-out"))
+            guard let run = group.runs[key], run.isTimedOut || run.status == .terminated else { continue }
+            let detail = run.isTimedOut ? "; see --status timed-out" : " during its cleanup, and was terminated"
+            let failure = WorkflowFailure(WorkflowError(.timedOut, "the run has timed out" + detail))
             tools.get(FailedRuns.self)?.note(key.workflowID.text, type: run.type.name, failure)
         }
     }

@@ -215,4 +215,44 @@ struct RunTimeoutTests {
             }
         }
     }
+
+    @Test("a retry does not start a child over that has cleaned up after its parent's timeout")
+    func childWithCleanup() async throws {
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            try await context.child(Samples.tidy, id: "c", input: 1, whenParentEnds: .cancel).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, Samples.tidy]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(9))
+            try await node.control("p", .retry)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.describe("c").info.execution == 1)
+            #expect(try await node.describe("p").info.status == .failed)
+        }
+    }
+
+    @Test("a bulk retry refuses a child whose parent may have handled its timeout")
+    func handledByParent() async throws {
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            (try? await context.child(Samples.held, id: "c", input: 0, options: Self.options).result()) ?? 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, Samples.held]) { simulation in
+            let node = try simulation.node(1)
+            _ = try await node.start(parent, id: "p", input: 0).result()
+            let request = BulkRequest(.retry, WorkflowFilter(attributes: ["$timedOut": "true"]))
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).failures.map(\.id) == ["c"])
+        }
+    }
+
+    @Test("a timeout that cuts off the cleanup of a cancelled run is reported")
+    func cancelledFirst() async throws {
+        try await Samples.run { simulation, node in
+            try await node.start(Samples.tidy, id: "r", input: 100, options: Self.options)
+            try await node.control("r", .cancel)
+            await simulation.advance(by: .seconds(12))
+            #expect(try await node.describe("r").info.reason?.hasPrefix("timed out") == true)
+            #expect(try await node.running().failedRuns.totals["tidy"] == 1)
+        }
+    }
 }

@@ -51,7 +51,7 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         case _ where run.status != .failed && run.planAfterTimeout?.isCompensated == false:
             try state.retry(key, context)
         case .terminated where wasClosed && run.planAfterTimeout == nil: try state.retry(key, context)
-        case .cancelled where wasClosed && run.content?.inputBytes == nil:
+        case .cancelled where wasClosed && !run.isClosedByParentsTimeout && run.content?.inputBytes == nil:
             // It has undone its work, so it starts over.
             state.beginNextExecution(of: key, type: run.type, input: run.input, formerID: formerID, context)
         case .completed, .failed, .terminated, .cancelled:
