@@ -66,15 +66,15 @@ extension WorkflowEngine {
         if isHeld { ring() } else { resumeAfterHold() }
     }
 
-    /// On the loop. Remembers the runs whose steps have come into doubt during the hold.
+    /// On the loop. Remembers the runs whose steps were cut off during the hold.
     func noteInterruptions(by changes: WorkflowChanges, in group: WorkflowState) {
-        guard let since = group.timeoutClock.heldSince else { return }
+        guard group.timeoutClock.isHeld else { return }
         for key in changes.runs + changes.cutOff.sorted() where !InternalID.isInternal(key.workflowID.text) {
-            guard let (status, time) = group.runs.read(key, { ($0.status, $0.interruptedAt) }) else { continue }
+            guard let status = group.runs.read(key, { $0.status }) else { continue }
             environment.context.interruptedRuns.withLock { ids in
                 if status.isFinished {
                     ids.remove(key.workflowID.text)
-                } else if changes.cutOff.contains(key) || status != .paused && time >= since,
+                } else if changes.cutOff.contains(key),
                     ids.count < EngineContext.interruptedRunsMax
                 {
                     ids.insert(key.workflowID.text)
