@@ -198,14 +198,17 @@ private struct BulkRunner {
             }
             if page.isPartial { batch.unavailable = page.unavailable }
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
-                Target(
-                    id: $0.workflowID, runID: $0.runID,
-                    parent: state.order.target == nil && state.order.action == .retry && $0.status != .failed
-                        ? $0.parent : nil)
+                Target(id: $0.workflowID, runID: $0.runID, parent: retriesTimeout(of: $0) ? $0.parent : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }
         return batch
+    }
+
+    private func retriesTimeout(of run: WorkflowInfo) -> Bool {
+        let order = state.order
+        let selectsTimeouts = order.filter.attributes[QueueAttribute.timedOut.text] == QueueAttribute.yes.text
+        return order.target == nil && order.action == .retry && (selectsTimeouts || run.status != .failed)
     }
 
     private func isOwn(_ id: String) -> Bool { ExecutionID.run(of: id) ?? id == context.workflowID }

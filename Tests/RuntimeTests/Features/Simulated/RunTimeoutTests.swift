@@ -232,12 +232,19 @@ struct RunTimeoutTests {
         }
     }
 
-    @Test("a bulk retry refuses a child whose parent may have handled its timeout")
-    func handledByParent() async throws {
-        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
-            (try? await context.child(Samples.held, id: "c", input: 0, options: Self.options).result()) ?? 0
+    @Test("a bulk retry refuses a child whose parent may have handled its timeout", arguments: [false, true])
+    func handledByParent(fails: Bool) async throws {
+        let child = Workflow<Int, Int>("inner", version: 1) { _, context in
+            do {
+                return try await context.receive(Samples.go)
+            } catch is WorkflowError where fails {
+                throw Samples.Refusal()
+            }
         }
-        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, Samples.held]) { simulation in
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            (try? await context.child(child, id: "c", input: 0, options: Self.options).result()) ?? 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, child]) { simulation in
             let node = try simulation.node(1)
             _ = try await node.start(parent, id: "p", input: 0).result()
             let request = BulkRequest(.retry, WorkflowFilter(attributes: ["$timedOut": "true"]))
