@@ -34,8 +34,13 @@ extension Node {
         }
         guard status.busyNodes.isEmpty, view.featureLevel >= FeatureLevel.release4 else { return status }
         let reachable = view.nodes.keys.filter { !status.unreachableNodes.contains($0.rawValue) }
-        let replies = await services.askEach(reachable) { _ in ListInterruptedRuns() }
-        let ids = Set(replies.flatMap { (try? $0.reply.get()) ?? [] })
+        var ids: Set<String> = []
+        for (node, reply) in await services.askEach(reachable, { _ in ListInterruptedRuns() }) {
+            switch reply {
+            case .success(let runs): ids.formUnion(runs)
+            case .failure: status.unreachableNodes.append(node.rawValue)
+            }
+        }
         if !ids.isEmpty { status.interruptedRuns = Array(ids.sorted().prefix(EngineContext.interruptedRunsMax)) }
         return status
     }

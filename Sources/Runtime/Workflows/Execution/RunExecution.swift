@@ -39,7 +39,7 @@ package final class RunExecution: Sendable {
     package let key: RunKey
     /// The run as it was when this execution began. The copy shares its storage with the state machine.
     package let recorded: Run
-    /// `followsRelease4` as it was when this execution began, which a hosted function is told.
+    /// `followsRelease4` as it was when this execution began. A hosted function receives it in `BEGIN`.
     package let isUpgraded: Bool
     package let environment: EngineEnvironment
     package let mode: Mode
