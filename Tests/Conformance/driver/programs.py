@@ -1,6 +1,7 @@
 """Builds the conformance programs, and runs them as processes."""
 
 import json
+import mmap
 import os
 import random
 import signal
@@ -185,9 +186,14 @@ class Ledger:
             file.seek(self._offset)
             for text in file.read().split(b"\n")[:-1]:
                 try:
-                    line = json.loads(text)
+                    line = json.loads(self._without_torn_write(text))
                     self._lines.append(Line(line["order"], line["step"], line["key"], line["token"], line["process"]))
                 except (ValueError, KeyError) as error:
                     raise Failure(f"the ledger has the invalid line {text!r}") from error
                 self._offset += len(text) + 1
             return list(self._lines)
+
+    def _without_torn_write(self, text: bytes) -> bytes:
+        """Drops the start of a line whose writer was killed. SIGKILL can end a write at a page boundary."""
+        boundary = -self._offset % mmap.PAGESIZE
+        return text[boundary:] if text.startswith(b'{"', boundary) else text
