@@ -180,6 +180,14 @@ package enum Mutant: String {
     /// own: a call takes the record at its position, whatever its fingerprint
     case ignoresFingerprints
 
+    // MARK: Stored runs
+    /// own: a command that wakes stored runs is applied before they are loaded
+    case missesPrefetch
+    /// own: a snapshot replaces the log before the rows that it refers to are durable
+    case cutsLogBeforeFlush
+    /// own: rows are deleted while the log still names a snapshot that refers to them
+    case deletesRowsEarly
+
     // MARK: Other languages
     /// own: a hosted function is told the next outcome while it still works on the last one
     case opensGate

@@ -23,6 +23,11 @@ public struct StateMachineRegistry: Sendable {
 
     func type(of kind: GroupKind) -> (any StateMachine.Type)? { types[kind] }
 
+    func decoder(for replica: ReplicaIdentity) -> PagedStateMachine.Decoder? {
+        guard let type = types[replica.kind], type is any PagedStateMachine.Type else { return nil }
+        return (make(replica.kind, for: replica.group) as? any PagedStateMachine)?.decoder
+    }
+
     func knows(_ kind: GroupKind) -> Bool { factories[kind] != nil }
 
     func make(_ kind: GroupKind, for group: GroupID) -> sending (any StateMachine)? { factories[kind]?(group) }

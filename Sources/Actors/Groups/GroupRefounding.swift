@@ -71,13 +71,16 @@ extension NodeCore {
         let (identity, metadata, view) = try await foundation(from: group, incarnation: incarnation, reason)
         try await snapshotStore.save(view, as: SnapshotID(identity, metadata))
         let bytes = view.serialize()
+        let state = try registry.type(of: identity.kind).map {
+            try RaftGroup.decodeState(bytes, for: $0, by: registry.decoder(for: identity))
+        }
         let log = RecoveredLog.Group(
             replica: identity, hardState: HardState(term: metadata.term, vote: nil, commit: metadata.index),
             snapshot: metadata,
             outline: LogOutline(base: LogPosition(index: metadata.index, term: metadata.term)))
         let host: @Sendable () -> Void = { [self] in
             do {
-                try self.host(identity, recovered: log, snapshot: bytes)
+                try self.host(identity, recovered: log, snapshot: bytes, state: state)
             } catch {
                 preconditionFailure("the state that \(id) had just now cannot be restored: \(error)")
             }

@@ -61,7 +61,7 @@ extension RaftGroup {
 
     /// Decodes what a snapshot holds, on any thread.
     static func decodeState(
-        _ bytes: [UInt8], for machine: any StateMachine.Type
+        _ bytes: [UInt8], for machine: any StateMachine.Type, by decoder: PagedStateMachine.Decoder?
     ) throws(ApplyError) -> GroupRestoration {
         let snapshot: GroupSnapshot
         do {
@@ -69,14 +69,21 @@ extension RaftGroup {
         } catch {
             throw ApplyError(.unknownFormat, error.description)
         }
+        let restore =
+            if let decoder {
+                try decoder(snapshot.state, snapshot.formatVersion)
+            } else {
+                try machine.restoration(snapshot.state, formatVersion: snapshot.formatVersion)
+            }
         return GroupRestoration(
             time: snapshot.time, sessions: snapshot.sessions, bytes: UInt64(bytes.count),
-            restore: try machine.restoration(snapshot.state, formatVersion: snapshot.formatVersion))
+            restore: restore)
     }
 
     /// Replaces state machine, sessions and time. The next snapshot is due when it is on who took this one.
-    func restoreState(_ restoration: GroupRestoration) {
+    func restoreState(_ restoration: GroupRestoration, at index: LogIndex) {
         restoration.restore(stateMachine)
+        paged?.retainSnapshot(at: index)
         snapshots.bytes = restoration.bytes
         snapshots.appliedBytes = 0
         time = restoration.time
@@ -86,7 +93,7 @@ extension RaftGroup {
     /// The state of the snapshot that the log names, before the first entry behind it is applied.
     func restoreAtStart(_ state: GroupRestoration) {
         guard let newest = snapshots.newest else { preconditionFailure("\(identity.group) has no snapshot") }
-        restoreState(state)
+        restoreState(state, at: newest.index)
         appliedTerm = newest.term
         campaignIfDue()
         // Whoever waits for what is in it may wait for ever otherwise: nothing may be applied behind it for long, and a

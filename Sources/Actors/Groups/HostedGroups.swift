@@ -38,6 +38,7 @@ public final class HostedGroups: Sendable {
 
     /// All hosted groups, in ascending order. The cost grows with the number of groups, so avoid it on hot paths.
     public var all: [RaftGroup] { state.withLock { $0.groups.sorted { $0.key < $1.key }.map(\.value) } }
+    package var count: Int { state.withLock { $0.groups.count } }
 
     public subscript(id: GroupID) -> RaftGroup? { state.withLock { $0.groups[id] } }
 

@@ -119,7 +119,7 @@ public final class NodeCore: Sendable {
         var states: [GroupID: GroupRestoration] = [:]
         for replica in recovered.groups.map(\.replica) {
             guard let bytes = snapshots[replica.group], let type = registry.type(of: replica.kind) else { continue }
-            states[replica.group] = try RaftGroup.decodeState(bytes, for: type)
+            states[replica.group] = try RaftGroup.decodeState(bytes, for: type, by: registry.decoder(for: replica))
         }
         try await onLoop { [self, states] () -> Result<Void, any Error> in
             Result {
@@ -173,8 +173,8 @@ public final class NodeCore: Sendable {
         let group = RaftGroup(identity, in: context, recovered: recovered, machine)
         if recovered?.snapshot != nil {
             try group.assumeOnLoop { group in
-                let machine = type(of: group.stateMachine)
-                try group.restoreAtStart(state ?? RaftGroup.decodeState(snapshot ?? [], for: machine))
+                let (machine, decoder) = (type(of: group.stateMachine), group.paged?.decoder)
+                try group.restoreAtStart(state ?? RaftGroup.decodeState(snapshot ?? [], for: machine, by: decoder))
             }
         }
         scheduler.assumeOnLoop { $0.add(group) }

@@ -35,7 +35,9 @@ public actor RaftGroup: LoopConfined {
     /// Set once: the group has another incarnation. This one takes no further part and only applies what is committed.
     var withdrawal: GroupError?
     var unapplied: [Entry] = []
-    /// Others have their turn before more is applied.
+    /// The state machine again, if it is of that kind.
+    lazy var paged = stateMachine as? any PagedStateMachine
+    /// Others have their turn, or the state machine reads from disk, before more is applied.
     var appliesLater = false
     /// The term of the last applied entry.
     var appliedTerm = Term.zero

@@ -14,6 +14,7 @@ extension RaftGroup {
         // Also when the group stops on the way: what was applied before is answered.
         defer { for (completion, answer) in answers { completion.finish(.success(answer)) } }
         let begin = loop.now
+        var isLoaded = true
         for (number, entry) in entries.enumerated() {
             if number > 0, number.isMultiple(of: 16), begin.duration(to: loop.now) > Self.applyingTime {
                 unapplied = Array(entries[number...])
@@ -24,7 +25,7 @@ extension RaftGroup {
             do throws(ApplyError) {
                 switch entry.kind {
                 case .empty: break
-                case .command: try applyCommand(entry, &answers)
+                case .command: isLoaded = try applyCommand(entry, &answers)
                 case .configuration: try applyConfiguration(entry)
                 }
             } catch {
@@ -32,6 +33,11 @@ extension RaftGroup {
                 let message = "entry \(entry.index) of \(identity.group) cannot be applied by this version: \(error)"
                 logger.error("the group stops on this node", ["reason": message])
                 return stop(GroupError(.stopped, message))
+            }
+            guard isLoaded else {
+                unapplied = Array(entries[number...])
+                entries.removeSubrange(number...)
+                break
             }
             snapshots.appliedBytes += UInt64(entry.payload.count)
             if isSnapshotDue(behind: entry.index) { takeSnapshot(behind: entry.index, entry.term) }
@@ -44,6 +50,34 @@ extension RaftGroup {
             stateMachine.didApplyBatch()
         }
         for completion in reads.takeReady(at: core.appliedIndex) { completion.finish(.success(())) }
+        if !isLoaded { loadForUnapplied() }
+    }
+
+    /// One load serves up to so many entries.
+    private static let readAhead = 256
+
+    private func loadForUnapplied() {
+        var (commands, time) = ([(command: Command, index: LogIndex, time: Int64)](), time)
+        for entry in unapplied.prefix(Self.readAhead) where entry.kind == .command {
+            guard let command = try? Command(decoding: entry.payload) else { break }
+            time = command.time(after: time)
+            commands.append((command, entry.index, time))
+        }
+        appliesLater = true
+        paged?.load(for: commands) { [weak self] outcome in self?.assumeOnLoop { $0.didLoad(outcome) } }
+    }
+
+    private func didLoad(_ outcome: Result<PagedStateMachine.Change, LogError>) {
+        appliesLater = false
+        guard stopReason == nil else { return }
+        switch outcome {
+        case .success(let change): change(stateMachine)
+        case .failure(let error):
+            let message = "\(identity.group) cannot read its state from disk: \(error)"
+            logger.error("the group stops on this node", ["reason": message])
+            stop(GroupError(.stopped, message))
+        }
+        wake()
     }
 
     /// By a timer, which the loop looks at when it has looked at its sockets: a pass may follow another one before that.
@@ -79,9 +113,10 @@ extension RaftGroup {
         identity.replica == ReplicaID(1) && core.appliedIndex == LogIndex(1)
     }
 
+    /// - Returns: false if the state machine has to read from disk first.
     private func applyCommand(
         _ entry: Entry, _ answers: inout [(Completion<Answer>, Answer)]
-    ) throws(ApplyError) {
+    ) throws(ApplyError) -> Bool {
         let command: Command
         do {
             command = try Command(decoding: entry.payload)
@@ -100,16 +135,23 @@ extension RaftGroup {
         let answer: Answer
         switch sessions.lookUp(command.request, in: core.configuration) {
         case .fresh:
-            time = command.resetsTime ? command.timestamp : max(time, command.timestamp)
-            answer = try stateMachine.apply(command, at: entry.index, time: time)
+            let next = command.time(after: time)
+            if let paged {
+                guard let known = try paged.applyIfLoaded(command, at: entry.index, time: next) else { return false }
+                answer = known
+            } else {
+                answer = try stateMachine.apply(command, at: entry.index, time: next)
+            }
+            time = next
             sessions.record(answer, for: command.request)
         case .applied(let known): answer = known
-        case .stale: return
+        case .stale: return true
         }
         if command.request.client == client, let item = pending.remove(command.request.sequence) {
             answers.append((item.completion, answer))
             if item.payload.count <= GroupInbox.Spent.commandBytesMax { spent.completions.append(item.completion) }
         }
+        return true
     }
 
     private func applyConfiguration(_ entry: Entry) throws(ApplyError) {
@@ -135,6 +177,11 @@ extension RaftGroup {
                 "learners": nodes(configuration.learners),
             ])
     }
+}
+
+extension Command {
+    /// The group's time once the command is applied.
+    fileprivate func time(after previous: Int64) -> Int64 { resetsTime ? timestamp : max(previous, timestamp) }
 }
 
 /// The level of features that the cluster agreed on through its management group. Nobody proposes above it.

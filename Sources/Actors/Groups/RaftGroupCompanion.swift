@@ -74,8 +74,9 @@ extension RaftGroup {
     /// The state is decoded off the loop, which then only puts it in the place of the old one.
     private func install(_ completion: SnapshotCompletion) {
         let (id, bytes) = (completion.id, completion.bytes)
-        snapshotStore.perform(on: loop) { [machine = type(of: stateMachine)] _ throws(LogError) in
-            Result { () throws(ApplyError) in try Self.decodeState(bytes, for: machine) }
+        snapshotStore.perform(on: loop) {
+            [machine = type(of: stateMachine), decoder = paged?.decoder] _ throws(LogError) in
+            Result { () throws(ApplyError) in try Self.decodeState(bytes, for: machine, by: decoder) }
         } then: { outcome in
             self.assumeOnLoop { $0.stateIsDecoded(id, outcome) }
         }
@@ -189,12 +190,14 @@ extension RaftGroup {
         guard stopReason == nil, let companion = stateMachine.companion, transfers.completion == nil,
             identity.incarnation == request.id.incarnation, core.appliedIndex >= request.id.index
         else { return reply(gone) }
+        snapshots.servedAt = loop.now
         snapshotStore.perform(on: loop) { _ throws(LogError) in
             try companion.answer(to: request.question)
         } then: { [logger] outcome in
             switch outcome {
             case .success(let body):
                 reply(CompanionAnswer(id: request.id, number: request.number, body: body, isGone: false))
+            case .failure(let error) where error.code == .missing: reply(gone)
             case .failure(let error):
                 logger.error("cannot read a snapshot's checkpoint history", ["reason": error.description])
                 reply(gone)

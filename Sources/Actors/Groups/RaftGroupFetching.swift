@@ -57,7 +57,7 @@ extension RaftGroup {
         }
         transfers.fetch?.finishEmbedded()
         if mutated(.installsSnapshotBeforeItIsSaved),
-            let state = try? Self.decodeState(bytes, for: type(of: stateMachine))
+            let state = try? Self.decodeState(bytes, for: type(of: stateMachine), by: paged?.decoder)
         {
             transfers.installing = (metadata, state)
             core.step(fetch.message)

@@ -14,6 +14,8 @@ struct SnapshotState {
     var isDueAt: MonotonicTime?
     /// When the next one may be taken because the disk is nearly full.
     var isForRoomAt: MonotonicTime?
+    /// When a member last asked for data that belongs to one.
+    var servedAt: MonotonicTime?
     /// Nil until there is one, and again some time after the last.
     var transfers: SnapshotTransfers?
 
@@ -44,6 +46,9 @@ struct SnapshotState {
     var isLogLarge: Bool { appliedBytes > max(Self.largeLog, 4 * bytes) }
 
     private static let largeLog: UInt64 = 128 << 20
+
+    /// The same for `PagedStateMachine.turnover`. A snapshot also frees the disk space of what has gone.
+    func isLarge(turnover: Int) -> Bool { UInt64(turnover) > max(Self.largeLog / 2, bytes / 2) }
 }
 
 /// The transfers of one group, in both directions.
@@ -83,7 +88,8 @@ extension RaftGroup {
         let phase = identity.group.rawValue &* 0x9E37_79B9_7F4A_7C15 % UInt64(settings.snapshotThreshold)
         let interval = snapshots.interval(threshold: settings.snapshotThreshold)
         let isLate = snapshots.isDueAt.map { $0 <= loop.now } ?? false
-        guard index.rawValue % interval == phase || snapshots.isLogLarge || isLate, stopReason == nil,
+        let isLarge = snapshots.isLogLarge || snapshots.isLarge(turnover: paged?.turnover ?? 0)
+        guard index.rawValue % interval == phase || isLarge || isLate, stopReason == nil,
             !snapshots.isBeingTaken,
             transfers.fetch == nil, transfers.completion == nil, transfers.installing == nil
         else { return false }
@@ -98,9 +104,11 @@ extension RaftGroup {
         snapshots.appliedBytes = 0
         let metadata = SnapshotMetadata(index: index, term: term, configuration: core.configuration)
         let id = SnapshotID(identity, metadata)
+        paged?.retainSnapshot(at: index)
+        if mutated(.deletesRowsEarly) { paged?.releaseSnapshots(before: index) }
         let view = snapshotView()
         snapshotStore.perform(on: loop) { store throws(LogError) in
-            try view.state.prepare()
+            if !mutated(.cutsLogBeforeFlush) { try view.state.prepare() }
             return try store.save(view.serialize(), as: id)
         } then: { outcome in
             self.assumeOnLoop { $0.snapshotSaved(metadata, outcome) }
@@ -146,6 +154,8 @@ extension RaftGroup {
     /// The log names a snapshot durably: older ones are superfluous.
     func compactSnapshots(_ named: SnapshotMetadata) {
         let id = SnapshotID(identity, named)
+        let isServing = snapshots.servedAt.map { $0.duration(to: loop.now) < SnapshotState.transferTimeout } ?? false
+        if !isServing || context.seeksRoom { paged?.releaseSnapshots(before: named.index) }
         // The older one is for followers that may be fetching it.
         let count = context.seeksRoom ? 1 : 2
         snapshotStore.perform(on: loop) { store throws(LogError) in
@@ -219,7 +229,7 @@ extension RaftGroup {
         unapplied = []
         // To let go of a large state takes time as well, so that is done aside: here is the last reference.
         let replaced = Lock<(any SnapshotView)?>(stateMachine.snapshotView())
-        restoreState(state)
+        restoreState(state, at: metadata.index)
         snapshotStore.perform(on: loop) { _ throws(LogError) in
             replaced.withLock { $0 = nil }
         } then: { _ in

@@ -12,6 +12,7 @@
     X(cache_destroy) \
     X(close) \
     X(column_family_handle_destroy) \
+    X(delete_file_in_range_cf) \
     X(flush_cf) \
     X(flushoptions_create) \
     X(flushoptions_destroy) \

@@ -103,6 +103,17 @@ public final class RocksDatabase: @unchecked Sendable {
         }
     }
 
+    /// Frees the space of the files that have only keys in a range, without a compaction. Other such keys stay.
+    package func removeFiles(from start: [UInt8], through last: [UInt8], in family: Int) throws(RocksDBError) {
+        try library.call { error in
+            start.withChars { start, startCount in
+                last.withChars {
+                    functions.delete_file_in_range_cf(database, families[family + 1], start, startCount, $0, $1, error)
+                }
+            }
+        }
+    }
+
     private func writing(_ body: () throws(RocksDBError) -> Void) throws(RocksDBError) {
         do throws(RocksDBError) {
             try body()

@@ -210,4 +210,11 @@ public struct ProtobufReader: Sendable {
     func tooLarge(_ value: UInt64) -> WireError {
         WireError(.invalidValue, "field \(field) holds \(value), more than 32 bits")
     }
+
+    /// The length of the complete fields at the start of a message that is still arriving.
+    package static func endOfWholeFields(in bytes: [UInt8]) -> Int {
+        var (reader, end) = (ProtobufReader(bytes), 0)
+        while (try? reader.next()) != nil, (try? reader.skip()) != nil { end = reader.position }
+        return end
+    }
 }

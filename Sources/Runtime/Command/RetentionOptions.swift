@@ -20,6 +20,10 @@ enum RetentionOptions {
             "max-remembered-ids", "N",
             "cap on those IDs per execution cluster, at up to 64 bytes each "
                 + "(default: \(RetentionPolicy().rememberedIDsMax))"),
+        .value(
+            "run-cache", "BYTES",
+            "memory for workflows that are finished or only wait; the others are on disk "
+                + "(default: \(WorkflowLimits().runCacheBytes))"),
     ].under("Retention")
 
     static func apply(_ options: ParsedOptions, to configuration: inout NodeConfiguration) throws(UsageError) {
@@ -33,6 +37,7 @@ enum RetentionOptions {
             configuration.idWindow = window
         }
         if let cap = try options.number("max-remembered-ids", in: 0...Int.max) { configuration.rememberedIDsMax = cap }
+        if let bytes = try options.number("run-cache", in: 0...Int.max) { configuration.limits.runCacheBytes = bytes }
     }
 
     private static func retention(_ name: String, _ options: ParsedOptions) throws(UsageError) -> WorkflowRetention? {

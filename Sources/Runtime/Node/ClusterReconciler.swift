@@ -135,6 +135,10 @@ struct ClusterReconciler: Sendable {
         try? await group.withState { ($0 as? WorkflowStateMachine)?.removeHistories() }
         do {
             try await core.remove(group.identity.group, because: GroupError(.stopped, reason))
+            // A replica cannot start without its rows, so they go last. A successor may already rely on them.
+            core.loop.execute { [id = group.identity.group] in
+                if core.hosted[id] == nil { machines.checkpoints.removeRows(of: id) }
+            }
         } catch {
             logger.error("cannot remove \(group.identity.group) from this node; retrying", ["error": "\(error)"])
             return false

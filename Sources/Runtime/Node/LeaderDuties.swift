@@ -32,12 +32,15 @@ package final class LeaderDuties: Sendable {
     private let confirmations = Bell()
     private let executorTimeout: Duration
     private let retention: RetentionKeeper
+    private let keptRuns: WorkflowRetention
+    private let cacheBytes: Int
 
     /// - Parameters:
     ///   - executorTimeout: a node that was silent for longer loses its runs.
     ///   - limits: say how many runs one command removes, and how much stays in memory of those that have ended.
     package init(executorTimeout: Duration, retention: RetentionPolicy, limits: WorkflowLimits) {
         self.executorTimeout = executorTimeout
+        (keptRuns, cacheBytes) = (retention.finished, max(0, limits.runCacheBytes))
         self.retention = RetentionKeeper(
             retention, portion: limits.prunePortion, bytesInMemory: limits.endedBytesInMemory)
     }
@@ -149,6 +152,14 @@ package final class LeaderDuties: Sendable {
         return machine.queueDuty(now: core.loop.now, wallNow: wallNow, isHeld: isHeld)
     }
 
+    private func evictionDuty(in machine: WorkflowStateMachine, _ core: NodeCore) -> LeaderDuty {
+        guard core.featureLevel.agreed >= FeatureLevel.release4 else { return .nothing }
+        // A smaller share would make segments of very few runs. One of the groups is the management group.
+        let share = max(cacheBytes / max(1, core.hosted.count - 1), min(cacheBytes, 256 << 10))
+        return machine.evictionDuty(
+            cacheBytes: share, retention: keptRuns, now: core.loop.now, wallNow: core.loop.wallNow)
+    }
+
     private func look(at id: GroupID, _ core: NodeCore, _ members: Set<NodeID>, _ retentionTime: WallTime?) {
         // Members of the first version know nothing of archives.
         let mayArchive = core.featureLevel.agreed >= FeatureLevel.release2
@@ -169,7 +180,7 @@ package final class LeaderDuties: Sendable {
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
             let queues = queueDuty(
                 in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, confirmed: confirmed)
-            let duties = [duty, archiving, assigning, queues]
+            let duties = [duty, archiving, assigning, queues, evictionDuty(in: machine, core)]
             for case .ask(let operation) in duties { operations.append(operation) }
             return (operations, duties)
         }

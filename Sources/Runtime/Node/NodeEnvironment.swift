@@ -18,6 +18,10 @@ public struct NodeEnvironment: Sendable {
     package var logSegmentSizeLimit = DiskLogStore.defaultSegmentSizeLimit
     /// Runs snapshots and other blocking work.
     public var bulkWorker: any Worker
+    /// Reads stored runs; nil leaves that to `bulkWorker`.
+    package var rowWorker: (any Worker)?
+    /// Set by simulations, where it is a failure if the loop reads a stored run itself.
+    package var onBlockingRead: (@Sendable () -> Void)?
     /// The seed of the node's random number generators.
     public var seed: UInt64
     /// Returns random numbers for IDs and workflows. It can be called from any thread.
@@ -60,7 +64,7 @@ public struct NodeEnvironment: Sendable {
         self.shutdown = shutdown
     }
 
-    /// Returns the machine's real environment: a libuv loop on its own thread, TCP, the file system and two worker
+    /// Returns the machine's real environment: a libuv loop on its own thread, TCP, the file system and three worker
     /// threads.
     /// - Throws: `LoopError` if a thread or a file descriptor cannot be created.
     public static func system() throws -> NodeEnvironment { try system(network: TCPNetwork()) }
@@ -75,6 +79,7 @@ public struct NodeEnvironment: Sendable {
         try loop.start()
         let logWorker = try ThreadWorker(name: "flotilla-log")
         let bulkWorker = try ThreadWorker(name: "flotilla-bulk")
+        let rowWorker = try ThreadWorker(name: "flotilla-rows")
         let sender = try CurlSender.start(route)
         let spanSender = sendsSpans ? try CurlSender.start(to: .all) : nil
         var environment = NodeEnvironment(
@@ -86,8 +91,10 @@ public struct NodeEnvironment: Sendable {
                 await spanSender?.shutdown()
                 await logWorker.shutdown()
                 await bulkWorker.shutdown()
+                await rowWorker.shutdown()
                 await loop.shutdown()
             })
+        environment.rowWorker = rowWorker
         environment.sender = sender
         environment.spanSender = spanSender
         environment.load = { MachineLoad.share() }

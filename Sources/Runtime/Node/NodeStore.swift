@@ -126,7 +126,8 @@ struct NodeStore: Sendable {
     ) -> CheckpointJournal {
         let (directory, files) = (configuration.dataDirectory, environment.fileSystem)
         return CheckpointJournal(
-            worker: environment.bulkWorker, loop: environment.loop, logger: configuration.logger
+            worker: environment.bulkWorker, rowWorker: environment.rowWorker, loop: environment.loop,
+            logger: configuration.logger, onBlockingRead: environment.onBlockingRead
         ) { () throws(LogError) -> any CheckpointStore in
             guard let directory else { return MemoryCheckpointStore() }
             return try historyStore(in: directory, files: files)

@@ -22,7 +22,7 @@ package struct CountCodeUsage: RunRequest {
     package var subject: String? { nil }
     package func perform(on engine: WorkflowEngine) async throws -> [String: CodeUsage] {
         let state = try await engine.namingErrors { try await engine.environment.readMachine { $0.state } }
-        return state.codeUsage(patchPrefix: StepKey.patchPrefix) {
+        return state.codeUsage {
             try? JSONCoding.decode(Bool.self, from: engine.environment.codec.decode($0))
         }
     }

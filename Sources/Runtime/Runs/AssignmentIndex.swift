@@ -20,6 +20,7 @@ package struct AssignmentIndex: Sendable {
         /// A durable object also runs on a newer version of its type.
         package var isObject: Bool
 
+        init(type: WorkflowType, isObject: Bool) { (self.type, self.isObject) = (type, isObject) }
         init(_ run: Run, _ key: RunKey) { (type, isObject) = (run.type, run.isObjectWithRecordedState(key)) }
 
         package static func < (a: Need, b: Need) -> Bool {
@@ -58,6 +59,11 @@ package struct AssignmentIndex: Sendable {
         }
     }
 
+    /// Not for a loop.
+    mutating func insert(dormant wakes: [Wake], _ need: Need) {
+        dormant[need, default: OrderedMap()].insert(all: wakes)
+    }
+
     mutating func remove(_ run: Run, _ key: RunKey) {
         if run.status == .parked {
             Self.remove(run.sequence, at: Need(run, key), from: &parked)
@@ -88,4 +94,8 @@ extension AssignmentIndex.Tenure {
 
 extension AssignmentIndex.Wake {
     fileprivate init(_ run: Run) { self.init(time: run.wakeAt, sequence: run.sequence) }
+
+    static func until(_ time: Int64) -> ClosedRange<Self> {
+        Self(time: .min, sequence: 0)...Self(time: time, sequence: .max)
+    }
 }

@@ -32,10 +32,12 @@ extension WorkflowState {
 
     /// The usage by workflow name. Takes time in proportion to the open runs: not for a loop.
     /// - Parameter answer: decodes the answer to a patch. Nil counts as no answer.
-    package func codeUsage(patchPrefix: String, answer: ([UInt8]) -> Bool?) -> [String: CodeUsage] {
+    package func codeUsage(answer: ([UInt8]) -> Bool?) -> [String: CodeUsage] {
         var usage: [String: CodeUsage] = [:]
-        func add(_ sequence: UInt64) {
-            guard let key = startOrder[sequence], let run = runs[key], !run.type.name.hasPrefix("$") else { return }
+        let patchPrefix = StepKey.patchPrefix
+        func add(_ sequence: UInt64) { if let run = startOrder[sequence].flatMap(runs.outline) { count(run) } }
+        func count(_ run: Run) {
+            guard !run.type.name.hasPrefix("$") else { return }
             var own = usage.removeValue(forKey: run.type.name) ?? CodeUsage()
             run.steps.visit { key, step in
                 guard key.name.text.utf8.starts(with: patchPrefix.utf8) else { return }
@@ -64,6 +66,16 @@ extension WorkflowState {
             }
         }
         index.sequences(of: .init(.completed), .newest, after: .max, limit: Self.recentRunsMax).forEach(add)
+        var recent = 0
+        for segment in runs.stored.segments.reversed() {
+            for slot in segment.live {
+                let status = segment.summary.kinds[Int(segment[slot].head.kind)].status
+                if status == .completed { recent += 1 }
+                if !status.isFinished || status == .completed && recent <= Self.recentRunsMax {
+                    count(segment[slot].outline)
+                }
+            }
+        }
         return usage
     }
 }

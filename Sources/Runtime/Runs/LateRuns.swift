@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaIO
 import FlotillaValues
 
@@ -25,7 +26,7 @@ package struct LateRuns: Sendable {
         runs = runs.compactMap { key, lastPlace, seenAt in
             let seenAt = seenAt ?? now
             guard seenAt.duration(to: now) < Self.patience,
-                state.runs.read(key, { $0.status == .running && $0.lastPlace == lastPlace }) == true
+                let run = state.runs.resident(key), run.value.status == .running, run.value.lastPlace == lastPlace
             else { return nil }
             return (key, lastPlace, seenAt)
         }

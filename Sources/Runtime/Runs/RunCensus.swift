@@ -5,16 +5,16 @@ import FlotillaValues
 package struct RunCensus: Sendable {
     private enum Part: Sendable {
         case known([WorkflowStatus: Int])
-        case toCount(WorkflowState, RunSearch)
+        case toCount(WorkflowState, WorkflowFilter)
 
         init(_ state: WorkflowState, _ filter: WorkflowFilter) {
-            self = state.knownCount(filter).map(Self.known) ?? .toCount(state, RunSearch(filter, in: state))
+            self = state.knownCount(filter).map(Self.known) ?? .toCount(state, filter)
         }
 
         var count: [WorkflowStatus: Int] {
             switch self {
             case .known(let counts): counts
-            case .toCount(let state, let search): search.resolved().count(in: state)
+            case .toCount(let state, let filter): RunSearch(filter, in: state).count(in: state)
             }
         }
     }
@@ -27,7 +27,7 @@ package struct RunCensus: Sendable {
             var filter = filter
             let yes = QueueAttribute.yes.text
             guard filter.attributes.updateValue(yes, forKey: flag.text) ?? yes == yes,
-                !state.index.sequences(of: term, .oldest, after: 0, limit: 1).isEmpty
+                !state.index.sequences(of: term, .oldest, after: 0, limit: 1).isEmpty || !state.runs.stored.isEmpty
             else { return .known([:]) }
             return Part(state, filter)
         }

@@ -160,12 +160,12 @@ extension Run {
 }
 
 extension Run.Request {
-    fileprivate func write(to writer: inout ProtobufWriter) {
+    func write(to writer: inout ProtobufWriter) {
         writer.string(1, reason)
         writer.signed(2, requestedAt)
     }
 
-    fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
+    init(from reader: inout ProtobufReader) throws(WireError) {
         self.init(reason: "", requestedAt: 0)
         while let field = try reader.next() {
             switch field {

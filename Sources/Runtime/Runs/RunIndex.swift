@@ -21,6 +21,17 @@ package struct RunIndex: Sendable {
             self.init(attribute: QueueAttribute.queue.text, gate.queue.text)
         }
 
+        /// Summaries on disk have it, so the hash must never change.
+        var short: UInt32 { UInt32(truncatingIfNeeded: value ^ value >> 32) }
+
+        /// Calls `body` with the terms that `WorkflowFilter.attributeTerms` can ask of a run.
+        static func visitAttributes(of run: Run, _ body: (Term) -> Void) {
+            run.attributes.visit { body(Term(attribute: $0.text, $1.text)) }
+            if let term = Term(queueOf: run) { body(term) }
+            if run.isQueued { body(.queued) }
+            if run.isTimedOut { body(.timedOut) }
+        }
+
         private init(kind: UInt64, _ name: String, _ text: String) {
             var hash = StableHash()
             hash.add(name)

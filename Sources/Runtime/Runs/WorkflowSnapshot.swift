@@ -61,19 +61,47 @@ package struct WorkflowSnapshot: SnapshotView {
         writer.message(5) { transfers.write(to: &$0) }
         if !rememberedIDs.isBlank { writer.message(6) { rememberedIDs.write(to: &$0) } }
         if timeoutClock != TimeoutClock() { writer.message(7) { timeoutClock.write(to: &$0) } }
+        if runs.stored.manifest.next > 0 { writer.message(8) { runs.stored.manifest.write(to: &$0) } }
         return writer.bytes
     }
 
-    package static func state(from bytes: [UInt8], formatVersion: UInt32) throws(ApplyError)
-        -> WorkflowState
-    {
+    /// - Parameter source: has the summaries of the stored runs. The call then blocks.
+    package static func state(
+        from bytes: [UInt8], formatVersion: UInt32, _ source: RowSource? = nil
+    ) throws(ApplyError) -> WorkflowState {
+        var (state, manifest) = try residentState(from: bytes, formatVersion: formatVersion)
+        guard manifest.next > 0 else { return state }
+        guard let source else { throw ApplyError(.unknownFormat, "the snapshot refers to runs on its node's disk") }
+        do {
+            state.restore(try StoredRuns(manifest, from: source))
+        } catch {
+            throw ApplyError(.damagedCommand, error.message)
+        }
+        return state
+    }
+
+    /// The state without its stored runs.
+    static func residentState(
+        from bytes: [UInt8], formatVersion: UInt32
+    ) throws(ApplyError) -> (WorkflowState, RowManifest) {
+        try decoding(formatVersion) { () throws(WireError) in
+            var state = WorkflowState()
+            let manifest = try state.read(bytes)
+            try state.finishReading()
+            return (state, manifest)
+        }
+    }
+
+    static func decoding<Value>(
+        _ formatVersion: UInt32, _ body: () throws(WireError) -> Value
+    ) throws(ApplyError) -> Value {
         guard formatVersion == Self.formatVersion else {
             throw ApplyError(
                 .unknownFormat,
                 "a workflow snapshot of format \(formatVersion); this version reads \(Self.formatVersion)")
         }
         do throws(WireError) {
-            return try WorkflowState(from: bytes)
+            return try body()
         } catch {
             throw ApplyError(
                 error.code == .unknownField ? .unknownField : .damagedCommand,
@@ -83,8 +111,9 @@ package struct WorkflowSnapshot: SnapshotView {
 }
 
 extension WorkflowState {
-    fileprivate init(from bytes: [UInt8]) throws(WireError) {
-        self.init()
+    /// Adds whole fields of a snapshot.
+    mutating func read(_ bytes: [UInt8]) throws(WireError) -> RowManifest {
+        var manifest = RowManifest()
         var reader = ProtobufReader(bytes)
         while let field = try reader.next() {
             switch field {
@@ -98,7 +127,7 @@ extension WorkflowState {
             case 3:
                 var inner = try reader.message()
                 let (key, run) = try Run.read(from: &inner)
-                guard runs[key] == nil, startOrder[run.sequence] == nil else {
+                guard !runs.contains(key), startOrder[run.sequence] == nil else {
                     throw WireError(.invalidValue, "run \(key) stands there twice")
                 }
                 restore(run, for: key)
@@ -112,10 +141,17 @@ extension WorkflowState {
             case 7:
                 var inner = try reader.message()
                 timeoutClock = try TimeoutClock(from: &inner)
+            case 8:
+                var inner = try reader.message()
+                manifest = try RowManifest(from: &inner)
             default: throw reader.unknownField(in: "the state")
             }
         }
-        guard transfers.frozen.keys.allSatisfy({ runs[$0] == nil }) else {
+        return manifest
+    }
+
+    mutating func finishReading() throws(WireError) {
+        guard transfers.frozen.keys.allSatisfy({ !runs.contains($0) }) else {
             throw WireError(.invalidValue, "a run is here, and on its way elsewhere")
         }
         guard startOrder.elements(after: startCount, limit: 1).isEmpty else {

@@ -146,7 +146,7 @@ extension WorkflowState {
 
     private mutating func assignAllParked(having types: Set<WorkflowType>) {
         for sequence in assignments.parked.values.flatMap({ $0.elements.map(\.key) }).sorted() {
-            guard let key = startOrder[sequence], let run = runs[key],
+            guard let key = startOrder[sequence], let run = runs.outline(key),
                 types.contains(newerType(ofObject: run, key) ?? run.type)
             else { continue }
             assign(sequence)
@@ -199,8 +199,15 @@ extension Run {
 
 extension WorkflowState {
     /// A run with the status and the owner that users see.
-    package func visibleRun(_ key: RunKey) -> Run? {
-        guard var run = runs[key] else { return nil }
+    package func visibleRun(_ key: RunKey) -> Run? { runs[key].map { visible($0, key) } }
+
+    /// The summary that users see. It needs no disk.
+    package func info(of key: RunKey) -> WorkflowInfo? {
+        runs.outline(key).map { WorkflowInfo(visible($0, key), key: key) }
+    }
+
+    private func visible(_ run: Run, _ key: RunKey) -> Run {
+        var run = run
         run.shiftTimeout(by: timeoutClock.lag)
         // The deadline depends on when the hold ends.
         if timeoutClock.isHeld, run.gate?.phase == .admitted { run.gate?.dueAt = 0 }

@@ -25,9 +25,10 @@ extension WorkflowState {
     package mutating func beginIncarnation(_ incarnation: UInt64) {
         let base = IncarnationNumbers.base(of: incarnation)
         // Also of runs that have ended: they may have been tried again.
-        for (_, key) in startOrder.elements where runs[key].map({ $0.epoch < base }) ?? false {
+        for (_, key) in residentOrder.elements where runs[key].map({ $0.epoch < base }) ?? false {
             _ = update(key) { ($0.epoch, $0.pausedOwner, $0.lease) = (base, nil, nil) }
         }
+        runs.stored.raiseEpochs(to: base)
         // The lost entries may have ended the hold.
         forgetHeldExecutors()
         transfers.outgoingBase = max(transfers.outgoingBase, base)

@@ -6,7 +6,7 @@ package import FlotillaValues
 ///
 /// Every member below "Computed" follows from the others and is rebuilt on restore.
 package struct WorkflowState: Sendable {
-    package private(set) var runs = RunMap()
+    package internal(set) var runs = RunMap()
     package var executors = ExecutorTable()
     /// Every type that was ever registered: a start of another one is a mistake, not a run to park.
     package var knownTypes: Set<WorkflowType> = []
@@ -21,8 +21,10 @@ package struct WorkflowState: Sendable {
     // MARK: Computed
 
     /// All runs by their sequence numbers: in the order of their starts.
-    package private(set) var startOrder = OrderedMap<UInt64, RunKey>()
-    /// Finds runs by status, type, attribute and ID prefix.
+    package var startOrder: StartOrder { StartOrder(resident: residentOrder, stored: runs.stored) }
+    private(set) var residentOrder = OrderedMap<UInt64, RunKey>()
+    private(set) var idle = IdleRuns()
+    /// Finds resident runs by status, type, attribute and ID prefix.
     package private(set) var index = RunIndex()
     /// The runs that have ended, the first first.
     package private(set) var finished = FinishedRuns()
@@ -124,6 +126,8 @@ package struct WorkflowChanges: Sendable {
     package var hold = false
     /// Changes to the history of checkpoints, in their order.
     package var checkpoints: [CheckpointChange] = []
+    /// The rows to write for stored runs.
+    var rows: [StoredRow] = []
 
     /// Whether nobody waits for any of it.
     package var isEmpty: Bool {
@@ -172,7 +176,7 @@ extension WorkflowState {
     /// Adds a run as it is.
     package mutating func restore(_ run: Run, for key: RunKey) {
         runs.insert(run, for: key)
-        startOrder.insert(key, for: run.sequence)
+        residentOrder.insert(key, for: run.sequence)
         index.insert(run, key)
         count(run, key)
         if run.hasUndeliveredMessages { noteOutbox(key) }
@@ -189,25 +193,27 @@ extension WorkflowState {
         changes.outbox = true
     }
 
-    /// Enters a run where its status wants it.
+    /// Enters a resident run where its status wants it.
     private mutating func count(_ run: Run, _ key: RunKey) {
         counts[run.status, default: 0] += 1
         typeCounts[run.type, default: [:]][run.status, default: 0] += 1
-        if run.gate != nil || run.queueRecord != nil {
-            queues.insert(run, key)
-            index.changeFlags(of: run, to: true)
-        }
+        if run.gate != nil || run.queueRecord != nil { queues.insert(run, key) }
         switch run.status {
         case .running, .parked: assignments.insert(run, key)
         case .paused: if run.traps != nil { setAside.insert(run.sequence) }
         case .completed, .failed, .terminated, .cancelled, .continued:
-            guard let position = FinishPosition(run) else { break }
-            finished.insert(key, isFailure: run.isRetainedAsFailure, at: position)
-            let bytes = run.archivableBytes
-            guard bytes > 0 else { break }
-            archivable.insert((key, bytes), for: position)
-            archivableBytes += bytes
+            if let position = FinishPosition(run) { finished.insert(isFailure: run.isRetainedAsFailure, at: position) }
         }
+        countResident(run, key)
+    }
+
+    /// The part of `count` that a stored run leaves.
+    private mutating func countResident(_ run: Run, _ key: RunKey) {
+        if run.gate != nil { index.changeFlags(of: run, to: true) }
+        idle.insert(run)
+        guard let position = FinishPosition(run), case let bytes = run.archivableBytes, bytes > 0 else { return }
+        archivable.insert((key, bytes), for: position)
+        archivableBytes += bytes
     }
 
     /// Takes a run out of where its status has it.
@@ -215,14 +221,16 @@ extension WorkflowState {
         counts[run.status, default: 0] -= 1
         typeCounts[run.type, default: [:]][run.status, default: 0] -= 1
         assignments.remove(run, key)
-        if run.gate != nil || run.queueRecord != nil {
-            queues.remove(run, key)
-            index.changeFlags(of: run, to: false)
-        }
+        if run.gate != nil || run.queueRecord != nil { queues.remove(run, key) }
         setAside.remove(run.sequence)
-        guard let position = FinishPosition(run) else { return }
-        finished.remove(isFailure: run.isRetainedAsFailure, at: position)
-        forgetArchivable(position)
+        if let position = FinishPosition(run) { finished.remove(isFailure: run.isRetainedAsFailure, at: position) }
+        discountResident(run)
+    }
+
+    private mutating func discountResident(_ run: Run) {
+        if run.gate != nil { index.changeFlags(of: run, to: false) }
+        idle.remove(run)
+        if archivableBytes > 0, let position = FinishPosition(run) { forgetArchivable(position) }
     }
 
     package mutating func forgetArchivable(_ position: FinishPosition) {
@@ -231,6 +239,7 @@ extension WorkflowState {
 
     /// Changes a run's status, and what belongs to it.
     package mutating func transition(_ key: RunKey, _ change: (inout Run) -> Void) {
+        makeResident(key)
         let before = runs.shared(key).map { run in
             discount(run.value, key)
             return run.value.status
@@ -261,7 +270,9 @@ extension WorkflowState {
     package mutating func update<Result, Failure: Error>(
         _ key: RunKey, _ body: (inout Run) throws(Failure) -> Result
     ) throws(Failure) -> Result? {
-        try runs.update(key, body)
+        if let result = try runs.update(key, body) { return result }
+        makeResident(key)
+        return try runs.update(key, body)
     }
 
     /// A small state in which commands on some runs come out as they would in this one: all that they are checked
@@ -286,10 +297,10 @@ extension WorkflowState {
     /// - Returns: how many things it had recorded.
     @discardableResult
     package mutating func remove(_ key: RunKey, group: GroupID, rememberingUntil expiry: UInt32? = nil) -> Int {
-        guard let run = runs.remove(key), run.status.isFinished, !run.hasUndeliveredMessages else {
+        guard let run = runs.remove(key) ?? removeStored(key), run.status.isFinished, !run.hasUndeliveredMessages else {
             preconditionFailure("run \(key) is not there, or has not ended")
         }
-        startOrder.remove(run.sequence)
+        residentOrder.remove(run.sequence)
         index.remove(run, key)
         discount(run, key)
         if run.hasHistory {
@@ -306,19 +317,93 @@ extension WorkflowState {
 
     /// Takes a run out as it is, to put it elsewhere.
     package mutating func takeOut(_ key: RunKey) -> Run {
+        makeResident(key)
         guard let run = runs.remove(key) else { preconditionFailure("run \(key) is not there") }
         senders.remove(run.sequence)
-        startOrder.remove(run.sequence)
+        residentOrder.remove(run.sequence)
         index.remove(run, key)
         discount(run, key)
         changes.runs.append(key)
         return run
     }
 
-    /// All runs that the group answers for, also those that are frozen on their way: the history of their checkpoints
+    /// The resident runs, and those that are frozen on their way: the history of their checkpoints
     /// is kept here. Takes time in proportion to the state: not for a loop.
     package var recordedRuns: [(key: RunKey, run: Run)] {
-        startOrder.elements.compactMap { _, key in runs[key].map { (key, $0) } }
+        residentOrder.elements.compactMap { _, key in runs[key].map { (key, $0) } }
             + transfers.outgoing.sorted { $0.key < $1.key }.map { ($0.value.key, $0.value.run) }
+    }
+}
+
+// MARK: Stored runs
+
+extension WorkflowState {
+    /// Moves those of the runs to disk that are resident and storable.
+    mutating func store(_ sequences: [UInt64]) {
+        var keys = Set(sequences).sorted().compactMap { residentOrder[$0] }.filter { key in
+            runs.resident(key)?.value.isStorable == true && key.workflowID.text.utf8.count <= UInt16.max
+        }[...]
+        while !keys.isEmpty, runs.stored.hasNumbersLeft {
+            let segment = keys.prefix(SegmentSlots.capacity)
+            for key in segment {
+                guard let run = runs.resident(key) else { continue }
+                residentOrder.remove(run.value.sequence)
+                index.remove(run.value, key)
+                discountResident(run.value)
+            }
+            changes.rows += runs.store(segment)
+            keys = keys.dropFirst(segment.count)
+        }
+    }
+
+    /// Brings a stored run back, because it is about to change.
+    mutating func makeResident(_ key: RunKey) {
+        guard !runs.stored.isEmpty, runs.resident(key) == nil, let entry = runs.stored[key] else { return }
+        let run = runs.whole(entry).value
+        runs.stored.remove(entry)
+        runs.insert(run, for: key)
+        residentOrder.insert(key, for: run.sequence)
+        index.insert(run, key)
+        countResident(run, key)
+    }
+
+    mutating func compactStored() { changes.rows += runs.stored.compact() }
+
+    /// - Returns: the outline.
+    private mutating func removeStored(_ key: RunKey) -> Run? {
+        guard let entry = runs.stored[key] else { return nil }
+        runs.stored.remove(entry)
+        return entry.outline
+    }
+
+    /// Adds the stored runs of a snapshot. It has the effect of `count`, but decodes few outlines. Not for a loop.
+    mutating func restore(_ stored: StoredRuns) {
+        runs.stored = stored
+        var ends: [Bool: [FinishPosition]] = [:]
+        var wakes: [AssignmentIndex.Need: [AssignmentIndex.Wake]] = [:]
+        for segment in stored.segments {
+            for (number, kind) in segment.summary.kinds.enumerated() {
+                var heads: [SegmentSummary.Head] = []
+                for slot in segment.live {
+                    let entry = segment[slot]
+                    guard entry.head.kind == number else { continue }
+                    heads.append(entry.head)
+                    if kind.hasGate, !kind.status.isFinished { queues.insert(entry.outline, entry.key) }
+                    if kind.status == .parked { assignments.insert(entry.outline, entry.key) }
+                }
+                guard !heads.isEmpty else { continue }
+                counts[kind.status, default: 0] += heads.count
+                typeCounts[kind.need.type, default: [:]][kind.status, default: 0] += heads.count
+                if kind.status.isFinished {
+                    ends[kind.isFailure, default: []] += heads.map { .init(finishedAt: $0.time, sequence: $0.sequence) }
+                } else {
+                    let dormant = heads.lazy.filter { $0.time != 0 }
+                    wakes[kind.need, default: []] += dormant.map { .init(time: $0.time, sequence: $0.sequence) }
+                }
+            }
+            queues.touched = []
+        }
+        for (isFailure, positions) in ends { finished.insert(isFailure: isFailure, atAll: positions) }
+        for (need, all) in wakes where !all.isEmpty { assignments.insert(dormant: all, need) }
     }
 }

@@ -7,7 +7,7 @@ public import FlotillaValues
 public final class WorkflowStateMachine: StateMachine {
     public static let formatVersion = WorkflowSnapshot.formatVersion
 
-    package private(set) var state = WorkflowState()
+    package internal(set) var state = WorkflowState()
 
     /// Told on the loop of what changed. The engine of this node sets itself here.
     package weak var observer: (any WorkflowObserver)?
@@ -25,10 +25,16 @@ public final class WorkflowStateMachine: StateMachine {
     /// Told, on the leader, that runs' outboxes may not be empty; see `OutboxDispatcher`.
     private let outbox: @Sendable (GroupID) -> Void
 
-    private let group: GroupID
+    let group: GroupID
     package let checkpoints: CheckpointJournal
     private let types: WorkflowTypeSets
-    private lazy var checkpointCompanion = CheckpointCompanion(group: group, journal: checkpoints)
+    private lazy var checkpointCompanion = CheckpointCompanion(group: group, journal: checkpoints) { [pins] in
+        pins.completeBefore
+    }
+    let pins = RowPins()
+    /// The last entry that needs `RunMap.prefetched`.
+    var prefetchedThrough = LogIndex.zero
+    var loadingSince: MonotonicTime?
 
     /// - Parameters:
     ///   - types: shared by the groups of a node.
@@ -47,6 +53,7 @@ public final class WorkflowStateMachine: StateMachine {
         self.deliveries = deliveries
         self.outbox = outbox
         self.checkpoints = checkpoints
+        retainSnapshot(at: .zero)
     }
 
     deinit {
@@ -71,6 +78,9 @@ public final class WorkflowStateMachine: StateMachine {
     package var assignmentProposedAt: MonotonicTime?
     /// The same for `AdvanceQueues`.
     package var queuesProposedAt: MonotonicTime?
+    /// The same for `StoreRuns`.
+    package var evictionProposedAt: MonotonicTime?
+    package var eviction = Eviction()
     /// Kept only while this replica leads.
     package var lateRuns = LateRuns()
 
@@ -83,28 +93,24 @@ public final class WorkflowStateMachine: StateMachine {
     public func apply(_ command: Command, at index: LogIndex, time: Int64) throws(ApplyError)
         -> Answer
     {
-        guard command.kind == .workflow else {
-            throw ApplyError(
-                .unknownCommand, "a command for a \(command.kind) group at index \(index)")
-        }
-        // Nearly every command has one operation, which needs no list.
-        let first = try command.operations.first.map { operation throws(ApplyError) in try WorkflowOperation(operation)
-        }
-        var others: [WorkflowOperation] = []
-        for operation in command.operations.dropFirst() { others.append(try WorkflowOperation(operation)) }
-        var context = ApplyContext(
-            group: group, namespace: command.namespace, ownerEpoch: command.ownerEpoch, time: time,
-            featureLevel: command.featureLevel,
-            principal: command.featureLevel >= FeatureLevel.release2 ? command.principal : "")
+        try apply(DecodedCommand(command, at: index, time: time, in: group), at: index)
+    }
+
+    func apply(_ command: DecodedCommand, at index: LogIndex) throws(ApplyError) -> Answer {
+        let (first, others) = (command.first, command.others)
+        var context = command.context
         if case .transfer(.importRun(let part))? = first { context.arrived = try state.arrival(of: part) }
         let (changesBefore, departuresBefore) = (state.changes.runs.count, state.changes.departures.count)
         if case .assignRuns? = first { assignmentProposedAt = nil }
         if case .advanceQueues? = first { queuesProposedAt = nil }
+        if case .storeRuns? = first { evictionProposedAt = nil }
         let lookupsBefore = state.runs.lookups
         // Restoring a snapshot touches every queue, which other replicas have not done.
         if !state.queues.touched.isEmpty { state.queues.touched = [] }
         defer {
             if !state.queues.touched.isEmpty { state.advanceTouchedQueues(context) }
+            if !state.runs.stored.thinned.isEmpty { state.compactStored() }
+            if index >= prefetchedThrough, !state.runs.prefetched.isEmpty { state.runs.prefetched = [:] }
             mostLookupsPerCommand = max(mostLookupsPerCommand, state.runs.lookups &- lookupsBefore)
             for key in state.changes.runs[changesBefore...] { activity.note(key, at: index) }
             for move in state.changes.departures[departuresBefore...] {
@@ -134,16 +140,17 @@ public final class WorkflowStateMachine: StateMachine {
     }
 
     public func didApplyBatch() {
-        let changes = state.changes
+        writeChanges()
+        let (changes, hasStored) = (state.changes, !state.runs.justStored.isEmpty)
         state.changes = WorkflowChanges()
+        defer { if hasStored { checkpoints.free(exchange(&state.runs.justStored, with: [:])) } }
         if changes.executors { state.shareTypes(in: types) }
-        checkpoints.append(changes.checkpoints)
         if isLeader { lateRuns.add(changes.late, in: state) }
         if isLeader, changes.deliveries { deliveries(group) }
         if isLeader, changes.outbox { outbox(group) }
         // A seal changes no run, and is to be reported all the same.
         let isSealed = changes.deliveries && state.transfers.sealEpoch != nil
-        if isLeader, isSealed || changes.rememberedIDs || !changes.isEmpty { attention(group) }
+        if isLeader, isSealed || hasStored || changes.rememberedIDs || !changes.isEmpty { attention(group) }
         if !changes.records.isEmpty { observer?.runsDidRecord(changes, in: self) }
         guard !changes.isEmpty else { return }
         observer?.workflowsDidChange(changes, in: self)
@@ -165,18 +172,25 @@ public final class WorkflowStateMachine: StateMachine {
 
     public func didStop() {
         hasStopped = true
+        pins.stop()
         observer?.groupDidStop()
     }
 
     /// Returns a snapshot view, which refers to the history of all applied commands.
     public func snapshotView() -> any SnapshotView {
-        checkpoints.append(state.changes.checkpoints)
-        state.changes.checkpoints = []
+        writeChanges()
         return WorkflowSnapshot(state, checkpoints)
     }
 
-    /// Whether there is room in memory for more checkpoints that have not been written to disk yet.
-    public var isReadyToApply: Bool { checkpoints.hasRoom }
+    private func writeChanges() {
+        if !state.changes.checkpoints.isEmpty { checkpoints.append(exchange(&state.changes.checkpoints, with: [])) }
+        if !state.changes.rows.isEmpty { checkpoints.append(exchange(&state.changes.rows, with: []), of: group) }
+    }
+
+    /// Whether the disk keeps up: few writes wait for it, and no read has waited for a second.
+    public var isReadyToApply: Bool {
+        checkpoints.hasRoom && loadingSince.map { $0.duration(to: checkpoints.now) < .seconds(1) } ?? true
+    }
 
     public var companion: (any StateCompanion)? { checkpointCompanion }
 
@@ -192,6 +206,7 @@ public final class WorkflowStateMachine: StateMachine {
     public func restore(_ decoded: Decoded) {
         let before = state
         state = decoded.state
+        state.runs.pin = before.runs.pin
         state.shareTypes(in: types)
         activity = RunActivity(isWhole: false)
         if isLeader { callAttention() }
@@ -240,7 +255,7 @@ extension RunMap {
     /// The runs that have a history, in the order of their starts. Not for a loop.
     fileprivate func histories(in group: GroupID) -> [CheckpointRun] {
         var found: [(sequence: UInt64, owner: CheckpointRun)] = []
-        visit { key, run in
+        visitOutlines { key, run in
             if run.hasHistory { found.append((run.sequence, run.checkpointRun(key, in: group))) }
         }
         return found.sorted { $0.sequence < $1.sequence }.map(\.owner)

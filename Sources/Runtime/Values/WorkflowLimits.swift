@@ -40,6 +40,11 @@ public struct WorkflowLimits: Hashable, Sendable {
     /// back. A run that repeats the same steps in a loop therefore uses constant memory.
     public var stepsInMemory = 256
 
+    /// The memory, in bytes, for runs that are finished or only wait. The others of those runs are on disk.
+    ///
+    /// A node's clusters share it equally. In each cluster, the leader's setting applies.
+    public var runCacheBytes = 16 << 20
+
     /// The maximum size, in bytes, of the large values of finished runs that a cluster keeps in memory.
     ///
     /// Above the limit, the values of the runs that finished first move to disk with the checkpoint history. They are
@@ -81,9 +86,6 @@ public struct WorkflowLimits: Hashable, Sendable {
     public static let waitingMessageBytesMax = 16 << 20
     /// The maximum page size of a list.
     public static let listLimitMax = 1_000
-    /// How many runs one look at the state examines for a list; a longer search takes several looks, so that it
-    /// does not hold up the loop.
-    package static let listExamineMax = 500
     /// How many changed assignments wait for the supervisor; above, it reads all of this node's from the state.
     package static let assignmentInboxMax = 4_096
     /// A wait for something from outside that lasts longer is recorded, for `WorkflowDescription.waits`.

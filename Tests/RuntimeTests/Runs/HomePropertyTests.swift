@@ -316,19 +316,19 @@ private struct World {
 
     /// What a backup of this instant restores.
     var restored: WorkflowState {
-        MergedRuns(Dictionary(uniqueKeysWithValues: groups.map { ($0.group, $0.state) })).state
+        get throws { try MergedRuns(Dictionary(uniqueKeysWithValues: groups.map { ($0.group, $0.state) })).state }
     }
 
     func checkBackup(_ place: String) throws {
         guard !spent.isEmpty else { return }
-        let ids = restored.rememberedIDs
+        let ids = try restored.rememberedIDs
         try #require(spent.allSatisfy { ids.contains(key($0), at: time) }, "\(place): a restore forgets an ID")
     }
 
     /// At rest, each spent ID is remembered at its home and in no other group that takes starts, and a restore agrees.
     /// A sealed group may keep the copy of an unfinished handover until it is destroyed.
     func checkRememberedIDs(_ place: String) throws {
-        let (unsealed, restored) = (groups.filter { $0.state.transfers.sealEpoch == nil }, restored.rememberedIDs)
+        let (unsealed, restored) = (groups.filter { $0.state.transfers.sealEpoch == nil }, try restored.rememberedIDs)
         for id in Self.ids {
             let holders = unsealed.filter { $0.state.rememberedIDs.contains(key(id), at: time) }.map(\.group)
             try #require(

@@ -102,8 +102,12 @@ extension WorkflowState {
         if Set(failed + others) != finished || failed != failed.sorted() || others != others.sorted() {
             return "the order of the ends differs"
         }
-        if self.finished.failed.elements.contains(where: { runs[$0.value]?.status != .failed })
-            || self.finished.others.elements.contains(where: { runs[$0.value]?.status == .failed })
+        if self.finished.failed.elements.contains(where: {
+            startOrder[$0.key.sequence].flatMap(runs.outline)?.status != .failed
+        })
+            || self.finished.others.elements.contains(where: {
+                startOrder[$0.key.sequence].flatMap(runs.outline)?.status == .failed
+            })
         {
             return "a run is under the wrong retention"
         }
@@ -152,11 +156,11 @@ extension Bench {
 
     /// All matching IDs, read in small pages.
     func list(_ filter: WorkflowFilter, order: ListOrder = .oldest) -> [String] {
-        let search = RunSearch(filter, in: state).resolved()
+        let search = RunSearch(filter, in: state)
         var (ids, position): ([String], UInt64) = ([], order == .oldest ? 0 : .max)
         while true {
-            let page = search.list(
-                in: state, namespace: "default", order: order, after: position, limit: 7, examine: 50)
+            guard let page = try? search.list(in: state, namespace: "default", order: order, after: position, limit: 7)
+            else { return ids + ["(unreadable)"] }
             ids += page.runs.map(\.info.workflowID)
             if page.isAtEnd { return ids }
             position = page.position

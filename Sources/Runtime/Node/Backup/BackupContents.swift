@@ -3,8 +3,8 @@ import FlotillaFleet
 import FlotillaRuns
 import FlotillaValues
 
-/// A backup that has been read and verified to its end. The states are in memory, as on the node that will run them;
-/// the history is only passed through.
+/// A backup that has been read and verified to its end. Its active runs and the outlines of the others are in
+/// memory, as on the node that will run them.
 package struct BackupContents {
     /// Returns the next bytes of a backup, or none at its end.
     package typealias Source = () throws -> [UInt8]
@@ -21,11 +21,11 @@ package struct BackupContents {
 
     /// Blocks.
     /// - Throws: `BackupError`, or an error of the source.
-    package init(reading source: Source) throws { try self.init(reading: source) { _ in } }
+    package init(reading source: Source) throws { try self.init(reading: source, spill: nil) { _ in } }
 
     /// - Parameter history: receives the history, with the keys of the common cluster.
-    init(reading source: Source, history: ([CheckpointChange]) throws -> Void) throws {
-        var decoder = BackupDecoder()
+    init(reading source: Source, spill: RunSpill?, history: ([CheckpointChange]) throws -> Void) throws {
+        var decoder = BackupDecoder(spill: spill)
         while case let bytes = try source(), !bytes.isEmpty {
             let changes = try decoder.read(bytes)
             if !changes.isEmpty { try history(changes) }

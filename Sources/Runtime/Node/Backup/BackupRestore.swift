@@ -10,15 +10,18 @@ extension BackupContents {
     /// Makes the data directory of node 1 of a new fleet, which is on hold. Blocks its thread.
     /// - Throws: `BackupError`, `LogError`, or an error of the source. Nothing is left in the directory then.
     package static func restore(
-        from source: Source, to path: String, format: StorageFormat = .log, in environment: NodeEnvironment
+        from source: Source, to path: String, format: StorageFormat = .log,
+        cacheBytes: Int = WorkflowLimits().runCacheBytes, in environment: NodeEnvironment
     ) async throws -> BackupContents {
         let directory = try RestoredDirectory(path, files: environment.fileSystem)
         var history: (any CheckpointStore)?
+        func write(_ changes: [CheckpointChange]) throws {
+            history = try history ?? NodeStore.historyStore(in: path, files: environment.fileSystem)
+            try history?.apply(changes)
+        }
         do {
-            let contents = try BackupContents(reading: source) { changes in
-                history = try history ?? NodeStore.historyStore(in: path, files: environment.fileSystem)
-                try history?.apply(changes)
-            }
+            let spill = RunSpill(cacheBytes: cacheBytes, write: write) { history }
+            let contents = try BackupContents(reading: source, spill: spill, history: write)
             try history?.sync()
             history.take()?.close()
             try await contents.write(to: directory, format: format, environment)

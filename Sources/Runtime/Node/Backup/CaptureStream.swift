@@ -50,7 +50,7 @@ struct CaptureStream {
             return managementBytes.isEmpty ? nil : BackupRecord(kind, Array(managementBytes.prefix(size)))
         case .state:
             while let group = states.last?.group {
-                let piece = states[states.count - 1].pieces.next(bytesMax: size, of: group, expecting: &history)
+                let piece = try states[states.count - 1].pieces.next(bytesMax: size, of: group, expecting: &history)
                 if let (bytes, count) = piece {
                     return BackupRecord(kind, group: group.rawValue, count: count, bytes)
                 }

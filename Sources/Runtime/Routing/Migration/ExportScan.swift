@@ -35,7 +35,8 @@ struct ExportScan: Sendable {
         for (position, key) in window {
             guard room > 0, !targets.isEmpty else { return (exports, next) }
             next.position = position
-            guard let run = state.runs[key], let target = targets.take(for: run, key, onlyHome: prefersHome) else {
+            guard let run = state.runs.outline(key), let target = targets.take(for: run, key, onlyHome: prefersHome)
+            else {
                 continue
             }
             exports.append(.exportRun(RunAddress(workflowID: key.workflowID.text, runID: run.runID), to: target))
@@ -130,7 +131,7 @@ extension WorkflowState {
         }
         var count = 0
         cluster.runs.visit { key, run in
-            if runs[key]?.runID != run.runID { count += 1 }
+            if runs.outline(key)?.runID != run.runID { count += 1 }
         }
         return count
     }

@@ -41,7 +41,7 @@ package struct RunQuestion: GroupQuestion {
 
     package func answer(_ state: WorkflowState) -> Reply {
         let key = RunKey(defaultNamespace, workflowID)
-        let known = state.runs[key]?.runID ?? state.transfers.frozenRun(key)?.runID
+        let known = state.runs.outline(key)?.runID ?? state.transfers.frozenRun(key)?.runID
         if known == runID || state.transfers.releases[runID] != nil { return .taken }
         let other = known ?? state.transfers.addresses[key]?.runID
         return other == nil || other == runID ? .unknown : .conflict

@@ -195,7 +195,8 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
                 let (key, number) = (delivery.from, delivery.number)
                 let limit = delivery.sparesSlot && !hasPlace ? OutboxChain.servedMax * 4 : 0
                 let closing = try await world.leading(group) { machine -> [String]? in
-                    guard let outbox = machine.state.runs[key]?.relations?.outbox, outbox[number] != nil else {
+                    guard let outbox = machine.state.runs.resident(key)?.value.relations?.outbox, outbox[number] != nil
+                    else {
                         return nil
                     }
                     return outbox.elements(after: 0, limit: limit).filter(\.value.followsParentsEnd).map(
@@ -258,7 +259,7 @@ extension WorkflowState {
         let senders = self.senders.elements(after: start, limit: OutboxChain.sendersMax)
         if senders.count == OutboxChain.sendersMax { found.next = senders.last?.key }
         for (sequence, key) in senders {
-            guard let run = runs[key], let relations = run.relations else { continue }
+            guard let run = runs.resident(key)?.value, let relations = run.relations else { continue }
             var places: [ByteText: Int] = [:]
             for (number, message) in relations.outbox.elements(after: 0, limit: OutboxChain.servedMax * 4) {
                 let id = OutboxChain.ID(group: group, from: key, to: ByteText(message.workflowID))

@@ -55,7 +55,7 @@ extension WorkflowStateMachine {
             sealEpoch: sealEpoch)
         for key in changed.sorted() {
             let known = cluster.runs[key]
-            let here = state.runs[key].flatMap { $0.status.isFinished ? nil : LocatedRun($0) }
+            let here = state.runs.outline(key).flatMap { $0.status.isFinished ? nil : LocatedRun($0) }
             if let here {
                 if here != known { report.started.append(.init(key: key, run: here)) }
             } else if let known {
@@ -72,7 +72,7 @@ extension WorkflowStateMachine {
 
     private var locatedRuns: [WorkflowReport.Started] {
         state.startOrder.elements.compactMap { _, key in
-            guard let run = state.runs[key], !run.status.isFinished else { return nil }
+            guard let run = state.runs.outline(key), !run.status.isFinished else { return nil }
             return WorkflowReport.Started(key: key, run: LocatedRun(run))
         }
     }

@@ -30,6 +30,8 @@ package struct ExpectedHistory: Sendable {
         }
     }
 
+    mutating func keep(_ runs: Set<CheckpointRun>) { missing = missing.filter { runs.contains($0.key.run) } }
+
     /// Call it for the records of each series in ascending order.
     package mutating func note(_ change: CheckpointChange) {
         guard case .append(let key, let record) = change, var rest = missing[key],

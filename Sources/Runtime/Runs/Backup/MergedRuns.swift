@@ -24,33 +24,90 @@ package struct MergedRuns {
         }
     }
 
+    /// Stands for a copy in few bytes.
+    private struct Place {
+        var keyHash: Int
+        var startedAt: Int64
+        var group: GroupID
+        var sequence: UInt64
+    }
+
     package private(set) var state = WorkflowState()
     private var expected = ExpectedHistory()
     /// The histories of the copies that were kept.
     private var histories: Set<CheckpointRun> = []
 
-    package init(_ groups: [GroupID: WorkflowState]) {
-        var copies: [RunKey: Copy] = [:]
-        func add(_ copy: Copy) {
-            if copies[copy.key].map(copy.supersedes) ?? true { copies[copy.key] = copy }
-        }
-        for (group, source) in groups.sorted(by: { $0.key < $1.key }) {
+    /// - Parameter storedHistory: the history of the runs that are in `spill`.
+    package init(
+        _ groups: [GroupID: WorkflowState], into target: GroupID = .common, spill: RunSpill? = nil,
+        storedHistory: ExpectedHistory = ExpectedHistory()
+    ) throws {
+        expected = storedHistory
+        for (_, source) in groups.sorted(by: { $0.key < $1.key }) {
             state.knownTypes.formUnion(source.knownTypes)
             state.rememberedIDs.merge(source.rememberedIDs, ignoring: source.slotsWithStaleIDs(among: groups.values))
-            for (key, run) in source.runs.newestFirst() { add(Copy(key: key, run: run, group: group, isFrozen: false)) }
-            for (id, transfer) in source.transfers.outgoing
-            where groups[id.target]?.transfers.inboxes[group]?.hasImported(id.number) != true {
-                add(Copy(key: transfer.key, run: Boxed(transfer.run), group: group, isFrozen: true))
-            }
-        }
-        let ordered = copies.values.sorted {
-            ($0.run.value.startedAt, $0.group, $0.run.value.sequence) < (
-                $1.run.value.startedAt, $1.group, $1.run.value.sequence
-            )
         }
         state.timeoutClock.heldSince = groups.values.compactMap(\.timeoutClock.heldSince).min()
-        for copy in ordered { enter(copy, lag: copy.isFrozen ? 0 : groups[copy.group]?.timeoutClock.lag ?? 0) }
+        var unstorable = 0
+        for place in Self.latestCopies(in: groups) {
+            guard let source = groups[place.group], var copy = Self.copy(at: place, in: source) else { continue }
+            if let entry = source.runs.stored[sequence: place.sequence] {
+                let rows = spill?.store?().map { RowSource(RunSpill.scratch(for: place.group), in: $0) }
+                if let rows { copy.run = Boxed(try rows.run(entry.reference)) }
+            } else {
+                expected.expect(copy.run.value, copy.key, in: copy.group)
+            }
+            enter(copy, lag: copy.isFrozen ? 0 : source.timeoutClock.lag)
+            guard let spill, state.idle.bytes - unstorable > spill.cacheBytes else { continue }
+            try spill.drain(&state, as: target)
+            unstorable = state.idle.bytes
+        }
+        for (group, source) in groups.sorted(by: { $0.key < $1.key }) where !source.runs.stored.isEmpty {
+            try spill?.write([.removeRows(RunSpill.scratch(for: group), [0..<UInt64.max])])
+        }
+        expected.keep(histories)
         state.changes = WorkflowChanges()
+    }
+
+    /// One copy of each workflow ID, in the order of their starts.
+    private static func latestCopies(in groups: [GroupID: WorkflowState]) -> [Place] {
+        var places: [Place] = []
+        for (group, source) in groups {
+            func add(_ key: RunKey, _ run: borrowing Run) {
+                places.append(
+                    Place(keyHash: key.hashValue, startedAt: run.startedAt, group: group, sequence: run.sequence))
+            }
+            source.runs.visitOutlines(add)
+            for (id, transfer) in source.transfers.outgoing
+            where groups[id.target]?.transfers.inboxes[group]?.hasImported(id.number) != true {
+                add(transfer.key, transfer.run)
+            }
+        }
+        places.sort { ($0.keyHash, $0.group, $0.sequence) < ($1.keyHash, $1.group, $1.sequence) }
+        var (kept, rest) = ([Place](), places[...])
+        kept.reserveCapacity(places.count)
+        while let first = rest.first {
+            let rivals = rest.prefix { $0.keyHash == first.keyHash }
+            rest = rest.dropFirst(rivals.count)
+            var latest: [RunKey: (copy: Copy, place: Place)] = [:]
+            for place in rivals where rivals.count > 1 {
+                guard let copy = groups[place.group].flatMap({ copy(at: place, in: $0) }) else { continue }
+                if latest[copy.key].map({ copy.supersedes($0.copy) }) ?? true { latest[copy.key] = (copy, place) }
+            }
+            if rivals.count == 1 { kept.append(first) } else { kept += latest.values.map(\.place) }
+        }
+        kept.sort { ($0.startedAt, $0.group, $0.sequence) < ($1.startedAt, $1.group, $1.sequence) }
+        return kept
+    }
+
+    /// Has only the outline of a stored run.
+    private static func copy(at place: Place, in source: WorkflowState) -> Copy? {
+        if let key = source.startOrder[place.sequence], let run = source.runs.outline(key) {
+            return Copy(key: key, run: Boxed(run), group: place.group, isFrozen: false)
+        }
+        return source.transfers.outgoing.values.first { $0.run.sequence == place.sequence }.map {
+            Copy(key: $0.key, run: Boxed($0.run), group: place.group, isFrozen: true)
+        }
     }
 
     private mutating func enter(_ copy: Copy, lag: Int64) {
@@ -70,7 +127,6 @@ package struct MergedRuns {
         run.epoch = max(run.epoch, 1)
         state.restore(run, for: copy.key)
         if run.hasHistory { histories.insert(run.checkpointRun(copy.key, in: copy.group)) }
-        expected.expect(run, copy.key, in: copy.group)
     }
 
     /// Returns a record of the backup's history as the new group stores it, or nil if it belongs to a discarded copy.

@@ -9,6 +9,10 @@ package struct SnapshotPieces: Sendable {
     /// Until the first piece.
     private var snapshot: (rest: WorkflowSnapshot, runs: RunMap)?
     private var runs: [(key: RunKey, value: Boxed<Run>)] = []
+    /// It also keeps the rows on disk.
+    private var pin: RowPin?
+    private var segments: [StoredRuns.Segment] = []
+    private var entries: [StoredRuns.Entry] = []
     private var pending: ArraySlice<UInt8> = []
 
     package init(_ snapshot: WorkflowSnapshot) {
@@ -17,20 +21,21 @@ package struct SnapshotPieces: Sendable {
         (runCount, self.snapshot) = (runs.count, (rest, runs))
     }
 
-    /// Not for a loop.
+    /// Blocks.
     /// - Parameter history: receives the history that the piece's runs have in `group`.
     /// - Returns: the next piece and the number of runs that begin in it; nil after the last piece.
-    package mutating func next(bytesMax: Int, of group: GroupID, expecting history: inout ExpectedHistory) -> (
+    package mutating func next(bytesMax: Int, of group: GroupID, expecting history: inout ExpectedHistory) throws -> (
         bytes: [UInt8], runCount: Int
     )? {
         if let (rest, all) = snapshot.take() {
             (pending, runs) = (rest.serialize()[...], all.newestFirst())
+            (pin, segments) = (all.pin, all.stored.segments.reversed())
             for moving in rest.movingRuns { history.expect(moving.run, moving.key, in: group) }
         }
         var count = 0
         if pending.count < bytesMax {
             var writer = ProtobufWriter(reservingCapacity: bytesMax)
-            while writer.bytes.count + pending.count < bytesMax, let (key, run) = runs.popLast() {
+            while writer.bytes.count + pending.count < bytesMax, let (key, run) = try nextRun() {
                 writer.message(3) { run.value.write(key, to: &$0) }
                 history.expect(run.value, key, in: group)
                 count += 1
@@ -40,5 +45,13 @@ package struct SnapshotPieces: Sendable {
         guard !pending.isEmpty else { return nil }
         defer { pending = pending.dropFirst(bytesMax) }
         return (Array(pending.prefix(bytesMax)), count)
+    }
+
+    private mutating func nextRun() throws -> (key: RunKey, value: Boxed<Run>)? {
+        while entries.isEmpty, let segment = segments.popLast() {
+            entries = segment.live.map { segment[$0] }.reversed()
+        }
+        guard let entry = entries.popLast(), let pin else { return runs.popLast() }
+        return (entry.key, Boxed(try pin.source.run(entry.reference)))
     }
 }

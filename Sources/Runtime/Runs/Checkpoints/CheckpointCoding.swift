@@ -9,7 +9,7 @@ import FlotillaValues
 extension CheckpointChange {
     private enum Kind: UInt64 {
         case append = 0
-        case prune, remove
+        case prune, remove, putRows, removeRows
     }
 
     package var encoded: [UInt8] {
@@ -27,6 +27,16 @@ extension CheckpointChange {
         case .remove(let run):
             run.write(to: &writer)
             writer.varint(6, Kind.remove.rawValue)
+        case .putRows(let group, let rows):
+            writer.varint(1, group.rawValue)
+            writer.varint(6, Kind.putRows.rawValue)
+            writer.packed(10, rows.map(\.number))
+            for row in rows { writer.bytesAlways(11, row.bytes) }
+        case .removeRows(let group, let ranges):
+            writer.varint(1, group.rawValue)
+            writer.varint(6, Kind.removeRows.rawValue)
+            writer.packed(10, ranges.map(\.lowerBound))
+            writer.packed(12, ranges.map(\.upperBound))
         }
         return writer.bytes
     }
@@ -39,6 +49,7 @@ extension CheckpointChange {
     package init(from reader: inout ProtobufReader) throws(WireError) {
         var parts = CheckpointKeyParts()
         var kind = Kind.append
+        var (numbers, rows, ends) = ([UInt64](), [[UInt8]](), [UInt64]())
         var record = CheckpointRecord(sequence: 0, value: [], recordedAt: 0)
         while let field = try reader.next() {
             switch field {
@@ -50,14 +61,18 @@ extension CheckpointChange {
             case 7: record.sequence = try reader.varint()
             case 8: record.value = try reader.bytes()
             case 9: record.recordedAt = try reader.signed()
+            case 10: try reader.packed(into: &numbers)
+            case 11: rows.append(try reader.bytes())
+            case 12: try reader.packed(into: &ends)
             default: try parts.read(field, from: &reader)
             }
         }
-        let key = try parts.key
         switch kind {
-        case .append: self = .append(key, record)
-        case .prune: self = .prune(key, before: record.sequence)
-        case .remove: self = .remove(key.run)
+        case .append: self = .append(try parts.key, record)
+        case .prune: self = .prune(try parts.key, before: record.sequence)
+        case .remove: self = .remove(try parts.key.run)
+        case .putRows: self = .putRows(GroupID(parts.group), zip(numbers, rows).map(StoredRow.init))
+        case .removeRows: self = .removeRows(GroupID(parts.group), zip(numbers, ends).map { $0..<max($0, $1) })
         }
     }
 }
@@ -80,7 +95,7 @@ extension CheckpointKey {
 
 /// The fields 1 to 5 of a message about a key.
 package struct CheckpointKeyParts {
-    private var group: UInt64 = 0
+    fileprivate var group: UInt64 = 0
     private var namespace = ""
     private var workflowID = ""
     private var runID: RunID?

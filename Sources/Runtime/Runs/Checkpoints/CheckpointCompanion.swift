@@ -1,8 +1,9 @@
 package import FlotillaActors
 import FlotillaIO
 package import FlotillaRaft
+import FlotillaValues
 
-/// Brings a member that lags the history that belongs to a snapshot: of each key the records that it does not have.
+/// Brings a member that lags the stored runs and the history of a snapshot, as far as it does not have them.
 /// Questions and answers are `CheckpointQuestion` and `CheckpointPage` in workflow.proto.
 package final class CheckpointCompanion: StateCompanion {
     /// Records of a key that are missing here.
@@ -28,8 +29,12 @@ package final class CheckpointCompanion: StateCompanion {
     private let journal: CheckpointJournal
     /// What is being asked for. Forgotten by a restart, and found again.
     private let progress = Lock<Progress?>(nil)
+    private let fetch = Lock(RowFetch())
+    private let completeBefore: @Sendable () -> UInt64
 
-    package init(group: GroupID, journal: CheckpointJournal) {
+    /// - Parameter completeBefore: see `RowPins.completeBefore`.
+    package init(group: GroupID, journal: CheckpointJournal, completeBefore: @escaping @Sendable () -> UInt64 = { 0 }) {
+        self.completeBefore = completeBefore
         self.group = group
         self.journal = journal
     }
@@ -43,14 +48,25 @@ package final class CheckpointCompanion: StateCompanion {
             needs = known.needs
         } else {
             needs = try self.needs(for: state, formatVersion: formatVersion)
-            progress.withLock { [needs] in $0 = Progress(checksum: checksum, needs: needs) }
         }
-        guard !needs.isEmpty else {
+        var rows = fetch.withLock { $0 }
+        // After a round that found all rows, the question is empty. It frees the worker, and tells the source to keep its rows.
+        var hasRead = false
+        while needs.isEmpty, !rows.isAsking, !rows.isFinished, !hasRead {
+            hasRead = try rows.advance(journal.rows(of: group)) { key, run throws(LogError) in
+                needs += try self.needs(of: [(key, run)])
+            }
+        }
+        progress.withLock { [needs] in $0 = Progress(checksum: checksum, needs: needs) }
+        fetch.withLock { [rows] in $0 = rows }
+        guard !needs.isEmpty || !rows.isFinished else {
             try journal.sync()
             progress.withLock { $0 = nil }
+            fetch.withLock { $0 = RowFetch() }
             return nil
         }
         var writer = ProtobufWriter()
+        if rows.isAsking { rows.writeQuestion(to: &writer) }
         for need in needs.prefix(Self.keysMax) {
             writer.message(1) { writer in
                 need.key.write(to: &writer)
@@ -62,15 +78,21 @@ package final class CheckpointCompanion: StateCompanion {
     }
 
     private func needs(for bytes: [UInt8], formatVersion: UInt32) throws(LogError) -> [Need] {
-        let state: WorkflowState
+        let (state, manifest): (WorkflowState, RowManifest)
         do {
-            state = try WorkflowSnapshot.state(from: bytes, formatVersion: formatVersion)
+            (state, manifest) = try WorkflowSnapshot.residentState(from: bytes, formatVersion: formatVersion)
         } catch {
             throw LogError(.unknownVersion, "a snapshot that was fetched cannot be read: \(error)")
         }
-        return try journal.withStore { store throws(LogError) in
+        progress.withLock { $0 = nil }
+        fetch.withLock { $0.begin(manifest, completeBefore: completeBefore()) }
+        return try needs(of: state.recordedRuns)
+    }
+
+    private func needs(of runs: [(key: RunKey, run: Run)]) throws(LogError) -> [Need] {
+        try journal.withStore { store throws(LogError) in
             var needs: [Need] = []
-            for (key, run) in state.recordedRuns {
+            for (key, run) in runs {
                 let owner = run.checkpointRun(key, in: group)
                 for series in run.historySeries {
                     let key = CheckpointKey(run: owner, name: series.name)
@@ -86,6 +108,7 @@ package final class CheckpointCompanion: StateCompanion {
     package func take(_ answer: [UInt8]) throws(LogError) {
         var records: [CheckpointChange] = []
         var finished: UInt64 = 0
+        var rows = fetch.withLock { $0 }
         do throws(WireError) {
             var reader = ProtobufReader(answer)
             while let field = try reader.next() {
@@ -94,6 +117,9 @@ package final class CheckpointCompanion: StateCompanion {
                     var inner = try reader.message()
                     records.append(try CheckpointChange(from: &inner))
                 case 2: finished = try reader.varint()
+                case 3:
+                    var inner = try reader.message()
+                    if let row = try rows.take(from: &inner) { records.append(.putRows(group, [row])) }
                 default: throw reader.unknownField(in: "an answer about checkpoints")
                 }
             }
@@ -101,6 +127,7 @@ package final class CheckpointCompanion: StateCompanion {
             throw LogError(.damaged, "an answer about checkpoints cannot be decoded (\(error))")
         }
         try journal.withStore { [records] store throws(LogError) in try store.apply(records) }
+        fetch.withLock { [rows] in $0 = rows }
         progress.withLock { progress in
             guard var known = progress else { return }
             known.needs.removeFirst(min(Int(clamping: finished), known.needs.count))
@@ -116,12 +143,13 @@ package final class CheckpointCompanion: StateCompanion {
     /// The keys in the order of the question. A key whose run has gone since, or whose first records were pruned, is
     /// finished with what there is.
     package func answer(to question: [UInt8]) throws(LogError) -> [UInt8] {
-        let needs: [Need]
+        let (needs, rows, offset): ([Need], [UInt64], Int)
         do {
-            needs = try Self.needs(in: question)
+            (needs, rows, offset) = try Self.needs(in: question)
         } catch {
             throw LogError(.damaged, "a question about checkpoints cannot be decoded (\(error))")
         }
+        guard rows.isEmpty else { return try RowFetch.answer(rows, from: offset, journal.rows(of: group)) }
         return try journal.withStore { store throws(LogError) in
             var writer = ProtobufWriter()
             var finished: UInt64 = 0
@@ -144,10 +172,14 @@ package final class CheckpointCompanion: StateCompanion {
         }
     }
 
-    private static func needs(in question: [UInt8]) throws(WireError) -> [Need] {
-        var needs: [Need] = []
+    private static func needs(in question: [UInt8]) throws(WireError) -> ([Need], rows: [UInt64], offset: Int) {
+        var (needs, rows, offset) = ([Need](), [UInt64](), 0)
         var reader = ProtobufReader(question)
         while let field = try reader.next() {
+            if field == 2 || field == 3 {
+                if field == 2 { try reader.packed(into: &rows) } else { offset = Int(clamping: try reader.varint()) }
+                continue
+            }
             guard field == 1 else { throw reader.unknownField(in: "a question about checkpoints") }
             var inner = try reader.message()
             var parts = CheckpointKeyParts()
@@ -161,6 +193,6 @@ package final class CheckpointCompanion: StateCompanion {
             }
             needs.append(Need(key: try parts.key, from: from, count: count))
         }
-        return needs
+        return (needs, rows, offset)
     }
 }

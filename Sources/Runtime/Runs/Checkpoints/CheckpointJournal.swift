@@ -7,7 +7,7 @@ package import FlotillaValues
 /// a worker writes them; whoever reads, or wants everything durable, writes what waits first. So a reader finds all that
 /// was applied before, and a snapshot counts only once all that its state refers to is durable.
 ///
-/// The store is opened by its first use: nodes whose workflows record no checkpoints have none.
+/// The store is opened by its first use: a node without checkpoints and stored runs has none.
 package final class CheckpointJournal: Sendable {
     private struct Backlog {
         /// Changes that the worker has yet to compute. They come before `changes`.
@@ -45,18 +45,24 @@ package final class CheckpointJournal: Sendable {
     /// Held while the store is used.
     private let state = Lock(State.unopened)
     private let makeStore: @Sendable () throws(LogError) -> any CheckpointStore
-    private let worker: any Worker
-    private let loop: any Loop
-    private let logger: FlotillaLogger
+    let worker: any Worker
+    let loop: any Loop
+    let logger: FlotillaLogger
+    let rowAccess: RowAccess
 
+    /// - Parameters:
+    ///   - rowWorker: reads stored runs, so that they do not wait for a snapshot. The default is `worker`.
+    ///   - onBlockingRead: called when a loop reads a stored run itself, which is a bug.
     package init(
-        worker: any Worker, loop: any Loop, logger: FlotillaLogger,
+        worker: any Worker, rowWorker: (any Worker)? = nil, loop: any Loop, logger: FlotillaLogger,
+        onBlockingRead: (@Sendable () -> Void)? = nil,
         makeStore: @escaping @Sendable () throws(LogError) -> any CheckpointStore
     ) {
         self.worker = worker
         self.loop = loop
         self.logger = logger
         self.makeStore = makeStore
+        rowAccess = RowAccess(worker: rowWorker ?? worker, onBlockingRead: onBlockingRead)
     }
 
     /// A journal that keeps its records in memory.
@@ -256,12 +262,14 @@ package final class CheckpointJournal: Sendable {
             if !changes.isEmpty { try store.apply(changes) }
         } catch {
             guard error.code == .diskFull else {
+                rowAccess.store.withLock { $0 = nil }
                 store.close()
                 throw fail(error, &state)
             }
             putBack((changes, bytes))
             throw stall(error)
         }
+        rowAccess.didWrite(changes)
         let hadStalled = backlog.withLock { backlog in
             defer { backlog.problem = nil }
             return backlog.problem != nil
@@ -292,14 +300,35 @@ package final class CheckpointJournal: Sendable {
         return error
     }
 
+    /// Opens the store, unless that fails. The journal stays usable, because nothing needs the store yet. Blocks.
+    /// - Returns: nil if it is worth another try.
+    func tryToOpen() -> Bool? {
+        state.withLock { state in
+            guard case .unopened = state else { return true }
+            do throws(LogError) {
+                _ = try open(&state)
+                return true
+            } catch {
+                guard error.code != .diskFull else { return nil }
+                logger.error("idle runs stay in memory until this node is restarted", ["reason": error.message])
+                return false
+            }
+        }
+    }
+
+    private func open(_ state: inout State) throws(LogError) -> any CheckpointStore {
+        let store = try makeStore()
+        state = .open(store)
+        rowAccess.store.withLock { $0 = store }
+        return store
+    }
+
     private func openStore(_ state: inout State) throws(LogError) -> any CheckpointStore {
         switch state {
         case .open(let store): return store
         case .unopened:
             do throws(LogError) {
-                let store = try makeStore()
-                state = .open(store)
-                return store
+                return try open(&state)
             } catch {
                 throw error.code == .diskFull ? stall(error) : fail(error, &state)
             }
@@ -311,6 +340,7 @@ package final class CheckpointJournal: Sendable {
     /// Blocks. Nothing is written afterwards; what waits is in the log.
     package func close() {
         state.withLock { state in
+            rowAccess.store.withLock { $0 = nil }
             if case .open(let store) = state { store.close() }
             state = .closed
         }

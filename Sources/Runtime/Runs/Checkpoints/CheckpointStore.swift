@@ -23,6 +23,8 @@ package protocol CheckpointStore: AnyObject, Sendable {
     func history(
         of key: CheckpointKey, from start: UInt64, limit: Int, bytesMax: Int
     ) throws(LogError) -> [CheckpointRecord]
+    /// A row of the group's stored runs. Unlike other calls, it may overlap any call but `close`.
+    func row(_ number: UInt64, of group: GroupID) throws(LogError) -> [UInt8]?
     /// Begins to read the records that a group has now.
     func scan(_ group: GroupID) -> HistoryScan
     /// Makes everything durable that was applied.
@@ -81,12 +83,15 @@ package enum CheckpointChange: Hashable, Sendable {
     /// Removes the key's records with lower sequence numbers.
     case prune(CheckpointKey, before: UInt64)
     case remove(CheckpointRun)
+    case putRows(GroupID, [StoredRow])
+    case removeRows(GroupID, [Range<UInt64>])
 
     /// What it takes in memory, about.
     package var bytes: Int {
         switch self {
         case .append(let key, let record): record.value.count + key.name.text.utf8.count + 128
-        case .prune, .remove: 128
+        case .putRows(_, let rows): rows.reduce(0) { $0 + $1.bytes.count + 64 }
+        case .prune, .remove, .removeRows: 128
         }
     }
 }
@@ -110,6 +115,18 @@ extension CheckpointRun {
 extension GroupID {
     /// What the keys of all its records begin with.
     var historyPrefix: [UInt8] { withUnsafeBytes(of: rawValue.bigEndian) { Array($0) } }
+
+    /// The keys of all rows begin with this byte, so they follow all history.
+    static let rowPrefix: UInt8 = 0xFF
+
+    func key(ofRow number: UInt64) -> [UInt8] {
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(17)
+        bytes.append(Self.rowPrefix)
+        bytes.append(bigEndian: rawValue)
+        bytes.append(bigEndian: number)
+        return bytes
+    }
 }
 
 extension CheckpointKey {

@@ -28,13 +28,12 @@ package struct CheckpointVerification {
     ) {
         path = DataDirectory.historyDirectory(of: report.directory)
         do throws(LogError) {
-            if files.exists(path) {
-                let store = try RocksDBCheckpointStore(directory: report.directory, isReadOnly: true)
-                defer { store.close() }
-                try store.visit { read($0, $1) }
-            }
+            let store =
+                files.exists(path) ? try RocksDBCheckpointStore(directory: report.directory, isReadOnly: true) : nil
+            defer { store?.close() }
+            try store?.visit { read($0, $1) }
             for group in report.groups where group.replica.kind == .workflow {
-                try compare(report, group, stored, files)
+                try compare(report, group, stored, files, RowSource(group.replica.group, in: store))
             }
         } catch {
             problems.append(error)
@@ -62,12 +61,14 @@ package struct CheckpointVerification {
     }
 
     private mutating func compare(
-        _ report: StorageReport, _ group: RecoveredLog.Group, _ stored: StoredEntries, _ files: any FileSystem
+        _ report: StorageReport, _ group: RecoveredLog.Group, _ stored: StoredEntries, _ files: any FileSystem,
+        _ rows: RowSource
     ) throws(LogError) {
         guard let snapshot = try report.state(of: group, files: files) else { return }
-        let state: WorkflowState
+        let (state, manifest): (WorkflowState, RowManifest)
         do {
-            state = try WorkflowSnapshot.state(from: snapshot.bytes, formatVersion: snapshot.formatVersion)
+            (state, manifest) = try WorkflowSnapshot.residentState(
+                from: snapshot.bytes, formatVersion: snapshot.formatVersion)
         } catch {
             throw LogError(
                 .unknownVersion,
@@ -76,8 +77,12 @@ package struct CheckpointVerification {
         }
         // What is removed leaves at once, and the snapshot still names it.
         let mayLackRuns = try Self.removesRuns(group, stored)
-        for (_, id) in state.startOrder.elements {
-            guard let run = state.runs[id] else { continue }
+        for (id, run) in state.runs.inStartOrder() { compare(run, id) }
+        try StoredRuns(manifest, from: rows).visit { entry throws(LogError) in
+            compare(try rows.run(entry.reference), entry.key)
+        }
+
+        func compare(_ run: Run, _ id: RunKey) {
             let owner = run.checkpointRun(id, in: group.replica.group)
             compareSteps(of: run, id, owner)
             for series in run.historySeries {

@@ -10,6 +10,7 @@ package final class MemoryCheckpointStore: CheckpointStore {
 
     fileprivate struct State {
         var records: [CheckpointRun: [ByteText: [CheckpointRecord]]] = [:]
+        var rows: [GroupID: OrderedMap<UInt64, [UInt8]>] = [:]
         /// Not in the file yet.
         var unsynced: [CheckpointChange] = []
         var end: UInt64 = 0
@@ -55,6 +56,8 @@ package final class MemoryCheckpointStore: CheckpointStore {
                 return bytes < bytesMax
             })
     }
+
+    package func row(_ number: UInt64, of group: GroupID) -> [UInt8]? { state.withLock { $0.rows[group]?[number] } }
 
     package func scan(_ group: GroupID) -> HistoryScan {
         let series = state.withLock { $0.records }.filter { $0.key.group == group }.flatMap { run, names in
@@ -108,6 +111,16 @@ extension MemoryCheckpointStore.State {
             records[key.run, default: [:]][key.name] = known
         case .prune(let key, let sequence): records[key.run]?[key.name]?.removeAll { $0.sequence < sequence }
         case .remove(let run): records[run] = nil
+        case .putRows(let group, let new):
+            for row in new {
+                rows[group]?.remove(row.number)
+                rows[group, default: OrderedMap()].insert(row.bytes, for: row.number)
+            }
+        case .removeRows(let group, let ranges):
+            for range in ranges where !range.isEmpty {
+                let found = rows[group]?.elements(in: range.lowerBound...range.upperBound - 1, limit: .max) ?? []
+                for (number, _) in found { rows[group]?.remove(number) }
+            }
         }
     }
 

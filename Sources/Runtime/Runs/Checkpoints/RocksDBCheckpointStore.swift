@@ -33,6 +33,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
 
     package func apply(_ changes: [CheckpointChange]) throws(LogError) {
         let batch = RocksBatch(for: database)
+        var emptied: [(start: [UInt8], last: [UInt8])] = []
         for change in changes {
             switch change {
             case .append(let key, let record):
@@ -42,9 +43,24 @@ package final class RocksDBCheckpointStore: CheckpointStore {
                     from: key.bytes(sequence: 0), before: key.bytes(sequence: sequence), in: Self.family)
             case .remove(let run):
                 batch.remove(from: run.bytes, before: run.bytes.prefixEnd, in: Self.family)
+            case .putRows(let group, let rows):
+                for row in rows { batch.put(row.bytes, for: group.key(ofRow: row.number), in: Self.family) }
+            case .removeRows(let group, let ranges):
+                for range in ranges {
+                    // Many range tombstones slow every read down.
+                    guard range.upperBound - range.lowerBound > SegmentSlots.capacity else {
+                        for number in range { batch.remove(group.key(ofRow: number), in: Self.family) }
+                        continue
+                    }
+                    let start = group.key(ofRow: range.lowerBound)
+                    batch.remove(from: start, before: group.key(ofRow: range.upperBound), in: Self.family)
+                    emptied.append((start, group.key(ofRow: range.upperBound - 1)))
+                }
             }
         }
         do throws(RocksDBError) {
+            // Before the write, which may bring new rows into such a range.
+            for (start, last) in emptied { try database.removeFiles(from: start, through: last, in: Self.family) }
             try database.write(batch, isSynced: false)
         } catch {
             throw LogError(checkpoints: path, error)
@@ -84,6 +100,14 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         return records
     }
 
+    package func row(_ number: UInt64, of group: GroupID) throws(LogError) -> [UInt8]? {
+        do throws(RocksDBError) {
+            return try database.value(of: group.key(ofRow: number), in: Self.family)
+        } catch {
+            throw LogError(checkpoints: path, error)
+        }
+    }
+
     package func sync() throws(LogError) {
         do throws(RocksDBError) {
             try database.flush()
@@ -116,11 +140,11 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         database.close()
     }
 
-    /// Reads everything, in the order of the keys.
+    /// Reads all history, in the order of the keys.
     /// - Parameter body: gets a key of the database and its value.
     /// - Throws: `damaged`, `ioFailed`; what is behind the place cannot be read.
     package func visit(_ body: ([UInt8], [UInt8]) -> Void) throws(LogError) {
-        let cursor = database.cursor(in: Self.family)
+        let cursor = database.cursor(in: Self.family, before: [GroupID.rowPrefix])
         do throws(RocksDBError) {
             while let (key, value) = try cursor.next() { body(key, value) }
         } catch {

@@ -35,6 +35,9 @@ extension WorkflowOperation.AdvanceQueues: ReplicatedOperation {
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
+        for sequence in state.storedFronts(limit: Int(limit), at: context.time) {
+            if let key = state.startOrder[sequence] { state.makeResident(key) }
+        }
         if let isHeld { state.setHeld(isHeld, at: context.time) }
         let due = state.queues.lines.compactMap { state.dueTime(of: $1) ?? .max <= context.time ? $0 : nil }
         state.queues.touched += due

@@ -151,10 +151,10 @@ extension WorkflowState {
         let formerKey = RunKey(
             key.namespace.text, ExecutionID.text(key.workflowID.text, execution: former.execution))
         // It belongs to a pruned run that had the same ID.
-        if context.featureLevel >= FeatureLevel.release4, runs.read(formerKey, { $0.status }) == .continued {
+        if context.featureLevel >= FeatureLevel.release4, runs.outline(formerKey)?.status == .continued {
             remove(formerKey, group: context.group)
         }
-        guard runs[formerKey] == nil, transfers.frozen[formerKey] == nil else {
+        guard !runs.contains(formerKey), transfers.frozen[formerKey] == nil else {
             if former.hasHistory {
                 changes.checkpoints.append(.remove(former.checkpointRun(key, in: context.group)))
             }

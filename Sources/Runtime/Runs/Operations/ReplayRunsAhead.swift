@@ -31,10 +31,16 @@ extension WorkflowOperation.ReplayRunsAhead: ReplicatedOperation {
         }
     }
 
+    func candidates(in state: WorkflowState) -> [StartOrder.Element] {
+        state.startOrder.elements(after: after, limit: Self.portion).filter {
+            state.runs.outline($0.value)?.status == .running
+        }
+    }
+
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let runs = state.startOrder.elements(after: after, limit: Self.portion)
-        for (sequence, key) in runs
-        where state.runs.read(key, { $0.status == .running && context.isAhead($0.lastPlace) }) == true {
+        for (sequence, key) in candidates(in: state)
+        where state.runs.read(key, { context.isAhead($0.lastPlace) }) == true {
             state.update(key) { $0.lease = nil }
             state.reassign(sequence, at: context.time)
         }

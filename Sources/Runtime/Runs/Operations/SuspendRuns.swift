@@ -72,7 +72,7 @@ extension WorkflowOperation.SuspendRuns: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         for entry in entries {
-            guard let key = state.startOrder[entry.sequence] else { continue }
+            guard let key = state.residentOrder[entry.sequence] else { continue }
             let isUnchanged = state.runs.read(key) { run in
                 (run.owner.map { state.isOwned(run, by: $0) } ?? false) && run.epoch == entry.epoch
                     && run.eventVersion == entry.eventVersion

@@ -33,6 +33,7 @@ package enum WorkflowOperation: Hashable, Sendable {
     case requeueRun(RequeueRun)
     case holdExecutor(HoldExecutor)
     case moveRun(MoveRun)
+    case storeRuns(StoreRuns)
     /// Moves a run to another group, or does what comes with that.
     case transfer(TransferOperation)
     /// Tells a run something, or has it receive or answer that.
@@ -79,6 +80,7 @@ enum OperationNumber: UInt32 {
     case requeueRun
     case holdExecutor
     case moveRun = 115
+    case storeRuns
 
     /// The only version of each that there is yet.
     static let version: UInt32 = 1
@@ -146,6 +148,7 @@ extension WorkflowOperation {
         case .requeueRun: .requeueRun(try RequeueRun(from: &reader))
         case .holdExecutor: .holdExecutor(try HoldExecutor(from: &reader))
         case .moveRun: .moveRun(try MoveRun(from: &reader))
+        case .storeRuns: .storeRuns(try StoreRuns(from: &reader))
         case .forkRun: .fork(try ForkRun(from: &reader))
 
         case .seal: .transfer(.seal(try .init(from: &reader)))
@@ -214,6 +217,7 @@ extension WorkflowOperation {
         case .requeueRun(let operation): operation.encoded
         case .holdExecutor(let operation): operation.encoded
         case .moveRun(let operation): operation.encoded
+        case .storeRuns(let operation): operation.encoded
         case .transfer(let operation): operation.encoded
         case .message(let operation): operation.encoded
         case .composition(let operation): operation.encoded
@@ -266,6 +270,7 @@ extension WorkflowOperation {
         case .requeueRun(let operation): operation.subject
         case .holdExecutor(let operation): operation.subject
         case .moveRun(let operation): operation.subject
+        case .storeRuns(let operation): operation.subject
         case .transfer(let operation): operation.subject
         case .message(let operation): operation.subject
         case .composition(let operation): operation.subject
@@ -310,6 +315,7 @@ extension WorkflowState {
         case .requeueRun(let operation): try operation.apply(to: &self, context)
         case .holdExecutor(let operation): try operation.apply(to: &self, context)
         case .moveRun(let operation): try operation.apply(to: &self, context)
+        case .storeRuns(let operation): try operation.apply(to: &self, context)
         case .transfer(let operation): try operation.apply(to: &self, context)
         case .message(let operation): try operation.apply(to: &self, context)
         case .composition(let operation): try operation.apply(to: &self, context)

@@ -46,7 +46,7 @@ struct DeadlockSearch {
         while let (key, behind) = pending.popLast() {
             guard seen.insert(key).inserted else { continue }
             budget -= 10
-            let run = budget > 0 ? state.runs[key] : nil
+            let run = budget > 0 ? state.runs.outline(key) : nil
             if let gate = run?.gate, run?.isQueued == true, let line = state.queues.lines[gate.queue],
                 let slots = fullSlots(for: gate, in: line), !free.contains(slots)
             {
@@ -72,20 +72,27 @@ struct DeadlockSearch {
         return line.running >= limits.concurrency ?? .max ? Slots(queue: gate.queue) : nil
     }
 
-    /// Returns nil unless the run has no running step, and waits for nothing but children. Not every such wait is recorded,
-    /// so the latest open child stands in for a missing record.
     private mutating func onlyAwaitedChild(of run: Run) -> String? {
         guard run.status == .running, run.progress.isEmpty, let children = run.relations?.children else { return nil }
         budget -= children.count + run.timers.count + run.attempts.count + (run.messages?.asks.count ?? 0)
+        return run.onlyAwaitedChild
+    }
+}
+
+extension Run {
+    /// Nil unless the run has no running step, and waits for nothing but children. Not every such wait is recorded,
+    /// so the latest open child stands in for a missing record.
+    var onlyAwaitedChild: String? {
+        guard status == .running, progress.isEmpty, let children = relations?.children else { return nil }
         var isBusy = false
-        run.timers.visit { if !$1.hasFired, !Run.Timer.isTimeout($1.fingerprint, name: $0.name) { isBusy = true } }
-        run.attempts.visit { if $1.nextAt != nil { isBusy = true } }
-        run.messages?.asks.visit { if $1.outcome == nil, Mailbox($0.name) != nil { isBusy = true } }
+        timers.visit { if !$1.hasFired, !Run.Timer.isTimeout($1.fingerprint, name: $0.name) { isBusy = true } }
+        attempts.visit { if $1.nextAt != nil { isBusy = true } }
+        messages?.asks.visit { if $1.outcome == nil, Mailbox($0.name) != nil { isBusy = true } }
         guard !isBusy else { return nil }
         var latest: (time: Int64, id: String)?
         children.visit { key, child in
             guard child.end == nil else { return }
-            let wait = run.steps[ReplayMarker(.awaited, RecordKey(.step, ChildKey.end(of: key))).key]
+            let wait = steps[ReplayMarker(.awaited, RecordKey(.step, ChildKey.end(of: key))).key]
             let candidate = (wait?.recordedAt ?? child.startedAt, child.workflowID)
             if candidate > latest ?? (.min, "") { latest = candidate }
         }

@@ -26,6 +26,13 @@ package struct QueueIndex: Sendable {
         return min(first ?? timeout, timeout)
     }
 
+    /// At least the runs of the first `limit` timers that are due, also if a hold ends now.
+    func timers(dueBy time: Int64, _ clock: TimeoutClock, limit: Int) -> [UInt64] {
+        let delays = timers.elements(in: Timer.until(time), limit: limit)
+        let ends = timeouts.elements(in: Timer.until(time &- clock.lag(at: time)), limit: limit)
+        return (delays + ends).map(\.key.sequence)
+    }
+
     private mutating func change(_ run: Run, _ key: RunKey, by step: Int) {
         let name = run.gate?.queue ?? ByteText(String(key.workflowID.text.dropFirst(InternalID.queuePrefix.count)))
         if touched.last != name { touched.append(name) }
@@ -51,7 +58,7 @@ extension Run {
     }
 
     /// When the run's gate has something to do.
-    fileprivate var gateTimer: Int64? {
+    var gateTimer: Int64? {
         guard let gate, !status.isFinished else { return nil }
         if gate.phase == .waiting { return !gate.hasQueue && status == .running ? 0 : nil }
         return gate.dueAt != 0 || gate.phase == .expired && status == .running ? gate.dueAt : nil
@@ -113,6 +120,19 @@ package struct QueueLine: Sendable {
     }
 
     func first(of key: ByteText) -> UInt64? { head(of: key)?.sequence }
+
+    func first(_ count: Int, of key: ByteText) -> [UInt64] {
+        places.elements(after: .first(of: key), limit: count).prefix { $0.key.key == key }.map(\.key.sequence)
+    }
+
+    /// The first runs of the keys whose turns come next. Keys that are at their limit come last.
+    func firstHeads(_ count: Int, perKey: Int?) -> [UInt64] {
+        let turns = [true, false].flatMap { isBelowLimit in
+            heads.filter { ($0.key < perKey ?? .max) == isBelowLimit }
+                .flatMap { $0.value.elements(in: Turn.until(.max), limit: count).map(\.key) }.sorted()
+        }
+        return turns.prefix(count).map(\.sequence)
+    }
 
     /// The oldest debounced run of a key that has not started, and the one that supersedes it.
     func superseded(of key: ByteText) -> (old: UInt64, new: UInt64)? {

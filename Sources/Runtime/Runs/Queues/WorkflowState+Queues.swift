@@ -50,7 +50,7 @@ extension WorkflowState {
         return candidate(in: line, record) == nil ? nil : record.nextStartAt
     }
 
-    func record(of line: QueueLine) -> QueueRecord? { runs.read(line.record) { $0.queueRecord } ?? nil }
+    func record(of line: QueueLine) -> QueueRecord? { runs.resident(line.record)?.value.queueRecord }
 
     /// The run that only the rate limit can still hold back.
     private func candidate(in line: QueueLine, _ record: QueueRecord) -> UInt64? {
@@ -70,6 +70,7 @@ extension WorkflowState {
         }
         let sequence = queues.lines[name].flatMap { line in
             record(of: line).flatMap { $0.nextStartAt <= context.time ? candidate(in: line, $0) : nil }
+                .flatMap { mustLoad(toAdmit: $0, in: line) ? nil : $0 }
         }
         guard let key = sequence.flatMap({ startOrder[$0] }), let gate = gate(of: key) else { return false }
         // Two debounced runs of a key meet only here if one of them was moving when the other one started.
@@ -100,7 +101,10 @@ extension WorkflowState {
         return true
     }
 
-    func gate(of key: RunKey) -> RunGate? { runs.read(key) { $0.gate } ?? nil }
+    func gate(of key: RunKey) -> RunGate? {
+        guard let run = runs.resident(key) else { return runs.outline(key)?.gate }
+        return run.value.gate
+    }
 
     /// - Returns: nil if the record is not in this group.
     private mutating func changeRecord(of name: ByteText, _ change: (inout QueueRecord) -> Int64) -> Int64? {

@@ -2,7 +2,7 @@ package import FlotillaValues
 
 /// The runs that retention may remove, in the order of their ends. Failed runs are apart, because they have their own limits.
 package struct FinishedRuns: Sendable {
-    package typealias Order = OrderedMap<FinishPosition, RunKey>
+    package typealias Order = OrderedMap<FinishPosition, Void>
 
     package private(set) var failed = Order()
     package private(set) var others = Order()
@@ -10,8 +10,13 @@ package struct FinishedRuns: Sendable {
     package var count: Int { failed.count + others.count }
     package var first: Order.Element? { Self.earlier(failed.first, others.first) }
 
-    mutating func insert(_ key: RunKey, isFailure: Bool, at position: FinishPosition) {
-        if isFailure { failed.insert(key, for: position) } else { others.insert(key, for: position) }
+    mutating func insert(isFailure: Bool, at position: FinishPosition) {
+        if isFailure { failed.insert((), for: position) } else { others.insert((), for: position) }
+    }
+
+    /// Not for a loop.
+    mutating func insert(isFailure: Bool, atAll positions: [FinishPosition]) {
+        if isFailure { failed.insert(all: positions) } else { others.insert(all: positions) }
     }
 
     mutating func remove(isFailure: Bool, at position: FinishPosition) {
@@ -19,12 +24,12 @@ package struct FinishedRuns: Sendable {
     }
 
     /// The next run that `retention` removes if it applies to all runs together, and the time at which that is due.
-    package func next(by retention: WorkflowRetention) -> (key: RunKey, due: Int64)? {
+    package func next(by retention: WorkflowRetention) -> (sequence: UInt64, due: Int64)? {
         Self.removal(of: first, among: count, by: retention)
     }
 
     /// The next run that `policy` removes, and the time at which that is due.
-    package func next(by policy: RetentionPolicy) -> (key: RunKey, due: Int64)? {
+    package func next(by policy: RetentionPolicy) -> (sequence: UInt64, due: Int64)? {
         let other = Self.removal(of: others.first, among: others.count, by: policy.finished)
         guard let failure = Self.removal(of: failed.first, among: failed.count, by: policy.failed) else { return other }
         return other.map { $0.due < failure.due ? $0 : failure } ?? failure
@@ -32,12 +37,12 @@ package struct FinishedRuns: Sendable {
 
     private static func removal(
         of first: Order.Element?, among count: Int, by retention: WorkflowRetention
-    ) -> (key: RunKey, due: Int64)? {
-        guard let (position, key) = first else { return nil }
-        if let most = retention.count, count > most { return (key, .min) }
+    ) -> (sequence: UInt64, due: Int64)? {
+        guard let position = first?.key else { return nil }
+        if let most = retention.count, count > most { return (position.sequence, .min) }
         guard let age = retention.age else { return nil }
         let (due, isNever) = position.finishedAt.addingReportingOverflow(age.clampedNanoseconds)
-        return isNever ? nil : (key, due)
+        return isNever ? nil : (position.sequence, due)
     }
 
     private static func earlier(_ a: Order.Element?, _ b: Order.Element?) -> Order.Element? {

@@ -11,11 +11,11 @@ extension WorkflowState {
     ///   - brief: the latest expiry of a `ClientID`.
     mutating func removeDue(
         limit: UInt32, rememberingUntil expiry: UInt32?, clientIDsUntil brief: UInt32? = nil, _ context: ApplyContext,
-        next: (FinishedRuns) -> (key: RunKey, due: Int64)?
+        next: (FinishedRuns) -> (sequence: UInt64, due: Int64)?
     ) -> OperationResult {
         transfers.departed.forget(at: context.time)
         var (pruned, records) = (UInt64(0), 0)
-        while let (key, due) = next(finished), due <= context.time {
+        while let (sequence, due) = next(finished), due <= context.time, let key = startOrder[sequence] {
             guard pruned < limit, records < Self.recordsMax else {
                 return OperationResult(prunedCount: pruned, hasMore: true)
             }

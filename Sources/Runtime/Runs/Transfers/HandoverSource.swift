@@ -23,7 +23,7 @@ package struct HandoverSource: Sendable {
         for slot in slots {
             for (key, address) in transfers.addresses.slots[slot] ?? [:] { found[key] = address }
         }
-        runs.visit { key, run in
+        runs.visitOutlines { key, run in
             guard wanted.contains(key.slot) else { return }
             found[key] = Transfers.Address(runID: run.runID, group: group, epoch: run.epoch + 1)
         }

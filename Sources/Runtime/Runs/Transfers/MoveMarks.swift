@@ -8,23 +8,18 @@ package struct MoveMarks: Codable, Sendable {
         var number: UInt64
     }
 
-    /// The latest transfer from each group, before the list.
+    /// The latest transfer from each group.
     private var received: [Mark]
-    /// The latest completed transfer to each group, after the list.
-    private var completed: [Mark] = []
+    /// The latest completed transfer to each group.
+    private var completed: [Mark]
 
-    package init(before state: WorkflowState) {
+    package init(_ state: WorkflowState) {
         received = state.transfers.inboxes.sorted { $0.key < $1.key }.map { Mark(peer: $0, number: $1.next &- 1) }
-    }
-
-    package func finished(after state: WorkflowState) -> MoveMarks {
-        var marks = self
-        marks.completed = state.transfers.outgoingCounts.sorted { $0.key < $1.key }.map { peer, last in
+        completed = state.transfers.outgoingCounts.sorted { $0.key < $1.key }.map { peer, last in
             var number = last
             while state.transfers.outgoing[Transfers.ID(target: peer, number: number)] != nil { number &-= 1 }
             return Mark(peer: peer, number: number)
         }
-        return marks
     }
 
     /// The transfers that the lists of these groups may have missed.

@@ -108,7 +108,7 @@ extension WorkflowState {
 
     /// The group that has a run, as far as this one knows.
     package func location(of key: RunKey, in group: GroupID) -> RunLocation {
-        if runs[key] != nil { return .here }
+        if runs.contains(key) { return .here }
         if let id = transfers.frozen[key] { return .moving(id.target) }
         // An id that is reserved for a run that is to begin here has none yet.
         if let address = transfers.addresses[key], address.group != group { return .elsewhere(address.group) }

@@ -2,6 +2,7 @@ import FlotillaActors
 import FlotillaIO
 import FlotillaNode
 import FlotillaRaft
+import FlotillaValues
 
 extension SimulatedCluster {
     /// Restores a backup onto the empty disk of node 1, which must not have been added yet.
@@ -14,6 +15,6 @@ extension SimulatedCluster {
             from: {
                 defer { rest = rest.dropFirst(1_000) }
                 return Array(rest.prefix(1_000))
-            }, to: "/data", in: environment(of: process))
+            }, to: "/data", cacheBytes: runCacheBytes ?? WorkflowLimits().runCacheBytes, in: environment(of: process))
     }
 }

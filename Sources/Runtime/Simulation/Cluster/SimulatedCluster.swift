@@ -25,6 +25,8 @@ public final class SimulatedCluster: @unchecked Sendable {
     public var configure: (@Sendable (inout NodeConfiguration) -> Void)?
     /// Sees every step of every group of the nodes that start from now on.
     package var observer: (any GroupObserver)?
+    /// Replaces the default of nodes and restores.
+    package var runCacheBytes: Int?
 
     /// Sends the requests of jobs, of the nodes that start from now on; nil for nobody.
     package var sender: (any HTTPSender)?
@@ -238,6 +240,7 @@ public final class SimulatedCluster: @unchecked Sendable {
         configuration.logger = logger(number, process)
         configuration.limits.wallClockCheckInterval = Self.wallClockCheckInterval
         configuration.bootstrapDelay = .zero
+        if let runCacheBytes { configuration.limits.runCacheBytes = runCacheBytes }
         configure?(&configuration)
         return configuration
     }
@@ -255,6 +258,10 @@ public final class SimulatedCluster: @unchecked Sendable {
             random: { random.withLock { $0.next() } }, shutdown: {})
         environment.observer = observer
         environment.sender = sender
+        environment.rowWorker = process.makeWorker()
+        environment.onBlockingRead = { [world] in
+            world.fail(world.error(.conditionNotMet, "a loop has read a stored run that was not prefetched"))
+        }
         environment.isKilled = { [weak process] in process?.isAlive != true }
         environment.load = { [sharedLoad] in sharedLoad.withLock { $0 } }
         environment.logSegmentSizeLimit = Self.logSegmentSizeLimit

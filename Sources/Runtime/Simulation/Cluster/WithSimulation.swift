@@ -56,7 +56,7 @@ public func withSimulation<Value: Sendable>(
 ) async throws -> SimulationResult<Value> {
     precondition(nodes >= 0, "a cluster of \(nodes) nodes cannot be simulated")
     return try await Simulation.run(seed: seed, limits: limits) { world in
-        try await withCluster(in: world) { simulation in
+        try await withCluster(in: world, runCacheBytes: nil) { simulation in
             simulation.configure = configure
             for _ in 0..<nodes { simulation.addNode(workflows: workflows, services: services) }
             if nodes > 0 { try await simulation.untilFormed() }
@@ -66,8 +66,9 @@ public func withSimulation<Value: Sendable>(
 }
 
 /// Gives nodes a scope: when this returns, all of them have ended.
+/// - Parameter runCacheBytes: by default, room for one or two runs. Nil is the product's default.
 package func withCluster<Value: Sendable>(
-    in world: SimulationWorld, _ body: (SimulatedCluster) async throws -> Value
+    in world: SimulationWorld, runCacheBytes: Int? = 2 << 10, _ body: (SimulatedCluster) async throws -> Value
 ) async throws -> Value {
     // Unbounded, but the scenario takes starts out as fast as it makes them: both are on one thread.
     let (starts, launch) = AsyncStream<@Sendable () async -> Void>.makeStream(bufferingPolicy: .unbounded)
@@ -78,6 +79,7 @@ package func withCluster<Value: Sendable>(
             }
         }
         let simulation = SimulatedCluster(world) { launch.yield($0) }
+        simulation.runCacheBytes = runCacheBytes
         let result: Result<Value, any Error>
         do { result = .success(try await body(simulation)) } catch { result = .failure(error) }
         simulation.endAll()

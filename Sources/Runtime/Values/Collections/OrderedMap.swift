@@ -41,6 +41,23 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
         }
     }
 
+    /// Changes a member in its place, if there is one.
+    @inlinable
+    package mutating func update(_ key: Key, _ body: (inout Value) -> Void) {
+        let piece = piece(of: key)
+        guard piece < pieces.count else { return }
+        let place = place(of: key, in: pieces[piece])
+        if pieces[piece][place].key == key { body(&pieces[piece][place].value) }
+    }
+
+    /// Adds many new members. Takes time in proportion to the map: not for a loop.
+    @inlinable
+    package mutating func insert(all keys: [Key]) where Value == Void {
+        var keys = keys + pieces.joined().map { $0.key }
+        keys.sort()
+        self = OrderedMap(sorted: keys.lazy.map { (key: $0, value: ()) })
+    }
+
     /// - Returns: the value that the key had; nil if it is not in the map.
     @discardableResult
     @inlinable
@@ -146,4 +163,12 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
 
     @inlinable
     package init() {}
+
+    @inlinable
+    package init(sorted members: some RandomAccessCollection<Element>) {
+        count = members.count
+        pieces = stride(from: 0, to: members.count, by: Self.pieceCount).map {
+            Array(members.dropFirst($0).prefix(Self.pieceCount))
+        }
+    }
 }

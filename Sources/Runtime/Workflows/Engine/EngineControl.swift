@@ -51,7 +51,7 @@ extension WorkflowEngine {
             _ = try environment.result(
                 of: try await environment.client.propose([operation.encoded], ownerEpoch: 0))
             return try await environment.withMachine { machine in
-                machine.state.visibleRun(key).map { WorkflowInfo($0, key: key) }
+                machine.state.info(of: key)
             }
         }
         guard let info else { throw notFound(id) }

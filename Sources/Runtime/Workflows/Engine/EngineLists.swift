@@ -68,26 +68,16 @@ extension WorkflowEngine {
         let limit = max(1, min(limit, WorkflowLimits.listLimitMax))
         let filter = filter.resolved(at: asOf)
         return try await namingErrors { [environment] in
-            let (unresolved, before) = try await environment.readMachine {
-                (RunSearch(filter, in: $0.state), MoveMarks(before: $0.state))
+            // A copy, so that no run moves between memory and disk during the search.
+            let state = try await environment.readMachine { $0.state }
+            let search: @Sendable () throws -> ListRuns.Reply = {
+                let look = try RunSearch(filter, in: state)
+                    .list(in: state, namespace: defaultNamespace, order: order, after: position, limit: limit)
+                return ListRuns.Reply(
+                    runs: look.runs, next: look.isAtEnd ? nil : look.position, asOf: asOf, moves: MoveMarks(state))
             }
-            let search = unresolved.resolved()
-            var runs: [ListedRun] = []
-            var position = position
-            while true {
-                let (start, rest) = (position, limit - runs.count)
-                let (look, moves) = try await environment.withMachine { machine in
-                    let look = search.list(
-                        in: machine.state, namespace: defaultNamespace, order: order, after: start, limit: rest,
-                        examine: WorkflowLimits.listExamineMax)
-                    return (look, before.finished(after: machine.state))
-                }
-                runs += look.runs
-                position = look.position
-                if look.isAtEnd || runs.count == limit {
-                    return ListRuns.Reply(runs: runs, next: look.isAtEnd ? nil : position, asOf: asOf, moves: moves)
-                }
-            }
+            guard filter.unlessChanged != nil, state.runs.storedCount > 0 else { return try search() }
+            return try await environment.context.checkpoints.onRowWorker(search)
         }
     }
 

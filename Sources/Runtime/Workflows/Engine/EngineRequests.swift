@@ -269,6 +269,7 @@ extension WorkflowEngine {
         case .outcome(let outcome): return outcome
         case .archived(let run):
             return .completed(try environment.codec.decode(try await withContent(run, key).output ?? []))
+        case .stored: return try await outcome(of: id, timeout: deadline.map(environment.loop.now.duration(to:)))
         case .timedOut: return nil
         case .stopped: throw WorkflowError(.stopped, "\(node) is shutting down; use another node")
         case .removed: throw notFound(id)

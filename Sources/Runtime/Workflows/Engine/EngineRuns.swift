@@ -30,7 +30,11 @@ extension WorkflowEngine: WorkflowObserver {
                 state.forgetFirstRecords()
             }
             for key in keys {
-                let run = machine.state.runs.shared(key)
+                // Only a snapshot can bring a change of a run that is not in memory.
+                let outline =
+                    changes.everything && machine.state.runs.resident(key) == nil
+                    ? machine.state.runs.outline(key) : nil
+                let run = outline.map { Boxed($0) } ?? machine.state.runs.shared(key)
                 if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
                     if needsExemption(run.value, key) { state.exempt[key] = assignment.epoch }
@@ -71,7 +75,9 @@ extension WorkflowEngine: WorkflowObserver {
                 guard state.hasWaiters(for: key) else { continue }
                 let absence: Ending = moved.contains(key) ? .moved : .removed
                 guard let ending = run.map({ Ending($0.value) }) ?? absence else { continue }
-                for waiter in state.takeWaiters(for: key) { endings.append((waiter, ending)) }
+                for waiter in state.takeWaiters(for: key) {
+                    endings.append((waiter, outline == nil ? ending : .stored))
+                }
             }
             for key in told {
                 let run = machine.state.runs.shared(key)
@@ -99,7 +105,9 @@ extension WorkflowEngine: WorkflowObserver {
             here.listener?.didRequestCancellation()
         }
         for (listener, key, child) in concerned where changes.everything || listener.watches(child) {
-            guard let run = machine.state.runs[key], run.epoch == listener.execution.epoch else { continue }
+            guard let run = machine.state.runs.resident(key)?.value, run.epoch == listener.execution.epoch else {
+                continue
+            }
             if changes.everything { listener.didReplace(run) } else { listener.didChange(run, child: child) }
         }
         for listener in resumed { listener.endDrain(for: .pause) }
@@ -318,7 +326,7 @@ extension WorkflowEngine: WorkflowObserver {
             return run
         }
         return try await environment.withMachine { [node, state] machine in
-            guard let run = machine.state.runs.shared(key), machine.state.isExecuted(run.value, by: node),
+            guard let run = machine.state.runs.resident(key), machine.state.isExecuted(run.value, by: node),
                 run.value.epoch == assignment.epoch
             else { return nil }
             return state.withLock { state in

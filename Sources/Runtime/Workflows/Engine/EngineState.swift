@@ -374,6 +374,8 @@ package enum Ending: Sendable {
     case outcome(WorkflowOutcome)
     /// It has completed, and the history has its output.
     case archived(Run)
+    /// It has ended, and must be read from disk.
+    case stored
     case timedOut
     case stopped
     /// The run ended and was removed.

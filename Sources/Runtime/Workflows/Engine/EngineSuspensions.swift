@@ -37,10 +37,10 @@ extension WorkflowEngine {
             Self.shortestSuspension.clampedNanoseconds)
         let leaving = state.withLock { $0.resting.beginSuspension(limit: Self.suspensionsPerCommand, from: earliest) }
         let entries = leaving.compactMap { assignment, until in
-            group.runs.read(assignment.key) { run -> WorkflowOperation.SuspendRuns.Entry? in
-                guard run.epoch == assignment.epoch else { return nil }
-                return .init(run, wakeAt: until.map { $0 - Self.wakeLead.clampedNanoseconds })
-            } ?? nil
+            group.runs.resident(assignment.key).flatMap { run -> WorkflowOperation.SuspendRuns.Entry? in
+                guard run.value.epoch == assignment.epoch else { return nil }
+                return .init(run.value, wakeAt: until.map { $0 - Self.wakeLead.clampedNanoseconds })
+            }
         }
         let end: @Sendable () -> Void = { [self] in
             state.withLock { state in

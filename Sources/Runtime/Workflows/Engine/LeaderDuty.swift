@@ -1,6 +1,7 @@
 package import FlotillaActors
 package import FlotillaIO
 package import FlotillaRuns
+package import FlotillaValues
 
 /// What a group's leader has to do about one of its background jobs.
 package enum LeaderDuty: Sendable {
@@ -42,6 +43,19 @@ extension WorkflowStateMachine {
         if let last = queuesProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
         queuesProposedAt = now
         return .ask(WorkflowOperation.advanceQueues(limit: UInt32(Self.assignmentPortion), isHeld: change).encoded)
+    }
+
+    /// Moves idle runs to disk while they exceed the cache, one portion at a time. Loop only.
+    package func evictionDuty(
+        cacheBytes: Int, retention: WorkflowRetention, now: MonotonicTime, wallNow: WallTime
+    ) -> LeaderDuty {
+        if let last = evictionProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
+        guard
+            let runs = eviction.choose(in: state, cacheBytes: cacheBytes, retention: retention, at: wallNow.nanoseconds)
+        else { return .nothing }
+        guard !runs.isEmpty, checkpoints.acceptsRows() else { return .later(wallNow.nanoseconds &+ 1_000_000_000) }
+        evictionProposedAt = now
+        return .ask(WorkflowOperation.storeRuns(runs).encoded)
     }
 
     /// Timers stay dormant while the runs that were woken before them queue up, here or on another node.

@@ -258,23 +258,38 @@ extension WorkflowEngine {
 
 extension EngineEnvironment {
     /// Runs `body` on the loop with the group's workflows.
+    ///
+    /// If `body` looks for a stored run, it finds none, and is called again with that run. It must have no effect until then.
     package func withMachine<Result: Sendable>(
         _ body: @escaping @Sendable (WorkflowStateMachine) -> Result
     ) async throws -> Result {
-        let result = try await client.withState { machine in
-            (machine as? WorkflowStateMachine).map(body)
-        }
-        guard let result else {
-            throw WorkflowError(.unexpectedAnswer, "the group does not replicate workflows")
-        }
-        return result
+        let first = try await client.withState { ($0 as? WorkflowStateMachine)?.attempt(body, with: nil) }
+        if case .done(let result) = first { return result }
+        return try await complete(first, body)
     }
 
     /// The same once this node has applied everything that was committed before the call.
     package func readMachine<Result: Sendable>(
         _ body: @escaping @Sendable (WorkflowStateMachine) -> Result
     ) async throws -> Result {
-        guard let result = try await client.readState({ ($0 as? WorkflowStateMachine).map(body) }) else {
+        let first = try await client.readState { ($0 as? WorkflowStateMachine)?.attempt(body, with: nil) }
+        if case .done(let result) = first { return result }
+        return try await complete(first, body)
+    }
+
+    private func complete<Result: Sendable>(
+        _ first: ReadAttempt<Result>?, _ body: @escaping @Sendable (WorkflowStateMachine) -> Result
+    ) async throws -> Result {
+        var attempt = first
+        while case .lacksRuns(let reader) = attempt {
+            do {
+                try await reader.load()
+            } catch let error as LogError {
+                throw GroupError(.stopped, "\(client.node) cannot read a run from disk: \(error.message)")
+            }
+            attempt = try await client.withState { ($0 as? WorkflowStateMachine)?.attempt(body, with: reader) }
+        }
+        guard case .done(let result) = attempt else {
             throw WorkflowError(.unexpectedAnswer, "the group does not replicate workflows")
         }
         return result

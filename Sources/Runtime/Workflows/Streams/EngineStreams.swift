@@ -41,6 +41,7 @@ extension WorkflowEngine {
                 let page = try await page(of: found, name, from: position, limit: limit, key)
                 return WorkflowStreamPage(events: page, next: page.last?.position ?? after, hasEnded: false)
             }
+            if look.isUnfinished { continue }
             if look.hasEnded || environment.loop.now >= deadline {
                 return WorkflowStreamPage(events: [], next: after, hasEnded: look.hasEnded)
             }
@@ -82,6 +83,8 @@ private struct StreamLook: Sendable {
     var position: StreamPosition
     var found: Found?
     var hasEnded = false
+    /// The search continues at `position`.
+    var isUnfinished = false
 }
 
 extension WorkflowState {
@@ -96,7 +99,9 @@ extension WorkflowState {
                 isFormer
                 ? RunKey(key.namespace.text, ExecutionID.text(key.workflowID.text, execution: position.execution)) : key
             // A former execution may have been removed.
-            if let execution = isFormer ? runs[at] : run, let kept = execution.checkpoints[ByteText(name)],
+            let hasHistory = isFormer && runs.outline(at)?.hasHistory == true
+            if let execution = isFormer ? (hasHistory ? runs[at] : nil) : run,
+                let kept = execution.checkpoints[ByteText(name)],
                 position.number < kept.count
             {
                 position.number = max(position.number, kept.first)
@@ -105,6 +110,8 @@ extension WorkflowState {
             }
             guard isFormer else { return StreamLook(position: position, hasEnded: run.status.isFinished) }
             position = StreamPosition(execution: position.execution + 1, number: 0)
+            // One look reads one execution from disk.
+            if hasHistory, runs.resident(at) == nil { return StreamLook(position: position, isUnfinished: true) }
         }
     }
 }

@@ -251,6 +251,7 @@ struct OperationBytesTests {
         (.advanceQueues(limit: 7, isHeld: false), "110 08071000"),
         (.requeueRun(.init(workflowID: "a", priority: 2, delay: .zero)), "112 0a016110021800"),
         (.holdExecutor(.init(node: NodeID(1), boot: 2, heldSince: 3)), "113 080110021806"),
+        (.storeRuns([1, 300]), "116 0a0301ac02"),
         (
             .moveRun(
                 run, from: WorkflowType("w", version: 1), to: WorkflowTarget(version: 2, build: "b"), builds: ["b"]),
@@ -294,7 +295,7 @@ struct OperationBytesTests {
         93: "reportDeath", 94: "lendRun", 95: "releaseRun", 96: "commitCalls", 97: "retryChild",
         98: "suspendRuns", 99: "assignRuns", 100: "applyRetention", 101: "handOverIDs", 105: "replayRunsAhead",
         108: "reviseRun", 109: "recordLastProgress", 110: "advanceQueues", 111: "setQueue", 112: "requeueRun",
-        113: "holdExecutor", 115: "moveRun",
+        113: "holdExecutor", 115: "moveRun", 116: "storeRuns",
     ]
 
     @Test("a number, version or field that this version does not know stops the group, and is named")

@@ -108,7 +108,7 @@ struct ApplyRetentionTests {
         var (one, other) = (try bench(["a"]), try bench(["b"]))
         try one.apply([Self.removeAll])
         try other.apply([Self.removeAll])
-        let ids = MergedRuns([GroupID(20): one.machine.state, GroupID(21): other.machine.state]).state.rememberedIDs
+        let ids = try MergedRuns([GroupID(20): one.machine.state, GroupID(21): other.machine.state]).state.rememberedIDs
         #expect(ids.contains(key("a"), at: one.time) && ids.contains(key("b"), at: one.time))
     }
 
@@ -163,8 +163,8 @@ struct ApplyRetentionTests {
         #expect(try home.start("a").result?.turnedDown == .conflict)
     }
 
-    private func isRemembered(_ id: String, afterRestoring groups: TransferBench...) -> Bool {
-        MergedRuns(Dictionary(uniqueKeysWithValues: groups.map { ($0.group, $0.state) }))
+    private func isRemembered(_ id: String, afterRestoring groups: TransferBench...) throws -> Bool {
+        try MergedRuns(Dictionary(uniqueKeysWithValues: groups.map { ($0.group, $0.state) }))
             .state.rememberedIDs.contains(key(id), at: 0)
     }
 
@@ -186,10 +186,10 @@ struct ApplyRetentionTests {
         var (old, new) = try unfinishedHandover()
         try new.apply(.seal(epoch: 1))
         #expect(try new.apply(.openSlots([slot], epoch: 2)).refusal == .sealed)
-        #expect(isRemembered("a", afterRestoring: old, new))
+        #expect(try isRemembered("a", afterRestoring: old, new))
         try old.apply(.openSlots([slot], epoch: 3))
         #expect(try old.bench.apply([.pruneRun(workflowID: "a")]).result?.prunedCount == 1)
-        #expect(!isRemembered("a", afterRestoring: old, new))
+        #expect(try !isRemembered("a", afterRestoring: old, new))
         #expect(try new.start("a", run: 2, .reserved(epoch: 3)).refusal == .sealed)
         #expect(try old.start("a", run: 2).result?.runID == RunID(high: 7, low: 2))
     }
@@ -197,11 +197,11 @@ struct ApplyRetentionTests {
     @Test("a backup does not bring a pruned ID back from a former home that has not released its slot")
     func prunedBeforeRelease() throws {
         var (old, new) = try unfinishedHandover()
-        #expect(isRemembered("a", afterRestoring: old, try TransferBench(21)))
+        #expect(try isRemembered("a", afterRestoring: old, try TransferBench(21)))
         try new.apply(.openSlots([key("a").slot], epoch: 2))
-        #expect(isRemembered("a", afterRestoring: old, new))
+        #expect(try isRemembered("a", afterRestoring: old, new))
         #expect(try new.bench.apply([.pruneRun(workflowID: "a")]).result?.prunedCount == 1)
-        #expect(!isRemembered("a", afterRestoring: old, new))
+        #expect(try !isRemembered("a", afterRestoring: old, new))
         #expect(try old.start("a", run: 2).result?.runID == nil)
     }
 

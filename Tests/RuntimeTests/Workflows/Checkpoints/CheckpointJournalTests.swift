@@ -24,6 +24,7 @@ import Testing
         func history(of key: CheckpointKey, from start: UInt64, limit: Int, bytesMax: Int) -> [CheckpointRecord] {
             kept.history(of: key, from: start, limit: limit, bytesMax: bytesMax)
         }
+        func row(_ number: UInt64, of group: GroupID) -> [UInt8]? { kept.row(number, of: group) }
         func scan(_ group: GroupID) -> HistoryScan { kept.scan(group) }
         func sync() throws(LogError) {}
         func close() {}

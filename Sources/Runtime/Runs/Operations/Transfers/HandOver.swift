@@ -50,7 +50,7 @@ extension TransferOperation.HandOver: ReplicatedOperation {
         let new = entries.filter { entry in
             let (key, address) = (entry.key, entry.address)
             guard (state.transfers.slots[key.slot]?.epoch ?? 0) < epoch || mutated(.believesFormerHomes),
-                state.runs[key] == nil, state.transfers.frozen[key] == nil
+                !state.runs.contains(key), state.transfers.frozen[key] == nil
             else { return false }
             return state.transfers.addresses[key].map { $0.epoch < address.epoch } ?? true
         }

@@ -125,7 +125,7 @@ extension WorkflowState {
     /// Why a run cannot be taken in; it stays where it is then.
     fileprivate func objection(to arrived: TransferredRun) -> WorkflowRefusal? {
         if transfers.sealEpoch != nil { return .sealed }
-        if runs[arrived.key] != nil || transfers.frozen[arrived.key] != nil { return .conflict }
+        if runs.contains(arrived.key) || transfers.frozen[arrived.key] != nil { return .conflict }
         if let address = transfers.addresses[arrived.key], address.runID != arrived.run.runID { return .conflict }
         return nil
     }

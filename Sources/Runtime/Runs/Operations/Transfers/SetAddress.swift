@@ -53,7 +53,9 @@ extension TransferOperation.SetAddress: ReplicatedOperation {
         _ = try state.openEpoch(of: key)
         // What this group is about to say of it itself is older.
         guard state.transfers.frozenRun(key)?.runID != address.runID else { throw state.absence(of: key) }
-        guard state.runs[key] == nil, state.transfers.frozen[key] == nil else { return OperationResult(wasDone: true) }
+        guard !state.runs.contains(key), state.transfers.frozen[key] == nil else {
+            return OperationResult(wasDone: true)
+        }
         if let known = state.transfers.addresses[key] {
             guard known.runID == address.runID, known.epoch < address.epoch || mutated(.believesOlderAddresses) else {
                 return OperationResult(wasDone: true)

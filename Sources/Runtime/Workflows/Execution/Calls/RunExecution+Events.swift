@@ -55,7 +55,7 @@ extension RunExecution {
         if let remoteOwner { return remoteOwner.inspect(about: part, body) }
         let key = key
         environment.client.inspect { machine in
-            if let run = (machine as? WorkflowStateMachine)?.state.runs[key] { body(run) }
+            if let run = (machine as? WorkflowStateMachine)?.state.runs.resident(key) { body(run.value) }
         }
     }
 

@@ -1,6 +1,6 @@
 import FlotillaIO
 import FlotillaRuns
-package import FlotillaValues
+import FlotillaValues
 
 /// The records of the history that the function has not claimed yet. They show how far an earlier execution got.
 ///
@@ -439,7 +439,6 @@ extension RecordKey {
 }
 
 extension StepKey {
-    package static let patchPrefix = "$patched/"
     /// The start of the names of the patches that guard the SDKs' own changes.
     static let sdkPatchPrefix = "flotilla."
 

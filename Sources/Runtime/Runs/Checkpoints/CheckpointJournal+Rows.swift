@@ -1,0 +1,110 @@
+import FlotillaActors
+import FlotillaIO
+package import FlotillaRaft
+
+/// Lets rows be read while the journal writes or flushes, and while its disk is full.
+struct RowAccess: Sendable {
+    let worker: any Worker
+    let onBlockingRead: (@Sendable () -> Void)?
+    /// Held during a read, so that the store is not closed under it.
+    let store = Lock<(any CheckpointStore)?>(nil)
+    fileprivate let unwritten = Lock<[GroupID: [UInt64: [UInt8]]]>([:])
+    /// The groups whose rows were read or written.
+    fileprivate let groups = Lock<Set<GroupID>>([])
+    fileprivate let hasBlocked = Lock(false)
+    fileprivate let isOpen = Lock<Bool?>(nil)
+    fileprivate let freed = FreedMemory(few: 16, many: 16)
+
+    func didWrite(_ changes: [CheckpointChange]) {
+        for case .putRows(let group, let rows) in changes {
+            unwritten.withLock { unwritten in
+                for row in rows where unwritten[group]?[row.number] == row.bytes { unwritten[group]?[row.number] = nil }
+                if unwritten[group]?.isEmpty == true { unwritten[group] = nil }
+            }
+        }
+    }
+}
+
+extension CheckpointJournal {
+    var now: MonotonicTime { loop.now }
+
+    /// Whether the store takes rows now. The first call begins to open it, which fails if RocksDB is not installed.
+    package func acceptsRows() -> Bool {
+        let known = rowAccess.isOpen.withLock { isOpen in exchange(&isOpen, with: isOpen ?? false) }
+        guard known == nil else { return known == true && warning == nil }
+        let open: @Sendable () -> Void = { [self] in
+            let isOpen = tryToOpen()
+            rowAccess.isOpen.withLock { $0 = isOpen }
+        }
+        worker.submit(open, then: {}, on: loop)
+        return false
+    }
+
+    func append(_ rows: [StoredRow], of group: GroupID) {
+        rowAccess.unwritten.withLock { unwritten in
+            for row in rows { unwritten[group, default: [:]][row.number] = row.bytes }
+        }
+        rowAccess.groups.withLock { _ = $0.insert(group) }
+        append([.putRows(group, rows)])
+    }
+
+    /// Call it after the group's replica has been removed.
+    package func removeRows(of group: GroupID) {
+        guard rowAccess.groups.withLock({ $0.remove(group) }) != nil else { return }
+        append([.removeRows(group, [0..<UInt64.max])])
+        tidy { store throws(LogError) in try store.sync() }
+    }
+
+    func rows(of group: GroupID) -> RowSource {
+        RowSource(group: group) { [self] group, number throws(LogError) in
+            if let bytes = rowAccess.unwritten.withLock({ $0[group]?[number] }) { return bytes }
+            rowAccess.groups.withLock { _ = $0.insert(group) }
+            let found = rowAccess.store.withLock { store in
+                store.map { store in Result { () throws(LogError) in try store.row(number, of: group) } }
+            }
+            if let found { return try found.get() }
+            return try withStore { store throws(LogError) in try store.row(number, of: group) }
+        }
+    }
+
+    package func onRowWorker<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {
+        try await rowAccess.worker.call(on: loop, body)
+    }
+
+    func onRowWorker<Value: Sendable>(
+        _ body: @escaping @Sendable () throws(LogError) -> Value,
+        then completion: @escaping @Sendable (Result<Value, LogError>) -> Void
+    ) {
+        let outcome = Lock<Result<Value, LogError>?>(nil)
+        let work: @Sendable () -> Void = {
+            let result = Result(catching: body)
+            outcome.withLock { $0 = result }
+        }
+        rowAccess.worker.submit(work, then: { outcome.withLock { $0.take() }.map(completion) }, on: loop)
+    }
+
+    /// Does work on the store that only frees space, so a failure loses nothing.
+    func tidy(_ body: @escaping @Sendable (any CheckpointStore) throws(LogError) -> Void) {
+        let work: @Sendable () -> Void = { [self] in
+            do throws(LogError) {
+                try withStore(body)
+            } catch {
+                if error.code != .closed { logger.warning("cannot delete unused rows", ["reason": error.message]) }
+            }
+        }
+        worker.submit(work, then: {}, on: loop)
+    }
+
+    /// Frees runs that were stored, and now and then returns their memory to the system.
+    func free(_ runs: consuming LoadedRuns) {
+        let isMany = runs.count > 64
+        _ = consume runs
+        if isMany { rowAccess.freed.note(isLast: false) }
+    }
+
+    func noteBlockingRead() {
+        rowAccess.onBlockingRead?()
+        guard !rowAccess.hasBlocked.withLock({ exchange(&$0, with: true) }) else { return }
+        logger.warning("the event loop has waited for a stored run; this is a bug that only costs latency")
+    }
+}

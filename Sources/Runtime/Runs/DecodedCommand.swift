@@ -1,0 +1,23 @@
+import FlotillaActors
+import FlotillaRaft
+import FlotillaValues
+
+/// The operations of a command. Nearly every command has one, which needs no list.
+struct DecodedCommand {
+    let first: WorkflowOperation?
+    private(set) var others: [WorkflowOperation] = []
+    let context: ApplyContext
+
+    @inline(__always)
+    init(_ command: Command, at index: LogIndex, time: Int64, in group: GroupID) throws(ApplyError) {
+        guard command.kind == .workflow else {
+            throw ApplyError(.unknownCommand, "a command for a \(command.kind) group at index \(index)")
+        }
+        first = try command.operations.first.map { operation throws(ApplyError) in try WorkflowOperation(operation) }
+        for operation in command.operations.dropFirst() { others.append(try WorkflowOperation(operation)) }
+        context = ApplyContext(
+            group: group, namespace: command.namespace, ownerEpoch: command.ownerEpoch, time: time,
+            featureLevel: command.featureLevel,
+            principal: command.featureLevel >= FeatureLevel.release2 ? command.principal : "")
+    }
+}

@@ -1,0 +1,75 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaRaft
+
+/// Keeps the rows of one state on disk, and those of all later states. Each copy of a state holds the last pin before it.
+final class RowPin: Sendable {
+    let manifest: RowManifest
+    let group: GroupID
+    let journal: CheckpointJournal
+
+    fileprivate init(_ manifest: RowManifest, _ group: GroupID, _ journal: CheckpointJournal) {
+        (self.manifest, self.group, self.journal) = (manifest, group, journal)
+    }
+
+    var source: RowSource { journal.rows(of: group) }
+
+    /// Blocks.
+    func load(_ rows: [RowReference]) throws(LogError) -> LoadedRuns {
+        var runs = LoadedRuns()
+        for row in rows where runs[row.number] == nil { runs[row.number] = Boxed(try source.run(row)) }
+        return withExtendedLifetime(self) { runs }
+    }
+}
+
+/// Stored runs that were read, by row.
+typealias LoadedRuns = [UInt64: Boxed<Run>]
+
+/// Deletes a replica's rows once neither a snapshot nor a reader can need them.
+final class RowPins: Sendable {
+    private struct Held {
+        weak var pin: RowPin?
+        /// Set while the replica may restart from the snapshot at that index.
+        var snapshot: (index: LogIndex, pin: RowPin)?
+    }
+
+    /// The row with the manifest of the last deletion. It is written with it, so a crash leaks no rows.
+    private static let sweptRow: UInt64 = 1 << RowManifest.rowBits
+
+    /// The oldest first. It is empty once the replica has stopped, because its successor may need any row.
+    private let held = Lock<[Held]>([])
+
+    /// The replica has every run that a later state has in the segments before this one.
+    var completeBefore: UInt64 { held.withLock { $0.last?.pin?.manifest.next ?? 0 } }
+
+    func pin(_ manifest: RowManifest, at index: LogIndex, _ group: GroupID, _ journal: CheckpointJournal) -> RowPin {
+        let pin = RowPin(manifest, group, journal)
+        held.withLock { $0.append(Held(pin: pin, snapshot: (index, pin))) }
+        return pin
+    }
+
+    func releaseSnapshots(before index: LogIndex) {
+        let oldest = held.withLock { held in
+            for place in held.indices where held[place].snapshot?.index ?? index < index { held[place].snapshot = nil }
+            held.removeAll { $0.pin == nil }
+            return held.lazy.compactMap(\.pin).first
+        }
+        guard let oldest, oldest.manifest.next > 0 else { return }
+        oldest.journal.tidy { [self] store throws(LogError) in
+            if held.withLock({ !$0.isEmpty }) { try Self.sweep(store, upTo: oldest) }
+        }
+    }
+
+    func stop() { held.withLock { $0 = [] } }
+
+    private static func sweep(_ store: any CheckpointStore, upTo pin: RowPin) throws(LogError) {
+        var reader = ProtobufReader(try store.row(sweptRow, of: pin.group) ?? [])
+        let garbage = pin.manifest.garbage(since: (try? RowManifest(from: &reader)) ?? RowManifest())
+        guard !garbage.isEmpty else { return }
+        var writer = ProtobufWriter()
+        pin.manifest.write(to: &writer)
+        try store.apply([
+            .removeRows(pin.group, garbage), .putRows(pin.group, [StoredRow(number: sweptRow, bytes: writer.bytes)]),
+        ])
+    }
+}

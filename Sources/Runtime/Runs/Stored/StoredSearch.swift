@@ -1,0 +1,81 @@
+import FlotillaActors
+import FlotillaValues
+
+/// Finds the stored runs that match a filter, by their outlines. Not for a loop.
+///
+/// It has no index. Kinds and terms rule out most segments, and an entry's head most of the remaining runs.
+struct StoredSearch {
+    private let filter: WorkflowFilter
+    private let runs: RunMap
+    private let unserved: Set<AssignmentIndex.Need>
+    private let prefix: [UInt8]
+    private let starts: (first: Int64, end: Int64)
+
+    init(_ filter: WorkflowFilter, in state: WorkflowState) {
+        (self.filter, runs, unserved) = (filter, state.runs, state.unservedNeeds)
+        prefix = Array((filter.idPrefix ?? "").utf8)
+        starts = (filter.startedFrom ?? .min, filter.startedBefore ?? .max)
+    }
+
+    /// The first matches that follow `position` in the given order. It blocks if the filter `needsWhole` runs.
+    func list(
+        namespace: ByteText, order: ListOrder, after position: UInt64, limit: Int
+    ) throws(LogError) -> [StoredRuns.Entry] {
+        func rank(_ sequence: UInt64) -> UInt64 { order == .oldest ? sequence : ~sequence }
+        var spans: [(first: UInt64, segment: StoredRuns.Segment)] = []
+        for segment in runs.stored.segments {
+            let summary = segment.summary
+            let (one, other) = (rank(summary.head(at: 0).sequence), rank(summary.head(at: summary.count - 1).sequence))
+            if max(one, other) > rank(position) { spans.append((min(one, other), segment)) }
+        }
+        var found: [(rank: UInt64, entry: StoredRuns.Entry)] = []
+        let terms = filter.attributeTerms.map(\.short)
+        for (first, segment) in spans.sorted(by: { $0.first < $1.first }) {
+            let (bound, before) = (found.count == limit ? found[limit - 1].rank : .max, found.count)
+            guard first < bound else { break }
+            for entry in candidates(in: segment, terms) {
+                let own = rank(entry.head.sequence)
+                guard own > rank(position), own < bound, entry.key.namespace == namespace else { continue }
+                var run = entry.outline
+                if filter.needsWhole(run), let source = runs.pin?.source { run = try source.run(entry.reference) }
+                if filter.status(ofMatch: run, entry.key, unserved) != nil { found.append((own, entry)) }
+            }
+            if found.count > before { found = Array(found.sorted { $0.rank < $1.rank }.prefix(limit)) }
+        }
+        return found.map(\.entry)
+    }
+
+    func count() -> [WorkflowStatus: Int] {
+        var counts: [WorkflowStatus: Int] = [:]
+        let terms = filter.attributeTerms.map(\.short)
+        for segment in runs.stored.segments {
+            for entry in candidates(in: segment, terms) {
+                if let status = filter.status(ofMatch: entry.outline, entry.key, unserved) {
+                    counts[status, default: 0] += 1
+                }
+            }
+        }
+        return counts
+    }
+
+    private func candidates(in segment: StoredRuns.Segment, _ terms: [UInt32]) -> [StoredRuns.Entry] {
+        let summary = segment.summary
+        guard terms.allSatisfy(summary.terms.contains) else { return [] }
+        let kinds = summary.kinds.map { kind in
+            (filter.includes(kind.status) || kind.status == .running && filter.includes(.parked) && !unserved.isEmpty)
+                && filter.includes(type: kind.need.type.name)
+                && filter.version ?? kind.need.type.version == kind.need.type.version
+        }
+        guard kinds.contains(true) else { return [] }
+        var found: [StoredRuns.Entry] = []
+        for slot in segment.live {
+            let position = summary.slots.position(of: slot)
+            let head = summary.head(at: position)
+            guard kinds[Int(head.kind)], head.startedAt >= starts.first, head.startedAt <= starts.end,
+                prefix.isEmpty || summary.withID(at: position, { $0.starts(with: prefix) })
+            else { continue }
+            found.append(segment[slot])
+        }
+        return found
+    }
+}
