@@ -47,6 +47,8 @@ package struct RunGate: Hashable, Sendable {
     var wasDispatched = false
     /// The time past which later debounced starts cannot postpone the work. With 0, starts of any workflow supersede it.
     var debouncedUntil: Int64 = 0
+    /// Whether it has the place of a superseded run whose delay was over.
+    var keepsTurn = false
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn
 
@@ -99,6 +101,7 @@ extension RunGate {
         writer.bool(13, hasExpired)
         writer.bool(14, wasDispatched)
         writer.signed(15, debouncedUntil)
+        writer.bool(16, keepsTurn)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -124,6 +127,7 @@ extension RunGate {
             case 13: hasExpired = try reader.bool()
             case 14: wasDispatched = try reader.bool()
             case 15: debouncedUntil = try reader.signed()
+            case 16: keepsTurn = try reader.bool()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }

@@ -141,11 +141,14 @@ extension WorkflowState {
             let old = startOrder[pair.old],
             let new = startOrder[pair.new]
         else { return false }
-        if let former = gate(of: old), var gate = gate(of: new), former.debouncedUntil < gate.debouncedUntil {
-            (gate.debouncedUntil, gate.dueAt) = (former.debouncedUntil, min(gate.dueAt, former.debouncedUntil))
+        if let former = gate(of: old), var gate = gate(of: new), gate.debouncedUntil != 0 {
             // Otherwise, each start would send the work to the back of a busy queue.
-            if former.phase == .waiting, former.debouncedUntil <= context.time {
-                (gate.phase, gate.ticket, gate.turn) = (.waiting, former.ticket, former.turn)
+            if former.phase == .waiting || former.keepsTurn {
+                (gate.ticket, gate.turn, gate.keepsTurn) = (former.ticket, former.turn, true)
+            }
+            if former.debouncedUntil < gate.debouncedUntil {
+                (gate.debouncedUntil, gate.dueAt) = (former.debouncedUntil, min(gate.dueAt, former.debouncedUntil))
+                if former.phase == .waiting, former.debouncedUntil <= context.time { gate.phase = .waiting }
             }
             transition(new) { $0.gate = gate }
         }
@@ -180,7 +183,7 @@ extension WorkflowState {
         switch gate.phase {
         case .delayed:
             // Its key must not overtake those that have been waiting meanwhile.
-            (gate.phase, gate.turn) = (.waiting, max(gate.turn, context.time))
+            (gate.phase, gate.turn) = (.waiting, gate.keepsTurn ? gate.turn : max(gate.turn, context.time))
             if context.featureLevel < FeatureLevel.release4 { gate.dueAt = 0 }
             transition(key) { $0.gate = gate }
         case .waiting: letStart(key, context)

@@ -119,6 +119,23 @@ struct QueueOperationTests {
     }
 
     @Test(
+        "a debounced run whose delay is over passes its place on, also without a longest wait",
+        arguments: [true, false])
+    func debounceKeepsPlace(hasOwnKey: Bool) async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init(concurrency: 1))
+            let options = StartOptions(queue: "q", key: "index", debounce: .seconds(2))
+            for number in 0..<3 {
+                try await node.enqueue("r\(number)", key: hasOwnKey ? "k\(number)" : "index")
+                try await node.start(Samples.held, id: "d\(number)", input: 0, options: options)
+                await simulation.advance(by: .seconds(3))
+            }
+            try await node.finish("r0")
+            #expect(try await node.admitted() == ["d2"])
+        }
+    }
+
+    @Test(
         "a deadlock through a grandchild or through two queues is a problem",
         arguments: [[["q", "", "q"]], [["q", "r"], ["r", "q"]]])
     func indirectDeadlock(chains: [[String]]) async throws {
