@@ -66,7 +66,9 @@ extension HTTPRequest {
     package static let filterParameters: [String: Schema] = [
         "status?": .text, "type?": .text, "attribute?": .list(.text), "idPrefix?": .text, "startedFrom?": .moment,
         "startedBefore?": .moment, "since?": .duration, "until?": .duration, "internal?": .bit,
-        "version?": .count(Int(UInt32.max)), "build?": .text,
+        "version?": .count(Int(UInt32.max)), "build?": .text, "finishedFrom?": .moment, "finishedBefore?": .moment,
+        "parent?": .text, "queueKey?": .text, "attributePrefix?": .list(.text), "attributeFrom?": .list(.text),
+        "attributeBefore?": .list(.text),
     ]
 
     /// Which workflows are meant: "attribute" may stand there more than once.
@@ -94,15 +96,24 @@ extension HTTPRequest {
         }
         filter.startedFrom = try moment("startedFrom")
         filter.startedBefore = try moment("startedBefore")
+        (filter.finishedFrom, filter.finishedBefore) = (try moment("finishedFrom"), try moment("finishedBefore"))
+        (filter.parent, filter.queueKey) = (text("parent"), text("queueKey"))
+        func conditions(_ parameter: String) throws(Problem) -> [String: String]? {
+            let found = try attributes(parameter)
+            return found.isEmpty ? nil : found
+        }
+        filter.attributePrefixes = try conditions("attributePrefix")
+        filter.attributesFrom = try conditions("attributeFrom")
+        filter.attributesBefore = try conditions("attributeBefore")
         return filter
     }
 
-    /// What "attribute" names, however often it stands there.
-    package func attributes() throws(Problem) -> [String: String] {
+    /// The attributes that a parameter names, however often it stands there.
+    package func attributes(_ parameter: String = "attribute") throws(Problem) -> [String: String] {
         var attributes: [String: String] = [:]
-        for text in query.filter({ $0.name == "attribute" }).map(\.value) {
+        for text in query.filter({ $0.name == parameter }).map(\.value) {
             guard let attribute = AttributeText(text) else {
-                throw .badRequest("attribute=\(text): expected attribute=NAME=VALUE")
+                throw .badRequest("\(parameter)=\(text): expected \(parameter)=NAME=VALUE")
             }
             guard attributes.updateValue(attribute.value, forKey: attribute.name) ?? attribute.value == attribute.value
             else {

@@ -191,6 +191,9 @@ extension WorkflowRouter {
         let groups = try await workflowGroups()
         if filter.version != nil || filter.build != nil {
             try await requireRelease4(for: "filtering by version or build")
+        } else if filter.needsRelease4 {
+            try await requireRelease4(
+                for: "filtering by finish time, parent, queue key, or a prefix or range of attributes")
         }
         for name in QueueAttribute.flags.values.sorted() {
             guard let value = filter.attributes[name] else { continue }

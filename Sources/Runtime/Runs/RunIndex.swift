@@ -5,13 +5,15 @@ import FlotillaValues
 ///
 /// It yields candidates: a term is a hash, so the caller checks each run against its filter.
 package struct RunIndex: Sendable {
-    /// A status, a type's name or an attribute with its value. The two highest bits keep the three kinds apart.
+    /// A status, a type's name or an attribute with its value. The two highest bits keep the kinds apart.
     struct Term: Hashable, Sendable {
         fileprivate let value: UInt64
 
         init(_ status: WorkflowStatus) { value = UInt64(status.rawValue) }
         init(type: String) { self.init(kind: 1, type, "") }
         init(attribute: String, _ value: String) { self.init(kind: 2, attribute, value) }
+        init(parent: String) { self.init(kind: 3, "parent", parent) }
+        init(queueKey: String) { self.init(kind: 3, "key", queueKey) }
 
         static let queued = Term(attribute: QueueAttribute.queued.text, QueueAttribute.yes.text)
         static let timedOut = Term(attribute: QueueAttribute.timedOut.text, QueueAttribute.yes.text)
@@ -24,10 +26,12 @@ package struct RunIndex: Sendable {
         /// Summaries on disk have it, so the hash must never change.
         var short: UInt32 { UInt32(truncatingIfNeeded: value ^ value >> 32) }
 
-        /// Calls `body` with the terms that `WorkflowFilter.attributeTerms` can ask of a run.
+        /// Calls `body` with the terms that `StoredSearch` can ask of a run.
         static func visitAttributes(of run: Run, _ body: (Term) -> Void) {
             run.attributes.visit { body(Term(attribute: $0.text, $1.text)) }
             if let term = Term(queueOf: run) { body(term) }
+            if let gate = run.gate, gate.hasQueue { body(Term(queueKey: gate.key.text)) }
+            if let parent = run.relations?.parent { body(Term(parent: parent.workflowID)) }
             if run.isQueued { body(.queued) }
             if run.isTimedOut { body(.timedOut) }
         }

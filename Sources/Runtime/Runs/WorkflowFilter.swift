@@ -21,6 +21,22 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     public var startedFrom: Int64?
     /// Started before this moment, in nanoseconds since 1970.
     public var startedBefore: Int64?
+    /// Only runs that finished at this moment or later, in nanoseconds since 1970.
+    public var finishedFrom: Int64?
+    /// Only runs that finished before this moment, in nanoseconds since 1970.
+    public var finishedBefore: Int64?
+    /// Only the children of the workflow with this ID.
+    public var parent: String?
+    /// Only runs that were started with this key of a queue.
+    public var queueKey: String?
+    /// The texts that the values of attributes must start with.
+    public var attributePrefixes: [String: String]?
+    /// The lowest values that attributes may have.
+    ///
+    /// A bound that is a decimal number matches only numbers, by their value. Any other bound compares the bytes of texts.
+    public var attributesFrom: [String: String]?
+    /// The values that attributes must be below. See `attributesFrom`.
+    public var attributesBefore: [String: String]?
     /// Only runs that started at most this long ago, by the clock of the node that is asked.
     public var since: Duration?
     /// Only runs that started more than this long ago, by the clock of the node that is asked.
@@ -65,6 +81,33 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     /// Whether it has a member that a node below `FeatureLevel.release3` would ignore.
     package var hasNewerMembers: Bool { statuses != nil || excludesInternal || createdBefore != nil }
 
+    /// Whether it has a member that a node below `FeatureLevel.release4` would ignore.
+    package var needsRelease4: Bool { version != nil || build != nil || hasDetails }
+
+    var hasDetails: Bool {
+        finishedFrom != nil || finishedBefore != nil || parent != nil || queueKey != nil || comparesAttributes
+    }
+
+    var comparesAttributes: Bool { attributePrefixes != nil || attributesFrom != nil || attributesBefore != nil }
+
+    func includes(finishedAt time: Int64?) -> Bool {
+        guard let time else { return finishedFrom == nil && finishedBefore == nil }
+        return time >= finishedFrom ?? .min && finishedBefore.map { time < $0 } ?? true
+    }
+
+    private func includesDetails(of run: Run) -> Bool {
+        func all(_ conditions: [String: String]?, _ holds: (_ value: String, String) -> Bool) -> Bool {
+            conditions?.allSatisfy { name, text in run.attribute(ByteText(name)).map { holds($0.text, text) } ?? false }
+                ?? true
+        }
+        guard includes(finishedAt: run.finishedAt) else { return false }
+        if let parent, run.relations?.parent?.workflowID.utf8.elementsEqual(parent.utf8) != true { return false }
+        if let queueKey, run.gate?.key != ByteText(queueKey) || run.gate?.hasQueue != true { return false }
+        return all(attributePrefixes) { $0.utf8.starts(with: $1.utf8) }
+            && all(attributesFrom) { AttributeOrder.isValue($0, below: $1) == false }
+            && all(attributesBefore) { AttributeOrder.isValue($0, below: $1) == true }
+    }
+
     package func includes(_ status: WorkflowStatus) -> Bool {
         self.status ?? status == status && statuses?.contains(status) != false
     }
@@ -83,6 +126,7 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
             && (run.startedAt < createdBefore ?? .max || unlessChanged?.isApplied(to: run) != true)
             && (createdFrom.map { !run.existed(before: $0) } ?? true)
             && attributes.allSatisfy { run.attribute(ByteText($0.key)) == ByteText($0.value) }
+            && (!hasDetails || includesDetails(of: copy run))
     }
 }
 
@@ -143,7 +187,7 @@ extension WorkflowState {
     /// How many runs there are, without a look at them; nil for a filter that names more than status, type and version.
     package func knownCount(_ filter: WorkflowFilter) -> [WorkflowStatus: Int]? {
         guard filter.attributes.isEmpty, filter.idPrefix == nil, filter.startedFrom == nil, filter.startedBefore == nil,
-            filter.createdBefore == nil, filter.build == nil
+            filter.createdBefore == nil, filter.build == nil, !filter.hasDetails
         else { return nil }
         var counts: [WorkflowStatus: Int] = [:]
         for (type, byStatus) in visibleCounts

@@ -13,10 +13,10 @@ package enum SharedOptions {
     }
 
     /// - Throws: `UsageError` where an attribute is not written as one.
-    package static func attributes(_ options: ParsedOptions) throws -> [AttributeText] {
-        try (options.string("attributes") ?? "").split(separator: ",").map { text in
+    package static func attributes(_ options: ParsedOptions, _ name: String = "attributes") throws -> [AttributeText] {
+        try (options.string(name) ?? "").split(separator: ",").map { text in
             guard let attribute = AttributeText(text) else {
-                throw options.fail("--attributes \(text): expected comma-separated NAME=VALUE pairs")
+                throw options.fail("--\(name) \(text): expected comma-separated NAME=VALUE pairs")
             }
             return attribute
         }

@@ -105,13 +105,24 @@ public struct BulkRequest: Codable, Sendable {
             .map { subject == .jobs ? InternalID.jobPrefix + $0 : $0 }
     }
 
+    private var attributeConditions: [(sign: String, values: [String: String]?)] {
+        [
+            ("=", filter.attributes), ("^=", filter.attributePrefixes), (">=", filter.attributesFrom),
+            ("<", filter.attributesBefore),
+        ]
+    }
+
     private var selectionProblem: String? {
         guard subject.actions.contains(action) else { return "'\(verb)' does not apply to \(subject)" }
         // An empty value is usually an unset variable.
         if filter.type == "" { return "the type is empty" }
         if filter.build == "" { return "the build is empty" }
         if filter.idPrefix == "" { return "the ID prefix is empty" }
-        if let name = filter.attributes.filter(\.value.isEmpty).keys.min() { return "the attribute \(name) is empty" }
+        if filter.parent == "" { return "the parent is empty" }
+        if filter.queueKey == "" { return "the queue key is empty" }
+        for (_, conditions) in attributeConditions {
+            if let name = conditions?.filter(\.value.isEmpty).keys.min() { return "the attribute \(name) is empty" }
+        }
         if let ids, !(1...Self.idsMax).contains(ids.count) || ids.contains("") {
             return "ids must have 1 to \(Self.idsMax) IDs, and no empty one"
         }
@@ -150,16 +161,19 @@ public struct BulkRequest: Codable, Sendable {
                 parts.append("status=" + statuses.map(\.description).joined(separator: ","))
             }
         }
-        let members = [
+        let members: [(String, String?)] = [
             ("type", subject == .jobs ? nil : filter.type), ("idPrefix", filter.idPrefix),
             ("version", filter.version.map { "\($0)" }), ("build", filter.build),
             ("since", filter.since.map(DurationText.text)), ("until", filter.until.map(DurationText.text)),
             ("startedFrom", filter.startedFrom.map { WallTime(nanoseconds: $0).rfc3339 }),
             ("startedBefore", filter.startedBefore.map { WallTime(nanoseconds: $0).rfc3339 }),
+            ("finishedFrom", filter.finishedFrom.map { WallTime(nanoseconds: $0).rfc3339 }),
+            ("finishedBefore", filter.finishedBefore.map { WallTime(nanoseconds: $0).rfc3339 }),
+            ("parent", filter.parent), ("queueKey", filter.queueKey),
             ("internal", subject == .workflows && includesInternal ? "1" : nil),
         ]
         parts += members.compactMap { name, value in value.map { "\(name)=\($0)" } }
-        parts += filter.attributes.map { "\($0)=\($1)" }.sorted()
+        for (sign, values) in attributeConditions { parts += (values ?? [:]).map { "\($0)\(sign)\($1)" }.sorted() }
         return parts.isEmpty ? "all" : parts.joined(separator: " ")
     }
 }

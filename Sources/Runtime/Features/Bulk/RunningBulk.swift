@@ -32,8 +32,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
         // The level is known once the node has heard of the fleet.
         _ = try await router.workflowGroups()
         let needsRelease4 =
-            request.acceptsDifferences || request.target != nil || order.filter.version != nil
-            || order.filter.build != nil
+            request.acceptsDifferences || request.target != nil || order.filter.needsRelease4
         let level = needsRelease4 ? FeatureLevel.release4 : FeatureLevel.release3
         guard router.core.featureLevel.agreed >= level else {
             throw WorkflowError(.unavailable, "this bulk operation works once all nodes are upgraded")

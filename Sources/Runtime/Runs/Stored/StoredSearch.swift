@@ -8,11 +8,16 @@ struct StoredSearch {
     private let filter: WorkflowFilter
     private let runs: RunMap
     private let unserved: Set<AssignmentIndex.Need>
+    private let terms: [UInt32]
     private let prefix: [UInt8]
     private let starts: (first: Int64, end: Int64)
 
     init(_ filter: WorkflowFilter, in state: WorkflowState) {
         (self.filter, runs, unserved) = (filter, state.runs, state.unservedNeeds)
+        let relations = [
+            filter.parent.map(RunIndex.Term.init(parent:)), filter.queueKey.map(RunIndex.Term.init(queueKey:)),
+        ]
+        terms = (filter.attributeTerms + relations.compactMap(\.self)).map(\.short)
         prefix = Array((filter.idPrefix ?? "").utf8)
         starts = (filter.startedFrom ?? .min, filter.startedBefore ?? .max)
     }
@@ -29,11 +34,10 @@ struct StoredSearch {
             if max(one, other) > rank(position) { spans.append((min(one, other), segment)) }
         }
         var found: [(rank: UInt64, entry: StoredRuns.Entry)] = []
-        let terms = filter.attributeTerms.map(\.short)
         for (first, segment) in spans.sorted(by: { $0.first < $1.first }) {
             let (bound, before) = (found.count == limit ? found[limit - 1].rank : .max, found.count)
             guard first < bound else { break }
-            for entry in candidates(in: segment, terms) {
+            for entry in candidates(in: segment) {
                 let own = rank(entry.head.sequence)
                 guard own > rank(position), own < bound, entry.key.namespace == namespace else { continue }
                 var run = entry.outline
@@ -47,9 +51,8 @@ struct StoredSearch {
 
     func count() -> [WorkflowStatus: Int] {
         var counts: [WorkflowStatus: Int] = [:]
-        let terms = filter.attributeTerms.map(\.short)
         for segment in runs.stored.segments {
-            for entry in candidates(in: segment, terms) {
+            for entry in candidates(in: segment) {
                 if let status = filter.status(ofMatch: entry.outline, entry.key, unserved) {
                     counts[status, default: 0] += 1
                 }
@@ -58,7 +61,7 @@ struct StoredSearch {
         return counts
     }
 
-    private func candidates(in segment: StoredRuns.Segment, _ terms: [UInt32]) -> [StoredRuns.Entry] {
+    private func candidates(in segment: StoredRuns.Segment) -> [StoredRuns.Entry] {
         let summary = segment.summary
         guard terms.allSatisfy(summary.terms.contains) else { return [] }
         let kinds = summary.kinds.map { kind in
@@ -72,6 +75,7 @@ struct StoredSearch {
             let position = summary.slots.position(of: slot)
             let head = summary.head(at: position)
             guard kinds[Int(head.kind)], head.startedAt >= starts.first, head.startedAt <= starts.end,
+                filter.includes(finishedAt: summary.kinds[Int(head.kind)].status.isFinished ? head.time : nil),
                 prefix.isEmpty || summary.withID(at: position, { $0.starts(with: prefix) })
             else { continue }
             found.append(segment[slot])

@@ -130,6 +130,9 @@ import Testing
             }
             try await until(90, areStoredIn: simulation)
             #expect(try await node.count().queued == 90)
+            var ofKey = WorkflowFilter()
+            ofKey.queueKey = "k1"
+            #expect(try await node.list(ofKey).runs.map(\.workflowID) == (0..<30).map { "r\($0 * 3 + 1)" })
             try await node.setQueue("q", .init(concurrency: 1))
             #expect(try await node.result(of: "r89", as: Int.self) == 89)
             #expect(effects.withLock { $0 } == Array(0..<90))
