@@ -12,6 +12,8 @@
     X(cache_destroy) \
     X(close) \
     X(column_family_handle_destroy) \
+    X(approximate_sizes_cf) \
+    X(compact_range_cf) \
     X(delete_file_in_range_cf) \
     X(flush_cf) \
     X(flushoptions_create) \

@@ -90,3 +90,11 @@ private func nameCurrentThread(_ name: String) {
 struct ThreadFailure: Error {
     var errno: Int32
 }
+
+/// Runs `body` on a thread that nobody joins.
+/// - Returns: false if no thread can be started.
+package func runOnNewThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
+    guard case .success(let thread) = Thread.start(name: name, body) else { return false }
+    thread.detach()
+    return true
+}

@@ -114,6 +114,21 @@ public final class RocksDatabase: @unchecked Sendable {
         }
     }
 
+    /// Rewrites the files of a range without its deleted entries, if they take more than `bytesMax`.
+    package func compact(from start: [UInt8], before end: [UInt8], in family: Int, ifLargerThan bytesMax: UInt64) {
+        start.withChars { start, startCount in
+            end.withChars { end, endCount in
+                var size: UInt64 = 0
+                try? library.call {
+                    functions.approximate_sizes_cf(
+                        database, families[family + 1], 1, [start], [startCount], [end], [endCount], &size, $0)
+                }
+                guard size > bytesMax else { return }
+                functions.compact_range_cf(database, families[family + 1], start, startCount, end, endCount)
+            }
+        }
+    }
+
     private func writing(_ body: () throws(RocksDBError) -> Void) throws(RocksDBError) {
         do throws(RocksDBError) {
             try body()

@@ -52,7 +52,10 @@ extension CheckpointJournal {
     package func removeRows(of group: GroupID) {
         guard rowAccess.groups.withLock({ $0.remove(group) }) != nil else { return }
         append([.removeRows(group, [0..<UInt64.max])])
-        tidy { store throws(LogError) in try store.sync() }
+        tidy { store throws(LogError) in
+            try store.sync()
+            store.reclaim([RowSpan(rows: 0..<UInt64.max, bytes: 0)], of: group)
+        }
     }
 
     func rows(of group: GroupID) -> RowSource {

@@ -10,6 +10,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
     private static let family = 0
 
     private let database: RocksDatabase
+    private let compactor: RowCompactor
     private let path: String
     private let scans = Lock<[HistoryScan]>([])
 
@@ -29,7 +30,10 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         } catch {
             throw LogError(checkpoints: path, error)
         }
+        compactor = RowCompactor(database, family: Self.family)
     }
+
+    package func reclaim(_ spans: [RowSpan], of group: GroupID) { compactor.add(spans, of: group) }
 
     package func apply(_ changes: [CheckpointChange]) throws(LogError) {
         let batch = RocksBatch(for: database)
@@ -137,6 +141,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
 
     package func close() {
         for scan in scans.withLock({ $0 }) { scan.end() }
+        compactor.stop()
         database.close()
     }
 

@@ -46,7 +46,7 @@ extension WorkflowState {
             for sequence in front(of: line, count: limit / waiting.count) where found.count < 2 || room > 0 {
                 guard let entry = runs.stored[sequence: sequence] else { continue }
                 found.append(sequence)
-                room -= entry.head.sizeBound
+                room -= entry.rowBytes
             }
             return found
         }

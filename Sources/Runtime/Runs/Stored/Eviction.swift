@@ -1,4 +1,6 @@
 import FlotillaActors
+package import FlotillaIO
+import FlotillaRaft
 package import FlotillaValues
 
 /// The leader's choice of the runs that leave memory. Like the hand of a clock, it passes over the idle runs in turn.
@@ -9,6 +11,7 @@ package struct Eviction: Sendable {
     private static let briefLife = (seconds: 60.0, caches: 8.0)
 
     private var hands: (finished: UInt64, open: UInt64) = (0, 0)
+    private var reportedAt: MonotonicTime?
 
     /// - Returns: the sequence numbers of the runs to store now, or nil if the idle runs fit into the cache.
     package mutating func choose(
@@ -44,6 +47,15 @@ package struct Eviction: Sendable {
         return chosen
     }
 
+    /// Whether to log the progress. The first eviction after an upgrade can take minutes.
+    mutating func isReportDue(excessBytes: Int, at now: MonotonicTime) -> Bool {
+        guard excessBytes > 32 << 20, reportedAt.map({ $0.duration(to: now) > .seconds(10) }) ?? true else {
+            return false
+        }
+        reportedAt = now
+        return true
+    }
+
     private static func isBrief(
         _ retention: WorkflowRetention, in state: WorkflowState, _ cacheBytes: Int, _ now: Int64
     ) -> Bool {
@@ -52,5 +64,16 @@ package struct Eviction: Sendable {
         let seconds = Double(now &- oldest.finishedAt) / 1e9 * most / Double(kept.count)
         let bytes = Double(lane.bytes) * max(1, most / Double(max(1, lane.sizes.count)))
         return seconds < briefLife.seconds && bytes < Double(cacheBytes) * briefLife.caches
+    }
+}
+
+extension WorkflowStateMachine {
+    package func noteEviction(cacheBytes: Int, at now: MonotonicTime) {
+        evictionProposedAt = now
+        let excess = state.idle.bytes - cacheBytes
+        guard eviction.isReportDue(excessBytes: excess, at: now) else { return }
+        checkpoints.logger.info(
+            "\(group) is moving idle runs to disk",
+            ["stored": "\(state.runs.storedCount)", "left": "\(excess >> 20) MiB"])
     }
 }

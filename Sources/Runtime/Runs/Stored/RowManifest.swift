@@ -13,6 +13,8 @@ struct RowManifest: Sendable {
         var generation = 0
         /// The CRC-32C of the summary, which has those of the runs. The state's hash thus covers all rows.
         var checksum: UInt32 = 0
+        /// The size of the live runs.
+        var bytes: UInt64 = 0
     }
 
     /// The numbers of rows have at most so many bits.
@@ -29,6 +31,20 @@ struct RowManifest: Sendable {
         row(segment, slot: SegmentSlots.capacity + generation)
     }
     static func place(of row: UInt64) -> (segment: UInt64, slot: Int) { (row >> 8, Int(row & 0xFF)) }
+
+    /// All rows, in spans of about 64 MiB. Not for a loop.
+    var spans: [RowSpan] {
+        var (spans, start, bytes) = ([RowSpan](), UInt64(0), UInt64(0))
+        for (number, segment) in segments.elements {
+            // The second term is for keys and outlines.
+            bytes += segment.bytes + UInt64(segment.live.count) * 128
+            guard bytes >= 64 << 20, number + 1 < next else { continue }
+            let end = Self.row(number + 1, slot: 0)
+            spans.append(RowSpan(rows: start..<end, bytes: bytes))
+            (start, bytes) = (end, 0)
+        }
+        return spans + [RowSpan(rows: start..<Self.row(next, slot: 0), bytes: bytes)]
+    }
 
     /// The rows that have become unused since an earlier manifest. Not for a loop.
     ///
@@ -68,7 +84,7 @@ extension RowManifest {
                 4,
                 [
                     number, UInt64(segment.size), dead.low, dead.high, UInt64(segment.generation),
-                    UInt64(segment.checksum),
+                    UInt64(segment.checksum), segment.bytes,
                 ])
         }
     }
@@ -83,13 +99,14 @@ extension RowManifest {
             case 4:
                 var parts: [UInt64] = []
                 try reader.packed(into: &parts)
-                guard parts.count == 6, parts[0] < next, segments[parts[0]] == nil, parts[1] <= SegmentSlots.capacity,
+                guard parts.count == 7, parts[0] < next, segments[parts[0]] == nil, parts[1] <= SegmentSlots.capacity,
                     parts[4] < SegmentSlots.capacity
                 else { throw WireError(.invalidValue, "a segment of stored runs is invalid") }
                 let live = SegmentSlots.below(Int(parts[1])).subtracting(SegmentSlots(low: parts[2], high: parts[3]))
                 segments.insert(
                     Segment(
-                        size: Int(parts[1]), live: live, generation: Int(parts[4]), checksum: UInt32(clamping: parts[5])
+                        size: Int(parts[1]), live: live, generation: Int(parts[4]),
+                        checksum: UInt32(clamping: parts[5]), bytes: parts[6]
                     ),
                     for: parts[0])
             default: throw reader.unknownField(in: "the manifest of stored runs")

@@ -71,5 +71,6 @@ final class RowPins: Sendable {
         try store.apply([
             .removeRows(pin.group, garbage), .putRows(pin.group, [StoredRow(number: sweptRow, bytes: writer.bytes)]),
         ])
+        store.reclaim(pin.manifest.spans, of: pin.group)
     }
 }

@@ -14,7 +14,7 @@ final class SegmentSummary: Sendable {
 
     /// The fields at the start of an entry. The workflow ID follows them, and then `Run.writeOutline`.
     struct Head {
-        static let byteCount = 48
+        static let byteCount = 51
 
         var sequence: UInt64
         var startedAt: Int64
@@ -25,11 +25,7 @@ final class SegmentSummary: Sendable {
         var checksum: UInt32
         var idBytes: UInt16
         var kind: UInt8
-        /// The number of bits in the size of the row.
-        var sizeBits: UInt8
-
-        /// At most twice the size of the row.
-        var sizeBound: Int { 1 << Int(sizeBits) }
+        var rowBytes: UInt32
     }
 
     struct Member {
@@ -37,7 +33,7 @@ final class SegmentSummary: Sendable {
         var key: RunKey
         var run: Run
         var checksum: UInt32
-        var sizeBits: UInt8
+        var rowBytes: UInt32
     }
 
     /// The slots that have an entry. Entries are in the order of their slots, which is that of their sequence numbers.
@@ -65,7 +61,7 @@ final class SegmentSummary: Sendable {
             entries.append(littleEndian: member.checksum)
             entries.append(littleEndian: UInt16(id.count))
             entries.append(UInt8(known))
-            entries.append(member.sizeBits)
+            entries.append(littleEndian: member.rowBytes)
             entries.append(contentsOf: id)
             rest.removeAll(keepingCapacity: true)
             run.writeOutline(to: &rest)
@@ -92,7 +88,7 @@ final class SegmentSummary: Sendable {
             return Head(
                 sequence: number(0), startedAt: number(8), time: number(16),
                 runID: RunID(high: number(24), low: number(32)), checksum: number(40), idBytes: number(44),
-                kind: number(46), sizeBits: number(47))
+                kind: number(46), rowBytes: number(47))
         }
     }
 
@@ -133,7 +129,7 @@ final class SegmentSummary: Sendable {
                 let head = head(at: position)
                 return Member(
                     slot: slot, key: key(at: position), run: outline(at: position), checksum: head.checksum,
-                    sizeBits: head.sizeBits)
+                    rowBytes: head.rowBytes)
             })
     }
 

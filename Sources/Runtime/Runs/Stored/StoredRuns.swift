@@ -12,6 +12,7 @@ struct StoredRuns: Sendable {
         let epochFloor: UInt64
 
         var head: SegmentSummary.Head { summary.head(at: position) }
+        var rowBytes: Int { Int(head.rowBytes) }
         var key: RunKey { summary.key(at: position) }
         var reference: RowReference { RowReference(number: row, checksum: head.checksum, epochFloor: epochFloor) }
 
@@ -112,12 +113,14 @@ struct StoredRuns: Sendable {
             members.append(
                 SegmentSummary.Member(
                     slot: slot, key: key, run: run.value, checksum: CRC32C.checksum(bytes),
-                    sizeBits: UInt8(Int.bitWidth - bytes.count.leadingZeroBitCount)))
+                    rowBytes: UInt32(clamping: bytes.count)))
             turnover += bytes.count + Run.overheadBytes
         }
         let summary = SegmentSummary(members)
+        let total = members.reduce(0) { $0 + UInt64($1.rowBytes) }
         manifest.next += 1
-        written.append(put(summary, as: RowManifest.Segment(size: runs.count, live: summary.slots), number))
+        written.append(
+            put(summary, as: RowManifest.Segment(size: runs.count, live: summary.slots, bytes: total), number))
         let segment = segment(number, summary, live: summary.slots)
         for slot in segment.live {
             rows.insert(segment[slot].row, for: segment[slot].head.sequence)
@@ -140,9 +143,12 @@ struct StoredRuns: Sendable {
         let (number, slot) = RowManifest.place(of: entry.row)
         rows.remove(entry.head.sequence)
         names.remove(Self.name(of: entry))
-        manifest.segments.update(number) { $0.live.remove(slot) }
+        manifest.segments.update(number) { segment in
+            segment.live.remove(slot)
+            segment.bytes -= UInt64(entry.rowBytes)
+        }
         if thinned.last != number { thinned.append(number) }
-        turnover += entry.head.sizeBound + Run.overheadBytes
+        turnover += entry.rowBytes + Run.overheadBytes
     }
 
     /// Ends a command: drops empty segments, and shortens the summaries that are half unused.

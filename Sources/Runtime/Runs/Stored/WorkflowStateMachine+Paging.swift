@@ -30,7 +30,7 @@ extension WorkflowStateMachine: PagedStateMachine {
             guard let decoded = try? DecodedCommand(command, at: index, time: time, in: group) else { break }
             for entry in storedRuns(neededBy: decoded) {
                 rows.append(entry.reference)
-                bytes += entry.head.sizeBound + Run.overheadBytes
+                bytes += entry.rowBytes + Run.overheadBytes
             }
             last = index
         }

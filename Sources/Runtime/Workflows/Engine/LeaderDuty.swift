@@ -54,7 +54,7 @@ extension WorkflowStateMachine {
             let runs = eviction.choose(in: state, cacheBytes: cacheBytes, retention: retention, at: wallNow.nanoseconds)
         else { return .nothing }
         guard !runs.isEmpty, checkpoints.acceptsRows() else { return .later(wallNow.nanoseconds &+ 1_000_000_000) }
-        evictionProposedAt = now
+        noteEviction(cacheBytes: cacheBytes, at: now)
         return .ask(WorkflowOperation.storeRuns(runs).encoded)
     }
 

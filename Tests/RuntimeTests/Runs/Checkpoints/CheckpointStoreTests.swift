@@ -66,6 +66,23 @@ import Testing
         }
     }
 
+    @Test("rows are kept by group, apart from the history, and removed by range", arguments: Kind.allCases)
+    func rows(_ kind: Kind) throws {
+        try with(kind) { store, reopen in
+            let (one, other) = (GroupID(2), GroupID(3))
+            let rows = (0..<600).map { StoredRow(number: $0, bytes: Array("\($0)".utf8)) }
+            try store.apply([.putRows(one, rows), .putRows(other, rows), .append(key("a"), record(0))])
+            try store.sync()
+            try store.apply([.removeRows(one, [1..<3, 4..<599])])
+            store.reclaim([RowSpan(rows: 0..<600, bytes: 0)], of: one)
+            try store.sync()
+            let opened = kind == .memory ? store : try reopen()
+            #expect(try rows.filter { try opened.row($0.number, of: one) == $0.bytes }.map(\.number) == [0, 3, 599])
+            #expect(try rows.allSatisfy { try opened.row($0.number, of: other) == $0.bytes })
+            #expect(try opened.scan(one).next(bytesMax: .max) == [.append(key("a"), record(0))])
+        }
+    }
+
     @Test("ids that contain separators, or each other, are different keys", arguments: Kind.allCases)
     func separators(_ kind: Kind) throws {
         let keys = [
