@@ -56,7 +56,8 @@ public func withSimulation<Value: Sendable>(
 ) async throws -> SimulationResult<Value> {
     precondition(nodes >= 0, "a cluster of \(nodes) nodes cannot be simulated")
     return try await Simulation.run(seed: seed, limits: limits) { world in
-        try await withCluster(in: world, runCacheBytes: nil) { simulation in
+        let cache = Terminal.environment("FLOTILLA_SIMULATED_CACHE").flatMap { Int($0) }
+        return try await withCluster(in: world, runCacheBytes: cache) { simulation in
             simulation.configure = configure
             for _ in 0..<nodes { simulation.addNode(workflows: workflows, services: services) }
             if nodes > 0 { try await simulation.untilFormed() }
