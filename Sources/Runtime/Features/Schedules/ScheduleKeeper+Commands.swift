@@ -36,9 +36,15 @@ extension ScheduleKeeper {
                     && schedule.timeZone == state.schedule.timeZone && schedule.until == state.schedule.until
                 if state.schedule.overlap == .allow, schedule.overlap != .allow {
                     watch(state.recent.map(\.workflowID))
+                    if watchesRuns { state.hasUntrackedRuns = true }
                 }
                 state.schedule = schedule
                 if !mayBeOverdue || !hasSameTimes { (state.anchor, state.last, state.pauses) = (now, now, nil) }
+                if isUpgraded, !hasSameTimes, !state.queue.isEmpty {
+                    state.skipped += state.queue.count
+                    (state.queue, state.retryAt) = ([], nil)
+                    try await report(nil)
+                }
             case .command(.trigger):
                 if state.queue.isEmpty { state.holdsQueue = nil }
                 try await handle(try await context.now().nanoseconds)

@@ -18,6 +18,8 @@ extension ScheduleKeeper {
         case .queue, .allow:
             if state.queue.count >= ScheduleState.queueMax {
                 try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
+            } else {
+                try await noteBlocked(firing, "queued")
             }
             enqueue([firing])
             // A run that hangs must not stop the schedule. Firings that only catch up do not count.
@@ -31,17 +33,22 @@ extension ScheduleKeeper {
         case .cancel:
             state.skipped += state.queue.count
             state.queue = [firing]
+            try await noteBlocked(firing, "skipped")
             try await endRunning()
         }
     }
 
     private mutating func skip(_ firing: Int64) async throws {
         state.skipped += 1
+        try await noteBlocked(firing, "skipped")
+    }
+
+    private mutating func noteBlocked(_ firing: Int64, _ verb: String) async throws {
         guard isUpgraded, let running = state.running else { return }
-        let first = running.firstSkipped ?? firing
-        state.running?.firstSkipped = first
+        let first = running.firstBlocked ?? firing
+        state.running?.firstBlocked = first
         guard firing &- first >= 3_600 * Schedule.second else { return }
-        try await report("firings have been skipped for an hour or more, because '\(running.workflowID)' is still open")
+        try await report("firings have been \(verb) for an hour or more, because '\(running.workflowID)' is still open")
     }
 
     mutating func enqueue(_ firings: [Int64]) {
@@ -67,7 +74,7 @@ extension ScheduleKeeper {
         let outcome = try await context.execution.end(of: running.child, id: running.workflowID)
         if case .completed = outcome {} else if !running.isToEnd { watch([running.workflowID]) }
         state.running = nil
-        if running.firstSkipped != nil { try await report(nil) }
+        if running.firstBlocked != nil { try await report(nil) }
         if state.holdsQueue != true { try await startQueued() }
     }
 
@@ -80,15 +87,25 @@ extension ScheduleKeeper {
         }
     }
 
+    /// Why a firing cannot start although no run is `running`.
+    private enum Obstacle: Codable, Sendable {
+        case openRun(id: String)
+        case unavailableCluster
+    }
+
+    var watchesRuns: Bool { isUpgraded && !state.name.hasPrefix(InternalID.jobPrefix) }
+
+    private var router: WorkflowRouter? { context.execution.environment.context.tools.get(RunningBulk.self)?.router }
+
     mutating func watch(_ ids: [String]) {
-        guard isUpgraded, !state.name.hasPrefix(InternalID.jobPrefix) else { return }
+        guard watchesRuns else { return }
         state.watched = Array(((state.watched ?? []) + ids).suffix(ScheduleState.recentMax))
     }
 
-    /// Returns a watched run that is open, and forgets those that cannot open again.
-    private mutating func openWatchedRun() async throws -> String? {
+    /// Looks for a watched run that is open, and forgets those that cannot open again.
+    private mutating func checkWatchedRuns() async throws -> Obstacle? {
         guard let ids = state.watched, !ids.isEmpty, state.schedule.overlap != .allow else { return nil }
-        let router = context.execution.environment.context.tools.get(RunningBulk.self)?.router
+        let router = router
         let statuses = try await context.step("watched") { _ in
             await concurrently(ids) { id -> WorkflowStatus? in
                 do {
@@ -99,7 +116,30 @@ extension ScheduleKeeper {
             }
         }
         state.watched = zip(ids, statuses).filter { $1 != .completed }.map(\.0)
-        return zip(ids, statuses).first { $1?.isFinished == false }?.0
+        if let (id, _) = zip(ids, statuses).first(where: { $1?.isFinished == false }) { return .openRun(id: id) }
+        return statuses.contains(nil) ? .unavailableCluster : nil
+    }
+
+    /// Looks for an open run that began under `allow`, until none is left.
+    private mutating func checkUntrackedRuns() async throws -> Obstacle? {
+        guard state.hasUntrackedRuns == true, state.schedule.overlap != .allow else { return nil }
+        let (router, prefix) = (router, state.name + "@")
+        let obstacle = try await context.step("untracked") { _ -> Obstacle? in
+            var (filter, cursor) = (WorkflowFilter(statuses: [.running, .parked, .paused]), String?.none)
+            filter.idPrefix = prefix
+            repeat {
+                guard let page = try? await router?.list(filter, after: cursor, limit: 100), !page.isPartial else {
+                    return .unavailableCluster
+                }
+                // The children of a firing's run have the prefix too.
+                let open = page.runs.first { WallTime(rfc3339: String($0.workflowID.dropFirst(prefix.count))) != nil }
+                if let open { return .openRun(id: open.workflowID) }
+                cursor = page.next
+            } while cursor != nil
+            return nil
+        }
+        if obstacle == nil { state.hasUntrackedRuns = nil }
+        return obstacle
     }
 
     private mutating func postpone(_ firing: Int64) async throws {
@@ -109,7 +149,14 @@ extension ScheduleKeeper {
 
     /// Starts the workflow of a firing.
     private mutating func start(_ firing: Int64, isQueued: Bool = false) async throws {
-        if let open = try await openWatchedRun() {
+        var obstacle = try await checkWatchedRuns()
+        if obstacle == nil { obstacle = try await checkUntrackedRuns() }
+        switch obstacle {
+        case nil: break
+        case .unavailableCluster:
+            try await report("a firing waits, because an earlier run may be open in a cluster that does not respond")
+            return try await postpone(firing)
+        case .openRun(let open):
             try await report("firings do not start while the earlier run '\(open)' is open")
             guard isQueued || state.schedule.overlap != .skip else { return try await skip(firing) }
             try await postpone(firing)

@@ -10,8 +10,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var isToEnd = false
         /// During a backfill, when the first firing queued behind it.
         var overdueAt: Int64?
-        /// The first firing that was skipped for it.
-        var firstSkipped: Int64?
+        /// The first firing that was skipped or queued for it.
+        var firstBlocked: Int64?
     }
 
     /// A pause that began while earlier firings were overdue. It leaves out only the firings in `(start, end]`.
@@ -47,7 +47,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     package var pauses: [Pause]?
     /// The problem that the fleet's status shows.
     var reported: String?
-    /// Set from `FeatureLevel.release4` on, as are the next four. A paused schedule has no plan that would say so.
+    /// Set from `FeatureLevel.release4` on, as are the next five. A paused schedule has no plan that would say so.
     var isUpgraded: Bool?
     /// The last firing that a backfill has queued.
     var lastBackfilled: Int64?
@@ -55,8 +55,10 @@ package struct ScheduleState: Codable, Hashable, Sendable {
     var holdsQueue: Bool?
     /// When to try the first queued firing again, which waits for an admission limit or for one of `watched`.
     var retryAt: Int64?
-    /// The latest runs that may be open although they are not `running`, because they can be retried or began under `allow`.
+    /// The latest runs that may be open although they are not `running`, because they can be retried.
     var watched: [String]?
+    /// Whether runs that began under `allow` may still be open.
+    var hasUntrackedRuns: Bool?
 
     var isBackfilling: Bool {
         lastBackfilled.map { queue.contains($0) || running?.workflowID == workflowID(of: $0) } ?? false

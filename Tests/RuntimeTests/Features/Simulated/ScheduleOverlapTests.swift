@@ -1,0 +1,100 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFeatures
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Schedules with open runs", .timeLimit(.minutes(5)))
+struct ScheduleOverlapTests {
+    private typealias Samples = QueueSamples
+
+    private func schedule(_ type: String, every seconds: Int, _ overlap: ScheduleOverlap) -> Schedule {
+        var schedule = Schedule(type, everySeconds: seconds, input: 0)
+        schedule.overlap = overlap
+        return schedule
+    }
+
+    @Test("a replacement keeps the queued firings only if it has the same times", arguments: [10, 3_600])
+    func replacement(seconds: Int) async throws {
+        try await Samples.run { simulation, node in
+            try await node.createSchedule("s", schedule("held", every: 10, .queue))
+            await simulation.advance(by: .seconds(33))
+            let known = try await node.changeSchedule("s", .replace(schedule("quick", every: seconds, .queue)))
+            try await node.finish(try #require(known.running))
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.count(WorkflowFilter(type: "quick")).total == (seconds == 10 ? 2 : 0))
+        }
+    }
+
+    @Test("a schedule that no longer allows overlaps waits for an open run of any age")
+    func oldRun() async throws {
+        try await Samples.run { simulation, node in
+            try await node.start(Samples.held, id: "s@home", input: 0)
+            try await node.createSchedule("s", schedule("held", every: 2, .allow))
+            let id = try #require(try await node.changeSchedule("s", .trigger).recent.first).workflowID
+            _ = try await node.changeSchedule("s", .replace(schedule("quick", every: 2, .allow)))
+            await simulation.advance(by: .seconds(30))
+            let fired = try await node.changeSchedule("s", .replace(schedule("quick", every: 2, .skip))).fired
+            await simulation.advance(by: .seconds(10))
+            #expect(try await node.schedule("s").fired == fired)
+            try await node.finish(id)
+            await simulation.advance(by: .seconds(5))
+            #expect(try await node.schedule("s").fired > fired)
+        }
+    }
+
+    @Test("a run that has made firings wait for an hour is a problem", arguments: [ScheduleOverlap.queue, .cancel])
+    func stuck(overlap: ScheduleOverlap) async throws {
+        try await Samples.run { simulation, node in
+            try await node.createSchedule("s", schedule("held", every: 3_600, overlap))
+            let id = try #require(try await node.changeSchedule("s", .trigger).running)
+            try await node.control(id, .pause)
+            for expected in [false, true] {
+                await simulation.skip(.seconds(3_600))
+                await simulation.advance(by: .seconds(5))
+                #expect(try await node.facts(maxAge: .zero).problems.map(\.code).contains(.scheduleFailing) == expected)
+            }
+            try await node.control(id, .terminate)
+            await simulation.advance(by: .seconds(5))
+            #expect(try await node.facts(maxAge: .zero).problems.map(\.code) == [])
+        }
+    }
+
+    @Test("a firing waits while the cluster of a run that may have been retried does not respond")
+    func outage() async throws {
+        try await withSimulation(seed: 1, nodes: 10, workflows: Samples.all) { simulation in
+            try await simulation.world.wait(until: "two clusters", within: .seconds(120), every: .seconds(1)) {
+                let clusters = try await simulation.node(1).fleet().clusters
+                return clusters.count == 2 && clusters.allSatisfy { $0.voters.count == 5 && $0.slots == 2_048 }
+            }
+            try await simulation.node(1).createSchedule("s", schedule("held", every: 30, .skip))
+            let owner = try #require(await simulation.owner(of: "$schedule/s"))
+            let node = try simulation.node(owner)
+            for _ in 0..<8 {
+                let id = try #require(try await node.changeSchedule("s", .trigger).running)
+                try await node.signal(id, Samples.go, -1)
+                await simulation.advance(by: .seconds(1))
+            }
+            let fleet = try await node.fleet()
+            let lost = try #require(fleet.clusters.first { !$0.voters.contains(UInt64(owner)) }).voters
+            // The management group keeps its quorum.
+            let managers = fleet.nodes.filter { $0.role == "voter" }.map(\.id)
+            let victims = (lost.filter { !managers.contains($0) } + lost.filter(managers.contains)).prefix(3)
+            for victim in victims { simulation.crash(Int(victim)) }
+            await simulation.advance(by: .seconds(90))
+            let problem = try await node.describe("$schedule/s").info.attributes[scheduleProblemAttribute]
+            #expect(problem?.contains("does not respond") == true)
+            #expect(try await node.schedule("s").fired == 8)
+            for victim in victims { simulation.restart(Int(victim)) }
+            await simulation.advance(by: .seconds(40))
+            #expect(try await node.schedule("s").fired == 9)
+        }
+    }
+}
