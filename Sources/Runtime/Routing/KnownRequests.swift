@@ -23,6 +23,7 @@ package struct KnownRequests: Sendable {
         known.add(ControlRun.self)
         known.add(AcceptRun.self)
         known.add(ReviseRunRequest.self)
+        known.add(ReplaceProgress.self)
         known.add(PruneRun.self)
         known.add(PruneFinishedRuns.self)
         known.add(ListRuns.self)

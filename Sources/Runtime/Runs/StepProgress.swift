@@ -29,6 +29,11 @@ extension Run {
         attempts[step]?.startedAt ?? progress[step].flatMap { $0.begunAt == 0 ? nil : $0.begunAt }
     }
 
+    /// The progress of an attempt that has neither failed nor been started over by a retry.
+    package func openProgress(of step: StepKey) -> StepProgress? {
+        progress[step].flatMap { $0.begunAt != 0 && $0.attempt > attempts[step]?.effort.attempt ?? 0 ? $0 : nil }
+    }
+
     /// - Parameter progress: empty where the attempt begins.
     package mutating func note(_ progress: [UInt8], of step: StepKey, attempt: UInt32, _ context: ApplyContext) {
         guard let owner = recordingNode else { preconditionFailure("running run \(runID) has no owner") }

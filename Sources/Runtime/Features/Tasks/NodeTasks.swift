@@ -330,7 +330,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         for index in unknown where beats.indices.contains(index) {
             let token = beats[index].token
             // An owner that has just taken the run over may not have come to the task yet.
-            guard await (try? isAssigned(token)) != false else {
+            guard await (try? lookUp(token).isAssigned) != false else {
                 gone.append(token)
                 continue
             }
@@ -358,11 +358,13 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             } catch let error as WorkflowError where error.code == .unavailable {
                 // The owner is lost.
             }
-            guard try await isAssigned(token) else {
+            let (isAssigned, run) = try await lookUp(token)
+            guard isAssigned else {
                 throw WorkflowError(
                     .conflict, "this attempt is obsolete: the task has a result or another worker, or its run has ended"
                 )
             }
+            if let outcome, let run, await keep(outcome, of: token, in: run) { return }
             try await loop.sleep(for: .milliseconds(100))
         }
         throw WorkflowError(.unavailable, "the task's run currently has no owner; retry the request")
@@ -380,7 +382,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     private func owner(of token: TaskToken) -> NodeID { owners.withLock { $0[token.digest] } ?? token.node }
 
     /// Whether the run's record says that the task is this assignment's. Remembers who owns the run.
-    private func isAssigned(_ token: TaskToken) async throws -> Bool {
+    private func lookUp(_ token: TaskToken) async throws -> (isAssigned: Bool, run: WorkflowDescription?) {
         let found: WorkflowDescription
         do {
             found = try await router.perform(DescribeRun(id: token.workflowID, isBrief: true), on: token.workflowID)
@@ -388,19 +390,15 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
             let code = (error as? WorkflowError)?.code
             // This node ends, and another one will know.
             if code == .stopped { throw error }
-            return code != .notFound
+            return (code != .notFound, nil)
         }
-        guard !found.info.status.isFinished else { return false }
-        let isKnown = found.progress.contains { progress in
-            let record = try? JSONCoding.decode(TaskRecord.self, from: progress.value)
-            return record?.digest == token.digest && record?.isOver != true
-        }
+        let isKnown = found.assignment(of: token) != nil
         if isKnown, let owner = found.info.owner {
             owners.withLock { owners in
                 if owners.count >= Self.ownersMax { owners = [:] }
                 owners[token.digest] = owner
             }
         }
-        return isKnown
+        return (isKnown, found)
     }
 }

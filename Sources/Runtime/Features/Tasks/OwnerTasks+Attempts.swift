@@ -24,7 +24,8 @@ extension OwnerTasks {
     func perform(
         _ offer: TaskOffer, input: [UInt8], for workflowID: String, in step: StepContext, _ ledger: OwnerLedger
     ) async throws -> [UInt8] {
-        let last = try step.lastProgress(as: TaskRecord.self)
+        var last = try step.lastProgress(as: TaskRecord.self)
+        last?.outcome = nil
         if let last, last.attempt != step.attempt, last.isOver != true {
             // The retry policy has ended the last attempt. Its worker learns that from the record, and frees its slot.
             try await close(last, step, ledger, isResultTaken: false)
@@ -43,6 +44,9 @@ extension OwnerTasks {
                 // Given out by an owner before this one: the worker is at it, unless it is lost as well.
                 (record, assignment) = (given, assign(offer, given))
                 offer.number = takeUp(offer)
+                if let kept = step.heart.execution.keptOutcome(of: step.heart.step) {
+                    assignment.tell(.outcome(kept), now: loop.now)
+                }
                 ledger.add(assignment, record.digest, self)
             } else {
                 (record, assignment, offer.number) = try await give(

@@ -19,6 +19,8 @@ package struct TaskRecord: Codable, Hashable, Sendable {
     package var assignedAt: Int64?
     /// The numbers of the poll and of the fetch that took the task; see `MissedPolls`.
     package var polls: [UInt64]?
+    /// The outcome that the worker has reported while nothing executed the run. From `FeatureLevel.release4` on.
+    package var outcome: TaskOutcome?
 }
 
 /// What is heard of a task that a worker has, in its order.

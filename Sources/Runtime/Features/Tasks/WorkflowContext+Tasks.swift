@@ -51,7 +51,8 @@ extension WorkflowContext {
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }
         let ledger = OwnerLedger()
         do {
-            let call = StepCall(remote: step ?? name, policy: policy, target: name, input: input)
+            var call = StepCall(remote: step ?? name, policy: policy, target: name, input: input)
+            call.hasResult = { [execution] in execution.keptOutcome(of: $0)?.output != nil }
             let output = try await self.step(call) { [offer] step in
                 let bytes = try await perform(offer, input: input, in: step, ledger)
                 do {
@@ -73,6 +74,8 @@ extension WorkflowContext {
     private func perform(
         _ offer: TaskOffer, input: [UInt8], in step: StepContext, _ ledger: OwnerLedger
     ) async throws -> [UInt8] {
+        // A cancellation could interrupt a worker's call to the owner.
+        if let output = execution.keptOutcome(of: step.heart.step)?.output { return output }
         if let exchange = execution.environment.context.tools.get(NodeTasks.self) {
             return try await exchange.owned.perform(offer, input: input, for: workflowID, in: step, ledger)
         }

@@ -12,6 +12,9 @@ extension WorkflowOperation {
         package var value: [UInt8]
         package var attempt: UInt32
         package var node: NodeID
+        /// From `FeatureLevel.release4` on, the progress that `value` replaces while nothing executes the run. Such an
+        /// operation needs no epoch.
+        package var replaced: [UInt8]?
 
         package init(address: RunAddress, step: StepKey, value: [UInt8], attempt: UInt32, node: NodeID) {
             (self.address, self.step, self.value, self.attempt, self.node) = (address, step, value, attempt, node)
@@ -28,25 +31,37 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
         writer.bytes(5, value)
         writer.varint(6, UInt64(attempt))
         writer.varint(7, node.rawValue)
+        if let replaced { writer.bytesAlways(8, replaced) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var fields = StepFields()
         var (value, attempt, node) = ([UInt8](), UInt32(0), UInt64(0))
+        var replaced: [UInt8]?
         while let field = try reader.next() {
             switch field {
             case 5: value = try reader.bytes()
             case 6: attempt = try reader.uint32()
             case 7: node = try reader.varint()
+            case 8: replaced = try reader.bytes()
             default: try fields.read(field, of: Self.number, from: &reader)
             }
         }
         self.init(address: try fields.address(), step: fields.key, value: value, attempt: attempt, node: NodeID(node))
+        self.replaced = replaced
     }
 
     /// Changes nothing once the run has gone on, because a later attempt may have recorded more.
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        let isRecorded = state.update(RunKey(context.namespace, address.workflowID)) { run in
+        let key = RunKey(context.namespace, address.workflowID)
+        if let replaced {
+            guard state.runs.read(key, { $0.runID }) == address.runID,
+                state.replaceableProgress(of: step, in: key)?.value == replaced
+            else { return OperationResult(wasDone: true) }
+            state.update(key) { $0.progress[step]?.value = value }
+            return OperationResult()
+        }
+        let isRecorded = state.update(key) { run in
             guard run.runID == address.runID, run.epoch == context.ownerEpoch,
                 run.status == .paused || run.status == .terminated, run.steps[step] == nil, !run.isArchived(step)
             else { return false }
@@ -58,5 +73,15 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
             return true
         }
         return OperationResult(wasDone: isRecorded != true)
+    }
+}
+
+extension WorkflowState {
+    /// Returns the progress of a step's open attempt, unless an execution may have read it and would miss a change.
+    package func replaceableProgress(of step: StepKey, in key: RunKey) -> StepProgress? {
+        guard let run = runs[key], !run.status.isFinished, run.pausedOwner == nil, run.lease == nil,
+            !mayBeExecuting(run, key)
+        else { return nil }
+        return run.openProgress(of: step)
     }
 }

@@ -51,7 +51,7 @@ extension WorkflowOperation.ReleaseRun: ReplicatedOperation {
             if run.status == .running { running = run.sequence }
             return OperationResult()
         }
-        if isCutOff || interruptedAt == nil, state.timeoutClock.isHeld {
+        if isCutOff || interruptedAt == nil {
             state.changes.cutOff.insert(RunKey(context.namespace, address.workflowID))
         }
         if let running { state.reassign(running, at: context.time) }

@@ -68,7 +68,10 @@ extension WorkflowEngine {
 
     /// On the loop. Remembers the runs whose steps were cut off during the hold.
     func noteInterruptions(by changes: WorkflowChanges, in group: WorkflowState) {
-        guard group.timeoutClock.isHeld else { return }
+        // A run with a task stops at once, which may be before the group has recorded the hold.
+        let isEarly =
+            !changes.cutOff.isEmpty && environment.context.isFleetHeld.withLock { $0 } && isRegistered(in: group)
+        guard group.timeoutClock.isHeld || isEarly else { return }
         for key in changes.runs + changes.cutOff.sorted() where !InternalID.isInternal(key.workflowID.text) {
             guard let status = group.runs.read(key, { $0.status }) else { continue }
             environment.context.interruptedRuns.withLock { ids in

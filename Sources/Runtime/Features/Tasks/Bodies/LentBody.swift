@@ -127,6 +127,11 @@ final class LentBody: RemoteExecution {
     /// An eviction that has missed a change is followed by a new execution at once.
     private func dispatchAgain() { finish(.rests(until: nil, changes: -1, isDisturbed: false)) }
 
+    private var isFleetHeld: Bool {
+        environment.context.isFleetHeld.withLock { $0 }
+            && environment.context.featureLevel.agreed >= FeatureLevel.release4
+    }
+
     private var isOutdatedObject: Bool { tasks.newerType(ofObject: run, key, in: environment) != nil }
 
     // MARK: Referrals
@@ -180,7 +185,8 @@ final class LentBody: RemoteExecution {
                 execution.noteStopInOrder()
                 _ = try await execution.propose(execution.release)
                 return nil
-            case .released where execution.frozenAt != nil:
+            // A task has no grace period, so its execution may stop before the freeze is known.
+            case .released where execution.frozenAt != nil || isFleetHeld:
                 _ = try await execution.propose(execution.release)
                 return nil
             case .disconnected where lease != nil:

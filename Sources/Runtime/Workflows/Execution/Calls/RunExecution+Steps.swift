@@ -27,6 +27,9 @@ package struct StepCall {
     /// Called if the step returns a result from the history that should be checked for lost members.
     package var didReplay: (@Sendable () -> Void)?
 
+    /// Tells whether the step's work has succeeded before this execution, so that its closure only returns the result.
+    package var hasResult: (@Sendable (StepKey) -> Bool)?
+
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
 
@@ -97,6 +100,8 @@ extension RunExecution {
         let addedAt = positionIfAdded(record)
         defer { if let addedAt { noteEnd(of: record, addedAt: addedAt) } }
         var traits = traits(of: call, step, scope)
+        var call = call
+        if traits.hasResult { call.policy?.timeLimit = nil }
         if let position { (traits.madeAt, traits.undoCause) = (position, call.undoCause ?? scope.handledError) }
         let (reply, thrown) = try await watchingCancellation(of: record, addedAt: addedAt) {
             () -> (PendingCall.Reply, (any Error)?) in
@@ -150,6 +155,7 @@ extension RunExecution {
         traits.isNewUndo =
             call.undoCause != nil && followsRelease4 && recorded.begunAt(of: step) == nil
             && recorded.attempts[step] == nil
+        traits.hasResult = call.hasResult?(step) == true
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil

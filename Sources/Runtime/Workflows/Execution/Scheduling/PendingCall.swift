@@ -43,6 +43,9 @@ struct PendingCall {
         var listens = true
         /// An earlier owner may have started the step, so it runs even if it is cancelled first.
         var isInDoubt = false
+        /// A task or a child has succeeded before this execution. A cancellation must not hide that result, because
+        /// the function registers its undo step only after it.
+        var hasResult = false
         /// Whether a pause or a shutdown waits for the step.
         var hasGracePeriod = true
         /// The step is in doubt and has a retry policy, which the run's cancellation does not cut short.

@@ -70,6 +70,7 @@ extension RunExecution {
             var traits = traits
             traits.isInDoubt = traits.isInDoubt && state.scheduler.deliveredUntil <= recorded.interruptedAt
             traits.keepsRetrying = traits.wasInDoubt || traits.keepsRetrying && traits.isInDoubt
+            if traits.hasResult, kind == .step { traits.isInDoubt = true }
             let isToBeWatched = kind == .step && known == nil && !state.isWatched
             if isToBeWatched { state.isWatched = true }
             let isLast = isLast && state.foreign?.function.allowsShortcut != false

@@ -1,0 +1,90 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRuns
+@testable import FlotillaTasks
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Tasks that end during a hold or a pause", .timeLimit(.minutes(5)))
+struct HeldTaskTests {
+    private let effects = Notes()
+
+    private var order: Workflow<Int, Int> {
+        Workflow("order", version: 1) { [effects] _, context in
+            var retry = RetryPolicy(attempts: 1)
+            retry.timeLimit = .seconds(90)
+            return try await context.compensating { [retry] scope in
+                let charge: Int = try await context.withTimeout(.seconds(90)) {
+                    try await context.task("a", input: 0, retry: retry)
+                }
+                scope.undo("refund") { _ in effects.add("refund \(charge)") }
+                try await context.step("ship") { _ in effects.add("ship \(charge)") }
+                return charge
+            }
+        }
+    }
+
+    private func withTask(
+        onWorker: Bool, _ body: @escaping @Sendable (SimulatedCluster, Node, TaskToken) async throws -> Void
+    ) async throws {
+        try await withSimulation(seed: 1, nodes: 3, workflows: onWorker ? [] : [order]) { simulation in
+            try await simulation.untilFormed()
+            try await SimulatedBodyWorkers().run(onWorker ? ["v"] : [], [order], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(order, id: "r", input: 0)
+                try await body(simulation, simulation.node(1), simulation.take("a").token)
+            }
+        }
+    }
+
+    @Test("a hold names a run whose task is still running", arguments: [false, true])
+    func named(onWorker: Bool) async throws {
+        try await withTask(onWorker: onWorker) { simulation, node, _ in
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.holdStatus().interruptedRuns == ["r"])
+        }
+    }
+
+    @Test(
+        "a result is kept without its worker, and counts despite a cancellation or an expired timeout",
+        arguments: [["hold"], ["pause"], ["hold", "cancel"], ["hold", "pause", "cancel"]], [false, true])
+    func result(actions: [String], onWorker: Bool) async throws {
+        try await withTask(onWorker: onWorker) { simulation, node, token in
+            if actions.contains("hold") { try await node.holdFleet() }
+            if actions.contains("pause") { try await node.control("r", .pause) }
+            await simulation.advance(by: .seconds(2))
+            for value in ["7", "8"] { try await node.forWorkers.finishTask(token, .json(value)) }
+            if actions.contains("cancel") { try await node.control("r", .cancel) }
+            await simulation.advance(by: .seconds(100))
+            #expect(effects.lines.isEmpty)
+            if actions.contains("hold") { try await node.resumeFleet() }
+            try await node.control("r", .resume)
+            _ = try await simulation.untilFinished("r")
+        }
+        #expect(effects.lines == [actions.contains("cancel") ? "refund 7" : "ship 7"])
+    }
+
+    @Test(
+        "a failure or an undecodable result is kept too, and a retry runs the task again",
+        arguments: [TaskOutcome.refused, .json("[]")], [false, true])
+    func failure(outcome: TaskOutcome, onWorker: Bool) async throws {
+        try await withTask(onWorker: onWorker) { simulation, node, token in
+            try await node.control("r", .pause)
+            await simulation.advance(by: .seconds(2))
+            try await node.forWorkers.finishTask(token, outcome)
+            try await node.control("r", .resume)
+            await simulation.advance(by: .seconds(2))
+            try await node.control("r", .retry)
+            try await simulation.finish(simulation.take("a").token, .json("9"))
+            _ = try await simulation.untilFinished("r")
+        }
+        #expect(effects.lines == ["ship 9"])
+    }
+}
