@@ -62,6 +62,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case retried
         /// A retry has forgotten the failure or the cancellation of this step.
         case redone
+        /// A retry after the run's timeout has restarted the open timeouts.
+        case restarted
         /// At a retry, this checkpoint or stream had as many values as the occurrence says. No later call takes one of them.
         case written
         /// This step has failed in the cleanup before the run continued as new.

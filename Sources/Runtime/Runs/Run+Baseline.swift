@@ -64,6 +64,8 @@ extension Run {
 }
 
 extension ReplayMarker {
+    static let restarted = ReplayMarker(.restarted, RecordKey(.step, StepKey("timeouts", 0)))
+
     package static func retried(at time: Int64) -> ReplayMarker {
         ReplayMarker(.retried, RecordKey(.step, StepKey("failure", UInt64(clamping: time))))
     }

@@ -80,7 +80,8 @@ extension ReplayMarker {
             "cleanup could not wait for '\(call.key.name)', because the next execution receives the messages; wait before "
                 + "you continue as new"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
-        case .retried, .redone, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced, .inDoubt,
+        case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
+            .inDoubt,
             .awaited,
             .inexact,
             .stale,

@@ -214,7 +214,7 @@ package struct Run: Sendable {
     /// The processes that its code has ended.
     @Sparse package var traps: RunTraps?
     @Sparse private var interruption: Interruption?
-    /// Set while the run is failed, unless its owner was too old to compute one.
+    /// Set while the run is failed, unless its owner was too old to compute one. A cancelled run may have one too.
     @Sparse package var retryPlan: RetryPlan?
     /// Nil for a run without start options.
     @Sparse package var gate: RunGate?

@@ -12,7 +12,10 @@ extension WorkflowState {
         else {
             throw absence(of: key)
         }
-        if let plan, plan.isCompensated { throw Self.refusal(toRetry: key.workflowID.text, plan) }
+        if let plan, plan.isCompensated {
+            let isTimedOut = runs.read(key) { $0.isStoppedByTimeout } == true
+            throw Self.refusal(toRetry: key.workflowID.text, plan, isTimedOut: isTimedOut)
+        }
         if runs.read(key, { $0.isClosingChildrenAfterTimeout }) == true {
             throw Refused(
                 .wrongState,
@@ -46,12 +49,14 @@ extension WorkflowState {
         assign(sequence)
     }
 
-    private static func refusal(toRetry id: String, _ plan: RetryPlan) -> Refused {
+    private static func refusal(toRetry id: String, _ plan: RetryPlan, isTimedOut: Bool) -> Refused {
+        let otherwise =
+            isTimedOut ? "fork it from the first step that was undone, or start a new run" : "start a new run instead"
         let remedy =
             plan.forkStep.map {
                 "start the scope over with: flotilla workflow fork \(quoted(id)) --from \(quoted("\($0)"))"
             }
-            ?? "start a new run instead"
+            ?? otherwise
         return Refused(
             .wrongState,
             "workflow '\(id)' ran its compensations, so a retry would continue after steps that were undone; \(remedy)")
@@ -83,8 +88,22 @@ extension Run {
 
     fileprivate mutating func withdrawCancellation(_ plan: RetryPlan, _ context: ApplyContext) {
         if let time = steps.remove(.endRequest)?.recordedAt {
-            acceptHistory(afterFailureAt: time, redoing: plan.interruptedSteps, context)
+            let backoffs = attempts.sorted().filter { $0.value.nextAt != nil && openProgress(of: $0.key) == nil }.map(
+                \.key
+            )
+            .filter { !plan.interruptedSteps.contains($0) }
+            acceptHistory(afterFailureAt: time, redoing: plan.interruptedSteps + backoffs, context)
+            for (key, timer) in timers.sorted()
+            where timer.firedAt ?? .min > time && Timer.isTimeout(timer.fingerprint, name: key.name) {
+                timers.update(key) { $0.firedAt = nil }
+            }
+            // As after a failure, these start over when the run executes again.
+            for step in backoffs { forgetAttempts(at: step) }
+            for timer in retryPlan?.timers ?? [] where timers[timer]?.firedAt == nil { timers.remove(timer) }
         }
+        // The other records must stay: a step may be in doubt, and the function may have left a timeout in time.
+        restartTimeouts(of: self, context)
+        record(Array("true".utf8), as: ReplayMarker.restarted.key, context)
         for step in plan.interruptedSteps { attempts.remove(step) }
         (cancellation, intervention, isClosedByParentsTimeout) = (nil, nil, false)
     }
@@ -155,7 +174,7 @@ extension Run {
         }
     }
 
-    static func isCompletion(_ end: [UInt8]) -> Bool {
+    package static func isCompletion(_ end: [UInt8]) -> Bool {
         (try? JSONText(parsing: end))?.members["status"] == .integer(Int64(WorkflowStatus.completed.rawValue))
     }
 }

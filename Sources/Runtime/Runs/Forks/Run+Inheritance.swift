@@ -34,8 +34,9 @@ extension Run {
     mutating func restartTimeouts(of source: Run, _ context: ApplyContext) {
         for (key, timer) in timers.sorted()
         where timer.firedAt == nil && Timer.isTimeout(timer.fingerprint, name: key.name) {
-            // A source that is a fork has restarted it too.
-            let start = timer.deadline > source.startedAt ? max(timer.startedAt, source.startedAt) : timer.startedAt
+            // A source that is a fork, or was retried after its timeout, has restarted it too.
+            let start = [source.startedAt, source.restartedAt].filter { $0 < timer.deadline }.reduce(
+                timer.startedAt, max)
             timers.update(key) {
                 $0.deadline = max($0.deadline, context.time(after: max(0, $0.deadline &- start)))
             }

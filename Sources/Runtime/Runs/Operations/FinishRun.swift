@@ -15,7 +15,7 @@ extension WorkflowOperation {
     package struct FinishRun: Hashable, Sendable {
         package var address: RunAddress
         package var result: RunResult
-        /// Comes with a failure, from `FeatureLevel.release3` on.
+        /// Comes with a failure, from `FeatureLevel.release3` on, and may come with a cancellation from `release4` on.
         package var retryPlan: RetryPlan?
     }
 
@@ -85,7 +85,7 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
                 run.status = .failed
                 run.failure = failure
                 run.retryPlan = retryPlan
-            case .cancelled: run.status = .cancelled
+            case .cancelled: (run.status, run.retryPlan) = (.cancelled, retryPlan)
             }
             guard context.featureLevel >= FeatureLevel.release4 else { return }
             answer.unreceivedCount = run.unreceivedCount

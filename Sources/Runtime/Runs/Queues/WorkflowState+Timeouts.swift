@@ -61,6 +61,9 @@ extension Run {
     /// The same, also for the timeout of an ancestor.
     package var isStoppedByTimeout: Bool { isTimedOut || isClosedByParentsTimeout && status != .completed }
 
+    /// When the run was last retried after its timeout. The timeouts inside it that were open then count from that time.
+    package var restartedAt: Int64 { steps[ReplayMarker.restarted.key]?.recordedAt ?? .min }
+
     fileprivate var hasUndeliveredCancellation: Bool { cancellation != nil && steps[.endRequest] == nil }
 
     fileprivate var awaitsWorkerToCleanUp: Bool {
@@ -78,12 +81,10 @@ extension Run {
         // Unless one of them has hung, the run was terminated in its cleanup, which may have no record yet.
         plan.isCompensated = status == .terminated && running.allSatisfy { outcome(of: RecordKey(.step, $0)) != nil }
         archives?.visit { if $1.lastAt > time { plan.isCompensated = true } }
-        var firstStepAt = time
+        // A fork cannot begin after the cancellation.
+        if let first = retryPlan?.forkStep, steps[first]?.recordedAt ?? .min < time { plan.forkStep = first }
         steps.visit { key, step in
             if step.recordedAt > time, !running.contains(key), !InnerKey.isInner(key) { plan.isCompensated = true }
-            if RecordKey(.step, key).isEffect, step.recordedAt < firstStepAt {
-                (plan.forkStep, firstStepAt) = (key, step.recordedAt)
-            }
         }
         for (key, failed) in attempts.sorted() where failed.failedAt > time {
             if !running.contains(key) { plan.isCompensated = true }

@@ -14,6 +14,8 @@ extension RunExecution {
             result = .success(try environment.codec.encode(output))
         } catch let error where isCancellation(error) || wrapsCancellation(error) {
             result = .cancelled
+            let found = state.withLock { $0.failures }.plan(after: error)
+            if followsRelease4, found.isCompensated || !found.timers.isEmpty { plan = found }
         } catch let error as WorkflowError where error.code == .undecodableInput && hasLostInput {
             _ = stopForMismatch(error, at: nil)
             return

@@ -262,4 +262,58 @@ struct RunTimeoutTests {
             #expect(try await node.running().failedRuns.totals["tidy"] == 1)
         }
     }
+
+    @Test("a retry starts the timeouts inside the run over", arguments: ["backoff", "hung", "queued"], [false, true])
+    func innerTimeouts(outage: String, isTotal: Bool) async throws {
+        let isDown = Lock(true)
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.withTimeout(.seconds(1), name: "early") { try await context.step("quote") { _ in } }
+            var policy = RetryPolicy(attempts: nil)
+            if isTotal { policy.timeLimit = .seconds(20) }
+            return try await context.withTimeout(.seconds(isTotal ? 900 : 20)) { [policy] in
+                try await context.step("charge", retry: policy) { step in
+                    let isDown = isDown.withLock { $0 }
+                    if isDown, outage != "hung" { throw Samples.Refusal() }
+                    try await step.clock.sleep(for: .seconds(isDown ? 900 : 1))
+                    return 1
+                }
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order.strict()]) { simulation in
+            let node = try simulation.node(1)
+            var options = Self.options
+            options.queue = "q"
+            try await node.setQueue("q", .init(concurrency: 1))
+            try await node.start(order, id: "r", input: 0, options: options)
+            for isLast in [false, true] {
+                await simulation.advance(by: .seconds(40))
+                try #require(try await node.count().timedOut == 1)
+                isDown.withLock { $0 = !isLast }
+                if isLast, outage == "queued" { try await node.setQueue("q", .init(concurrency: 0)) }
+                try await node.control("r", .retry)
+            }
+            await simulation.advance(by: .seconds(40))
+            try await node.setQueue("q", .init(concurrency: 1))
+            #expect(try await simulation.result(of: "r", as: Int.self, timeout: .seconds(30)) == 1)
+        }
+    }
+
+    @Test("a refused retry suggests no fork from before the compensated scope", arguments: [0, 100])
+    func forkStep(seconds: Int) async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.step("mail") { _ in }
+            return try await context.compensating { scope in
+                try await context.step("charge") { _ in }
+                scope.undo("refund") { try await $0.clock.sleep(for: .seconds(seconds)) }
+                return try await context.receive(Samples.go)
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(20))
+            let error = await #expect(throws: WorkflowError.self) { try await node.control("r", .retry) }
+            #expect(error?.message.contains(seconds == 0 ? "--from charge#0" : "first step that was undone") == true)
+        }
+    }
 }

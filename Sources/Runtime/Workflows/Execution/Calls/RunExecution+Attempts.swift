@@ -38,7 +38,7 @@ extension RunExecution {
             let reply = try await nextAttempt(at: step, nextAt)
             guard case .begin = reply else { return (reply, nil) }
         }
-        var (begunAt, heart) = (recorded.begunAt(of: step), StepHeart?.none)
+        var (begunAt, heart) = (recorded.begunAt(of: step).map { max($0, recorded.restartedAt) }, StepHeart?.none)
         var attempt = first
         while true {
             // No effects of a run that is being stopped.

@@ -84,7 +84,9 @@ extension RunExecution {
     {
         var traits = PendingCall.Traits()
         (traits.listens, traits.overdue) = (listens, overdue(timer: timer))
-        if traits.overdue != nil, let known = recorded.timers[timer], known.startedAt > recorded.replayBaseline {
+        if traits.overdue != nil, let known = recorded.timers[timer],
+            max(known.startedAt, recorded.restartedAt) > recorded.replayBaseline
+        {
             traits.hasExpired =
                 Run.Timer.isTimeout(known.fingerprint, name: timer.name)
                 && known.deadline < environment.loop.wallNow.nanoseconds
