@@ -55,6 +55,47 @@ package struct ActOnRun: RunRequest {
     }
 }
 
+/// Asks whether a run has compensated for a child. Sent only from `FeatureLevel.release4` on.
+struct CheckCompensation: RunRequest {
+    static let name = "check-compensation"
+    var id: String
+    /// Nil only asks for the run's parent.
+    var link: RunRelations.Parent?
+
+    struct Reply: Codable, Sendable {
+        var hasCompensated: Bool
+        /// Nil unless the run has ended without success, and has not abandoned the child.
+        var parent: RunRelations.Parent?
+    }
+
+    var subject: String? { id }
+    func perform(on engine: WorkflowEngine) async throws -> Reply {
+        let run = try await engine.recordedRun(RunKey(defaultNamespace, id))
+        let isRelated = link.map { $0.runID == run.runID && run.relations?.children[$0.child]?.policy != .abandon }
+        let hasFailed = run.status.isFinished && run.status != .completed
+        return Reply(
+            hasCompensated: link.map(run.hasCompensated) == true,
+            parent: isRelated != false && hasFailed ? run.relations?.parent : nil)
+    }
+}
+
+extension WorkflowRouter {
+    /// Returns the ancestor that has compensated for a failed run, if one has and is still retained.
+    package func compensatedAncestor(of id: String) async throws -> String? {
+        var request = CheckCompensation(id: id)
+        do {
+            while true {
+                let reply = try await perform(request, on: request.id)
+                if reply.hasCompensated { return request.id }
+                guard let parent = reply.parent, !InternalID.isInternal(parent.workflowID) else { return nil }
+                request = CheckCompensation(id: parent.workflowID, link: parent)
+            }
+        } catch let error as WorkflowError where error.code == .notFound {
+            return nil
+        }
+    }
+}
+
 /// Asks how many runs have ever left a group.
 package struct CountDepartures: RunRequest {
     package static let name = "departures"

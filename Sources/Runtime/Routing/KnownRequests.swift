@@ -31,6 +31,7 @@ package struct KnownRequests: Sendable {
         known.add(CountRuns.self)
         known.add(ActOnRun.self)
         known.add(CountDepartures.self)
+        known.add(CheckCompensation.self)
         known.add(ReportChildEnd.self)
         known.add(CloseChild.self)
         known.add(ForkRunRequest.self)

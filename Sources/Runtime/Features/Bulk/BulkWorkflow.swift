@@ -69,6 +69,8 @@ private struct BulkRunner {
         var runID: RunID?
         /// Set for the retry of a child that has timed out.
         var parent: String?
+        /// Set for the retry of any child, from `FeatureLevel.release4` on.
+        var checksAncestors: Bool?
     }
 
     private struct Batch: Codable, Sendable {
@@ -197,18 +199,23 @@ private struct BulkRunner {
                 return missed.contains(router.directory.name(of: home))
             }
             if page.isPartial { batch.unavailable = page.unavailable }
+            let checksAncestors = isRetry && router.core.featureLevel.agreed >= FeatureLevel.release4
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
-                Target(id: $0.workflowID, runID: $0.runID, parent: retriesTimeout(of: $0) ? $0.parent : nil)
+                Target(
+                    id: $0.workflowID, runID: $0.runID, parent: retriesTimeout(of: $0) ? $0.parent : nil,
+                    checksAncestors: checksAncestors && $0.parent != nil ? true : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }
         return batch
     }
 
+    private var isRetry: Bool { state.order.target == nil && state.order.action == .retry }
+
     private func retriesTimeout(of run: WorkflowInfo) -> Bool {
         let order = state.order
         let selectsTimeouts = order.filter.attributes[QueueAttribute.timedOut.text] == QueueAttribute.yes.text
-        return order.target == nil && order.action == .retry && (selectsTimeouts || run.status != .failed)
+        return isRetry && (selectsTimeouts || run.status != .failed)
     }
 
     private func isOwn(_ id: String) -> Bool { ExecutionID.run(of: id) ?? id == context.workflowID }
@@ -256,6 +263,10 @@ private struct BulkRunner {
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         }
         do {
+            if target.checksAncestors == true, let ancestor = try await router.compensatedAncestor(of: target.id) {
+                let message = "'\(ancestor)' has compensated for it; fork that run, or retry this one by its ID"
+                return .refused(BulkOperation.Failure(id: target.id, message: message))
+            }
             let request = ActOnRun(id: target.id, runID: target.runID, order: state.order)
             return .reply(try await router.perform(request, on: target.id))
         } catch let error as WorkflowError {
