@@ -113,9 +113,12 @@ extension RunExecution {
         }
         let position = state.withLock { $0.scheduler.position.ofRecords }
         let watcher = PendingCall.Watcher(child: child, check: look)
-        let traits = PendingCall.Traits(mayBeOver: { [self] in
+        var traits = PendingCall.Traits(mayBeOver: { [self] in
             recorded.relations?.children[child]?.end != nil || state.withLock { $0.mayHaveNewChildEnd }
         })
+        if let end = recorded.relations?.children[child]?.end, cancel.isMade, followsRelease4 {
+            traits.hasResult = Run.isCompletion(end)
+        }
         let reply = try await schedule(record, .wait, watcher: watcher, traits: traits) { [self] in
             guard !isOrphan(child) else {
                 note(

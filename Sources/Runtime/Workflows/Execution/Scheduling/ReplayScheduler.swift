@@ -26,6 +26,9 @@ struct ReplayScheduler {
     private var overdue = OrderedMap<Deadline, RecordKey>()
     /// The number of calls with `Traits.hasExpired`.
     private var expiredTimeouts = 0
+    /// The number of waits with `Traits.hasResult`, and those of them that have not started.
+    private var completedChildren = 0
+    private var untakenChildren = OrderedMap<UInt64, RecordKey>()
     private var undoStarts = UndoStarts()
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
@@ -157,6 +160,10 @@ extension ReplayScheduler {
         calls.insert(call, for: key)
         if kind == .record { openRecords += 1 }
         if traits.hasExpired { expiredTimeouts += 1 }
+        if traits.hasResult, kind == .wait {
+            completedChildren += 1
+            untakenChildren.insert(key, for: lastNumber)
+        }
         if let wait = traits.overdue { overdue.insert(key, for: Deadline(time: wait.deadline, number: lastNumber)) }
         if traits.isNewUndo, known == nil { undoStarts.insert(key, number: lastNumber) }
         if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
@@ -201,6 +208,10 @@ extension ReplayScheduler {
         new.remove(call.number)
         if call.kind == .record { openRecords -= 1 }
         if call.traits.hasExpired { expiredTimeouts -= 1 }
+        if call.traits.hasResult, call.kind == .wait {
+            completedChildren -= 1
+            untakenChildren.remove(call.number)
+        }
         if let wait = call.traits.overdue { overdue.remove(Deadline(time: wait.deadline, number: call.number)) }
         if call.traits.isNewUndo { undoStarts.remove(call.number) }
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
@@ -214,6 +225,7 @@ extension ReplayScheduler {
         let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
         (watchers, overdue, openRecords, expiredTimeouts) = (CallWatchers(), OrderedMap(), 0, 0)
+        (completedChildren, untakenChildren) = (0, OrderedMap())
         return waiters
     }
 
@@ -437,6 +449,10 @@ extension ReplayScheduler {
         }
         if let (_, key) = mutated(.tellsOutOfOrder) ? ready.elements.last ?? first : first { return deliver(key) }
         guard !isReplay else { return .settled }
+        if cancellation.isRequested, completedChildren > 0 {
+            guard let (number, key) = untakenChildren.first else { return .none }
+            return begin(key, number)
+        }
         if cancellation.isRequested, let action = recordCancellation() { return action }
         guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : nextToStart,
             !undoStarts.delays(number), !isShuttingDown || calls[key]?.kind != .step
@@ -446,7 +462,8 @@ extension ReplayScheduler {
 
     /// Whether all that can be delivered are messages that came after the cancellation, and that no execution has received.
     private func isLate(_ first: EventPosition) -> Bool {
-        guard let lateMessagesAfter, !isReplay, first.time > lateMessagesAfter, first.time < .max,
+        guard let lateMessagesAfter, !isReplay, completedChildren == 0, first.time > lateMessagesAfter,
+            first.time < .max,
             deliveredUntil < first.time - 1
         else { return false }
         return ready.elements.allSatisfy { $0.value.kind == .receipt && !inbox.hasReceipt($0.value.key) }
@@ -515,6 +532,7 @@ extension ReplayScheduler {
 
     private mutating func begin(_ key: RecordKey, _ number: UInt64) -> Action {
         new.remove(number)
+        if completedChildren > 0 { untakenChildren.remove(number) }
         return calls.update(key) { $0.begin() } ?? .none
     }
 
