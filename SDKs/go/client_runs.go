@@ -174,7 +174,7 @@ func (c *Client) Delete(ctx context.Context, id string) error {
 	return c.command(ctx, "DELETE", runPath(id), nil)
 }
 
-// Filter selects runs. Zero fields select all.
+// Filter selects runs. Zero fields select all. Client.Search adds further conditions.
 type Filter struct {
 	Status, Type, IDPrefix     string
 	Attributes                 map[string]string
@@ -201,7 +201,7 @@ func (f Filter) parameters() object {
 // List calls visit for each run that matches, and stops at its first error. If a part of the fleet did not answer, it
 // visits the other runs and returns ErrUnavailable.
 func (c *Client) List(ctx context.Context, filter Filter, visit func(RunInfo) error) error {
-	return visitPages(ctx, c, path("workflows"), filter.parameters(), "workflows", visit)
+	return c.Search(filter).List(ctx, visit)
 }
 
 // visitPages visits the elements of the named member in all pages of a list.
@@ -244,14 +244,7 @@ func partial(unavailable []string) error {
 
 // Count returns the number of matching runs for each status.
 func (c *Client) Count(ctx context.Context, filter Filter) (map[string]int, error) {
-	reply, err := get[struct {
-		ByStatus    map[string]int
-		Unavailable []string
-	}](ctx, c, withQuery(path("workflow-count"), filter.parameters()))
-	if err != nil {
-		return nil, err
-	}
-	return reply.ByStatus, partial(reply.Unavailable)
+	return c.Search(filter).Count(ctx)
 }
 
 // Event is one record of a run's history.

@@ -15,7 +15,7 @@ from ._runs import Run, signal_members
 from ._saved_values import UNDECLARED
 from ._session import WAIT, Document, addresses, decoded, members, path
 from ._workflows import StartOptions, Workflow, identify, input_codec
-from .errors import Conflict, Unavailable
+from .errors import Conflict, InvalidInput, Unavailable
 
 S = TypeVar("S")
 In = TypeVar("In")
@@ -49,12 +49,42 @@ class RunFilter(TypedDict, total=False):
     attributes: Mapping[str, str]
     started_from: datetime
     started_before: datetime
+    finished_from: datetime
+    finished_before: datetime
+    #: The ID of the workflow whose children match.
+    parent: str
+    #: The `key` that runs were started with in a queue.
+    queue_key: str
+    #: The texts that attributes must start with.
+    attribute_prefixes: Mapping[str, str]
+    #: The lowest values of attributes. A decimal number matches only numbers, by value. Other texts compare by bytes.
+    attributes_from: Mapping[str, str]
+    #: The values that attributes must be below, compared in the same way.
+    attributes_before: Mapping[str, str]
     #: Whether to include the runs behind objects, schedules and jobs.
     internal: bool
 
 
+_COMPARISONS = {
+    "attribute_prefixes": "attributePrefix",
+    "attributes_from": "attributeFrom",
+    "attributes_before": "attributeBefore",
+}
+
+
+def _comparison(keyword: str, name: str, value: str | None) -> str:
+    if not name or "=" in name or value in (None, ""):
+        raise InvalidInput(f"{keyword} needs a name without '=' and a value, not {name!r}: {value!r}")
+    return f"{name}={value}"
+
+
 def _query(filter: RunFilter) -> Document:
     given: Document = {"internal": False, **filter}
+    for keyword in ("finished_from", "finished_before", "parent", "queue_key", *_COMPARISONS):
+        if keyword in given and not given[keyword]:
+            raise InvalidInput(f"{keyword} is {given[keyword]!r}; give it a value, or leave it out")
+    for keyword, parameter in _COMPARISONS.items():
+        given[parameter] = [_comparison(keyword, *entry) for entry in given.pop(keyword, {}).items()]
     if "workflow" in given:
         given["type"] = identify(given.pop("workflow"), None)[0]
     given["attribute"] = [f"{name}={value}" for name, value in given.pop("attributes", {}).items()]

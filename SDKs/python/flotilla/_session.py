@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 from . import _frames as frames
 from ._connection import LOG_LEVELS, node_log
 from ._decoding import Decoder, convert_output, parse
-from ._encoding import duration, encode, moment, options, present
+from ._encoding import duration, encode, moment, options, present, warn
 from ._execution import running
 from ._host import Definition, Host
 from ._objects import Object
@@ -21,6 +21,11 @@ from .errors import AlreadyRunning, InvalidInput, Stopped, Unavailable, Undecoda
 
 # Another thread may be about to run that loop.
 _IDLE_LOOP_SECONDS = 5.0
+
+_BULK_REQUESTS = ("POST /v1/bulk/", "POST /v1/jobs/retry?", "DELETE /v1/workflows?")
+_STRICT_FILTERS = frozenset(
+    ("finishedFrom", "finishedBefore", "parent", "queueKey", "attributePrefix", "attributeFrom", "attributeBefore")
+)
 
 #: An object of the HTTP API.
 Document = dict[str, Any]
@@ -65,6 +70,18 @@ def members(given: Mapping[str, object]) -> Document:
     """Converts keywords to members of the HTTP API: `time_zone` becomes `timeZone`, and a timedelta becomes text."""
     words = {name: name.rstrip("_").split("_") for name, value in given.items() if value is not None}
     return {parts[0] + "".join(map(str.title, parts[1:])): _plain(given[name]) for name, parts in words.items()}
+
+
+def _check_selection(request: str, query: Mapping[str, object]) -> None:
+    """Reports the parameters that a bulk request would lose. Those that version 0.2.0 had are only logged."""
+    if not f"{request}?".startswith(_BULK_REQUESTS):
+        return
+    for name, value in query.items():
+        if value is None or not urlencode({name: value}, doseq=True):
+            problem = f"{name} has no value, so it does not limit {request}; give it one, or leave it out"
+            if name in _STRICT_FILTERS:
+                raise InvalidInput(problem)
+            warn(problem)
 
 
 def addresses(join: str | Iterable[str] | None) -> str | None:
@@ -215,6 +232,7 @@ class Session:
         given = {
             name: int(value) if isinstance(value, bool) else _plain(value) for name, value in (query or {}).items()
         }
+        _check_selection(f"{method.upper()} {path}", given)
         if text := urlencode(present(**given), doseq=True, quote_via=quote):
             path += ("&" if "?" in path else "?") + text
         response = await self._send(

@@ -43,7 +43,7 @@ public final class RunFilter {
 
     /** Matches runs that have an attribute with this value. */
     public RunFilter attribute(String name, String value) {
-        return new RunFilter(json.with("attributes", json.get("attributes").with(name, value)));
+        return new RunFilter(json.with("attribute", json.get("attribute").with(name, value)));
     }
 
     /** Matches runs that started at or after a time. */
@@ -56,6 +56,44 @@ public final class RunFilter {
         return new RunFilter(json.with("startedBefore", time));
     }
 
+    /** Matches runs that finished at or after a time, which must not be null. */
+    public RunFilter finishedFrom(Instant time) {
+        return with("finishedFrom", time);
+    }
+
+    /** Matches runs that finished before a time, which must not be null. */
+    public RunFilter finishedBefore(Instant time) {
+        return with("finishedBefore", time);
+    }
+
+    /** Matches the children of the workflow with an ID, which must not be empty. */
+    public RunFilter parent(String id) {
+        return with("parent", id);
+    }
+
+    /** Matches runs that were started in a queue with a key, which must not be empty. */
+    public RunFilter queueKey(String key) {
+        return with("queueKey", key);
+    }
+
+    /** Matches runs with an attribute that begins with a prefix, which must not be empty. */
+    public RunFilter attributePrefix(String name, String prefix) {
+        return withAttribute("attributePrefix", name, prefix);
+    }
+
+    /**
+     * Matches runs with an attribute that is at least a bound, which must not be empty. A bound that is a decimal
+     * number matches only numbers, by their value. Any other bound compares the bytes of texts.
+     */
+    public RunFilter attributeFrom(String name, String bound) {
+        return withAttribute("attributeFrom", name, bound);
+    }
+
+    /** Matches runs with an attribute that is below a bound. See {@link #attributeFrom}. */
+    public RunFilter attributeBefore(String name, String bound) {
+        return withAttribute("attributeBefore", name, bound);
+    }
+
     /** Sets whether the runs behind objects, schedules and jobs match. */
     public RunFilter internal(boolean matches) {
         return new RunFilter(json.with("internal", matches ? 1 : 0));
@@ -63,9 +101,28 @@ public final class RunFilter {
 
     String query() {
         var query = new StringJoiner("&");
-        json.with("attributes", null).strings().forEach((name, value) -> query.add(name + "=" + Names.escape(value)));
-        json.get("attributes").strings()
-                .forEach((name, value) -> query.add("attribute=" + Names.escape(name + "=" + value)));
+        json.members().forEach((parameter, given) -> {
+            if (parameter.startsWith("attribute")) {
+                given.strings().forEach((name, value) -> query.add(parameter + "=" + Names.escape(name + "=" + value)));
+            } else {
+                query.add(parameter + "=" + Names.escape(given.asText()));
+            }
+        });
         return query.toString();
+    }
+
+    private RunFilter with(String parameter, Object value) {
+        return new RunFilter(json.with(parameter, required(parameter, value)));
+    }
+
+    private RunFilter withAttribute(String parameter, String name, String value) {
+        Check.that(name != null && !name.isEmpty() && !name.contains("="), parameter + " needs a name without '='");
+        return with(parameter, json.get(parameter).with(name, required(parameter, value)));
+    }
+
+    /** An empty value would count as no condition, and select more runs. */
+    private static Object required(String parameter, Object value) {
+        Check.that(value != null && !"".equals(value), "the value of " + parameter + " is null or empty");
+        return value;
     }
 }
