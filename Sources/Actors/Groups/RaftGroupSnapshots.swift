@@ -48,7 +48,10 @@ struct SnapshotState {
     private static let largeLog: UInt64 = 128 << 20
 
     /// The same for `PagedStateMachine.turnover`. A snapshot also frees the disk space of what has gone.
-    func isLarge(turnover: Int) -> Bool { UInt64(turnover) > max(Self.largeLog / 2, bytes / 2) }
+    func isLarge(turnover: Int) -> Bool {
+        // A very large snapshot is one of a state that is still moving to disk, and soon outdated.
+        UInt64(turnover) > max(16 << 20, min(2 * bytes, 64 << 20), bytes / 2)
+    }
 }
 
 /// The transfers of one group, in both directions.

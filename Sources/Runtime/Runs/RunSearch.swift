@@ -16,11 +16,13 @@ package struct RunSearch: Sendable {
     private static let termsMax = 32
 
     private let filter: WorkflowFilter
+    /// A part of the filter, prepared once.
+    private let conditions: [AttributeCondition]
     private var candidates = Candidates.all
 
     /// Chooses the candidates among the resident runs. Not for a loop.
     package init(_ filter: WorkflowFilter, in state: WorkflowState) {
-        self.filter = filter
+        (self.filter, conditions) = (filter, filter.attributeConditions)
         var unions: [Set<RunIndex.Term>] = filter.attributeTerms.map { [$0] }
         if let type = filter.type {
             unions.append([RunIndex.Term(type: type)])
@@ -31,6 +33,9 @@ package struct RunSearch: Sendable {
         // Dormant runs that look parked are indexed as running.
         if filter.status != nil || filter.statuses != nil, !filter.includes(.parked) || state.unservedNeeds.isEmpty {
             unions.append(Set(WorkflowStatus.allCases.filter { filter.includes($0) }.map { RunIndex.Term($0) }))
+        }
+        if !filter.includes(finishedAt: nil) {
+            unions.append(Set(WorkflowStatus.allCases.filter(\.isFinished).map { RunIndex.Term($0) }))
         }
         var fewest = state.residentOrder.count
         for terms in unions where terms.count <= Self.termsMax {
@@ -111,7 +116,8 @@ package struct RunSearch: Sendable {
     private func status(
         ofMatch key: RunKey, in state: WorkflowState, _ unserved: Set<AssignmentIndex.Need>
     ) -> WorkflowStatus? {
-        state.runs.resident(key).flatMap { filter.status(ofMatch: $0.value, key, unserved) }
+        guard let run = state.runs.resident(key), conditions.allSatisfy({ $0.holds(in: run.value) }) else { return nil }
+        return filter.status(ofMatch: run.value, key, unserved)
     }
 
     private func sequences(in state: WorkflowState, _ order: ListOrder, after position: UInt64, limit: Int) -> [UInt64]

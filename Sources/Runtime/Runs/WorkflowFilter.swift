@@ -96,16 +96,10 @@ public struct WorkflowFilter: Hashable, Codable, Sendable {
     }
 
     private func includesDetails(of run: Run) -> Bool {
-        func all(_ conditions: [String: String]?, _ holds: (_ value: String, String) -> Bool) -> Bool {
-            conditions?.allSatisfy { name, text in run.attribute(ByteText(name)).map { holds($0.text, text) } ?? false }
-                ?? true
-        }
         guard includes(finishedAt: run.finishedAt) else { return false }
         if let parent, run.relations?.parent?.workflowID.utf8.elementsEqual(parent.utf8) != true { return false }
         if let queueKey, run.gate?.key != ByteText(queueKey) || run.gate?.hasQueue != true { return false }
-        return all(attributePrefixes) { $0.utf8.starts(with: $1.utf8) }
-            && all(attributesFrom) { AttributeOrder.isValue($0, below: $1) == false }
-            && all(attributesBefore) { AttributeOrder.isValue($0, below: $1) == true }
+        return !comparesAttributes || attributeConditions.allSatisfy { $0.holds(in: run) }
     }
 
     package func includes(_ status: WorkflowStatus) -> Bool {

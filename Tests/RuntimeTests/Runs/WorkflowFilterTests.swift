@@ -16,7 +16,9 @@ import Testing
             var start = WorkflowOperation.StartRun(
                 workflowID: value, runID: RunID(high: 7, low: UInt64(number)), type: Bench.type, input: [49],
                 contentType: "application/json")
-            start.attributes = try RunAttributes(checking: ["v": value])
+            start.attributes = try RunAttributes(checking: [
+                "a": String(repeating: "x", count: number * 40), "v": value,
+            ])
             if number == 6 {
                 start.parent = .init(workflowID: "p", runID: start.runID, execution: 1, child: StepKey("c", 0))
             }
@@ -43,6 +45,7 @@ import Testing
         #expect(
             try found { ($0.attributesFrom, $0.attributesBefore) = (["v": "2026-01"], ["v": "2026-02"]) } == [values[5]]
         )
+        #expect(try found { $0.attributesBefore = ["a": "x"] } == ["9"])
         #expect(try found { $0.attributesBefore = ["missing": "z"] } == [])
     }
 }

@@ -35,9 +35,7 @@ package struct SnapshotPieces: Sendable {
         var count = 0
         if pending.count < bytesMax {
             var writer = ProtobufWriter(reservingCapacity: bytesMax)
-            while writer.bytes.count + pending.count < bytesMax, let (key, run) = try nextRun() {
-                writer.message(3) { run.value.write(key, to: &$0) }
-                history.expect(run.value, key, in: group)
+            while writer.bytes.count + pending.count < bytesMax, try writeRun(to: &writer, group, &history) {
                 count += 1
             }
             pending = (Array(pending) + writer.bytes)[...]
@@ -47,11 +45,24 @@ package struct SnapshotPieces: Sendable {
         return (Array(pending.prefix(bytesMax)), count)
     }
 
-    private mutating func nextRun() throws -> (key: RunKey, value: Boxed<Run>)? {
+    /// - Returns: false after the last run.
+    private mutating func writeRun(to writer: inout ProtobufWriter, _ group: GroupID, _ history: inout ExpectedHistory)
+        throws -> Bool
+    {
         while entries.isEmpty, let segment = segments.popLast() {
             entries = segment.live.map { segment[$0] }.reversed()
         }
-        guard let entry = entries.popLast(), let pin else { return runs.popLast() }
-        return (entry.key, Boxed(try pin.source.run(entry.reference)))
+        if let entry = entries.popLast(), let source = pin?.source {
+            // A row has the encoding of a backup.
+            if entry.epochFloor == 0, !entry.outline.hasHistory, let bytes = try source.bytes(entry.reference) {
+                writer.bytes(3, bytes)
+                return true
+            }
+            runs.append((entry.key, Boxed(try source.run(entry.reference))))
+        }
+        guard let (key, run) = runs.popLast() else { return false }
+        writer.message(3) { run.value.write(key, to: &$0) }
+        history.expect(run.value, key, in: group)
+        return true
     }
 }

@@ -65,4 +65,33 @@ extension Run {
             }
         }
     }
+
+    /// Finds the value of an attribute in what `writeOutline` has written, without an allocation.
+    static func attribute(_ name: [UInt8], inOutline bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+        var position = 0
+        func varint() -> Int {
+            var (value, shift) = (0, 0)
+            repeat {
+                value |= Int(bytes[position] & 0x7F) << shift
+                (position, shift) = (position + 1, shift + 7)
+            } while bytes[position - 1] >= 0x80
+            return value
+        }
+        func text(before end: Int) -> UnsafeRawBufferPointer {
+            guard position < end else { return UnsafeRawBufferPointer(start: nil, count: 0) }
+            position += 1
+            let count = varint()
+            position += count
+            return UnsafeRawBufferPointer(rebasing: bytes[position - count..<position])
+        }
+        // Two numbers come before the attributes.
+        while position < bytes.count, case let field = varint() >> 3, field <= 3 {
+            let length = varint()
+            guard field == 3 else { continue }
+            let end = position + length
+            if text(before: end).elementsEqual(name) { return text(before: end) }
+            position = end
+        }
+        return nil
+    }
 }

@@ -20,7 +20,7 @@ final class SegmentSummary: Sendable {
         var startedAt: Int64
         /// `finishedAt` of a finished run, and `wakeAt` of others.
         var time: Int64
-        var runID: RunID
+        var runID: (high: UInt64, low: UInt64)
         /// The CRC-32C of the run's row.
         var checksum: UInt32
         var idBytes: UInt16
@@ -81,14 +81,23 @@ final class SegmentSummary: Sendable {
 
     func head(at position: Int) -> Head {
         let start = start(of: position)
-        return entries.withUnsafeBytes { bytes in
-            func number<Number: FixedWidthInteger & BitwiseCopyable>(_ offset: Int) -> Number {
-                Number(littleEndian: bytes.loadUnaligned(fromByteOffset: start + offset, as: Number.self))
+        return entries.withUnsafeBytes { Head(in: $0, at: start) }
+    }
+
+    /// The slots whose entries pass a test, which gets the head, the workflow ID and the bytes of the outline.
+    @inline(__always)
+    func matches(of test: (Head, UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool) -> SegmentSlots {
+        entries.withUnsafeBytes { bytes in
+            var (found, start) = (SegmentSlots(), 0)
+            for (slot, end) in zip(slots, ends) {
+                let head = Head(in: bytes, at: start)
+                let id = start + Head.byteCount..<start + Head.byteCount + Int(head.idBytes)
+                start = Int(end)
+                if test(head, .init(rebasing: bytes[id]), .init(rebasing: bytes[id.upperBound..<start])) {
+                    found.insert(slot)
+                }
             }
-            return Head(
-                sequence: number(0), startedAt: number(8), time: number(16),
-                runID: RunID(high: number(24), low: number(32)), checksum: number(40), idBytes: number(44),
-                kind: number(46), rowBytes: number(47))
+            return found
         }
     }
 
@@ -107,7 +116,8 @@ final class SegmentSummary: Sendable {
         let head = head(at: position)
         let kind = kinds[Int(head.kind)]
         var run = Run(
-            sequence: head.sequence, runID: head.runID, type: kind.need.type, contentType: "", input: [],
+            sequence: head.sequence, runID: RunID(high: head.runID.high, low: head.runID.low), type: kind.need.type,
+            contentType: "", input: [],
             startedAt: head.startedAt, status: kind.status)
         (run.semantics, run.isListed) = (kind.semantics, kind.isListed)
         if kind.status.isFinished { run.finishedAt = head.time } else { run.wakeAt = head.time }
@@ -169,6 +179,18 @@ final class SegmentSummary: Sendable {
         }
         (self.slots, self.kinds, self.entries) = (slots, kinds, entries)
         (self.terms, self.ends) = (terms.map { UInt32(clamping: $0) }, ends.map { UInt32(clamping: $0) })
+    }
+}
+
+extension SegmentSummary.Head {
+    @inline(__always)
+    init(in bytes: UnsafeRawBufferPointer, at start: Int) {
+        func number<Number: FixedWidthInteger & BitwiseCopyable>(_ offset: Int) -> Number {
+            Number(littleEndian: bytes.loadUnaligned(fromByteOffset: start + offset, as: Number.self))
+        }
+        self.init(
+            sequence: number(0), startedAt: number(8), time: number(16), runID: (number(24), number(32)),
+            checksum: number(40), idBytes: number(44), kind: number(46), rowBytes: number(47))
     }
 }
 

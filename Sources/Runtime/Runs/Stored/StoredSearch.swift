@@ -10,7 +10,9 @@ struct StoredSearch {
     private let unserved: Set<AssignmentIndex.Need>
     private let terms: [UInt32]
     private let prefix: [UInt8]
-    private let starts: (first: Int64, end: Int64)
+    private let conditions: [AttributeCondition]
+    /// Whether every candidate is a match.
+    private let isExact: Bool
 
     init(_ filter: WorkflowFilter, in state: WorkflowState) {
         (self.filter, runs, unserved) = (filter, state.runs, state.unservedNeeds)
@@ -19,7 +21,14 @@ struct StoredSearch {
         ]
         terms = (filter.attributeTerms + relations.compactMap(\.self)).map(\.short)
         prefix = Array((filter.idPrefix ?? "").utf8)
-        starts = (filter.startedFrom ?? .min, filter.startedBefore ?? .max)
+        // Outlines do not have the attributes that come from start options.
+        conditions = filter.attributeConditions.filter { $0.name.first != UInt8(ascii: "$") }
+        var rest = filter
+        (rest.status, rest.statuses, rest.type, rest.version, rest.excludesInternal) = (nil, nil, nil, nil, false)
+        (rest.idPrefix, rest.startedFrom, rest.startedBefore, rest.finishedFrom, rest.finishedBefore) = (
+            nil, nil, nil, nil, nil
+        )
+        isExact = rest == WorkflowFilter() && unserved.isEmpty
     }
 
     /// The first matches that follow `position` in the given order. It blocks if the filter `needsWhole` runs.
@@ -37,7 +46,8 @@ struct StoredSearch {
         for (first, segment) in spans.sorted(by: { $0.first < $1.first }) {
             let (bound, before) = (found.count == limit ? found[limit - 1].rank : .max, found.count)
             guard first < bound else { break }
-            for entry in candidates(in: segment) {
+            for slot in candidates(in: segment) {
+                let entry = segment[slot]
                 let own = rank(entry.head.sequence)
                 guard own > rank(position), own < bound, entry.key.namespace == namespace else { continue }
                 var run = entry.outline
@@ -52,8 +62,11 @@ struct StoredSearch {
     func count() -> [WorkflowStatus: Int] {
         var counts: [WorkflowStatus: Int] = [:]
         for segment in runs.stored.segments {
-            for entry in candidates(in: segment) {
-                if let status = filter.status(ofMatch: entry.outline, entry.key, unserved) {
+            for slot in candidates(in: segment) {
+                let entry = segment[slot]
+                if isExact {
+                    counts[entry.summary.kinds[Int(entry.head.kind)].status, default: 0] += 1
+                } else if let status = filter.status(ofMatch: entry.outline, entry.key, unserved) {
                     counts[status, default: 0] += 1
                 }
             }
@@ -61,25 +74,30 @@ struct StoredSearch {
         return counts
     }
 
-    private func candidates(in segment: StoredRuns.Segment) -> [StoredRuns.Entry] {
+    private func candidates(in segment: StoredRuns.Segment) -> SegmentSlots {
         let summary = segment.summary
-        guard terms.allSatisfy(summary.terms.contains) else { return [] }
+        guard terms.allSatisfy(summary.terms.contains) else { return SegmentSlots() }
         let kinds = summary.kinds.map { kind in
             (filter.includes(kind.status) || kind.status == .running && filter.includes(.parked) && !unserved.isEmpty)
+                && (kind.status.isFinished || filter.includes(finishedAt: nil))
                 && filter.includes(type: kind.need.type.name)
                 && filter.version ?? kind.need.type.version == kind.need.type.version
         }
-        guard kinds.contains(true) else { return [] }
-        var found: [StoredRuns.Entry] = []
-        for slot in segment.live {
-            let position = summary.slots.position(of: slot)
-            let head = summary.head(at: position)
-            guard kinds[Int(head.kind)], head.startedAt >= starts.first, head.startedAt <= starts.end,
-                filter.includes(finishedAt: summary.kinds[Int(head.kind)].status.isFinished ? head.time : nil),
-                prefix.isEmpty || summary.withID(at: position, { $0.starts(with: prefix) })
-            else { continue }
-            found.append(segment[slot])
+        guard kinds.contains(true) else { return SegmentSlots() }
+        let (starts, ends) = ((filter.startedFrom, filter.startedBefore), (filter.finishedFrom, filter.finishedBefore))
+        func isWithin(_ time: Int64, _ range: (from: Int64?, before: Int64?)) -> Bool {
+            time >= range.from ?? .min && range.before.map { time < $0 } ?? true
         }
-        return found
+        var found = summary.matches { head, id, _ in
+            kinds[Int(head.kind)] && isWithin(head.startedAt, starts) && isWithin(head.time, ends)
+                && id.starts(with: prefix)
+        }
+        for condition in conditions where !found.isEmpty {
+            let others = summary.matches { _, _, outline in
+                Run.attribute(condition.name, inOutline: outline).map { !condition.holds(for: $0) } ?? true
+            }
+            found = found.subtracting(others)
+        }
+        return found.subtracting(summary.slots.subtracting(segment.live))
     }
 }
