@@ -22,7 +22,9 @@ enum Soak {
         Terminal.writeLine(
             "Soak: \(seconds) s of faults of 3 nodes under the load of \(clients) clients, seed \(seed) "
                 + "(repeat with --seed \(seed))")
-        try await withCluster("soak", options: options, hasRelays: true) { cluster, directory in
+        // Most runs are on disk when a fault comes.
+        let cache = ["--run-cache", "16384"]
+        try await withCluster("soak", options: options, nodeArguments: cache, hasRelays: true) { cluster, directory in
             try await SoakRun(cluster: cluster, directory: directory, seed: seed, clients: clients).run(
                 for: .seconds(seconds))
         }
