@@ -106,7 +106,8 @@ extension WorkflowState {
             // An owner that pauses its own run has stopped it already.
             let hasGracePeriod = context.featureLevel >= FeatureLevel.release3 && context.ownerEpoch == 0
             let owner = run.owner.flatMap { node -> Run.PausedOwner? in
-                guard isOwned(run, by: node) else { return nil }
+                // Only an execution ends the grace period, and a hold may have stopped it already.
+                guard isInterrupted, isOwned(run, by: node) else { return nil }
                 return executors[node].map { Run.PausedOwner(node: node, registration: $0.registration) }
             }
             transition(key) { run in

@@ -58,7 +58,11 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
             guard state.runs.read(key, { $0.runID }) == address.runID,
                 state.replaceableProgress(of: step, in: key)?.value == replaced
             else { return OperationResult(wasDone: true) }
-            state.update(key) { $0.progress[step]?.value = value }
+            state.update(key) { run in
+                run.progress[step]?.value = value
+                // A lost owner that returns must not overwrite the value.
+                if run.pausedOwner != nil { (run.pausedOwner, run.epoch) = (nil, run.epoch + 1) }
+            }
             return OperationResult()
         }
         let isRecorded = state.update(key) { run in
@@ -79,7 +83,7 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
 extension WorkflowState {
     /// Returns the progress of a step's open attempt, unless an execution may have read it and would miss a change.
     package func replaceableProgress(of step: StepKey, in key: RunKey) -> StepProgress? {
-        guard let run = runs[key], !run.status.isFinished, run.pausedOwner == nil, run.lease == nil,
+        guard let run = runs[key], !run.status.isFinished, run.pausedOwner.map(isLive) != true, run.lease == nil,
             !mayBeExecuting(run, key)
         else { return nil }
         return run.openProgress(of: step)

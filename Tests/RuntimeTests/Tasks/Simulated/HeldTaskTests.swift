@@ -5,6 +5,7 @@ import Testing
 
 @testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaTasks
 @testable import FlotillaValues
@@ -69,6 +70,36 @@ struct HeldTaskTests {
             _ = try await simulation.untilFinished("r")
         }
         #expect(effects.lines == [actions.contains("cancel") ? "refund 7" : "ship 7"])
+    }
+
+    @Test("a result is kept if the run was paused after a hold had stopped it", arguments: [false, true])
+    func latePause(onWorker: Bool) async throws {
+        try await withTask(onWorker: onWorker) { simulation, node, token in
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            try await node.control("r", .pause)
+            try await node.forWorkers.finishTask(token, .json("7"))
+            try await node.resumeFleet()
+            try await node.control("r", .resume)
+            _ = try await simulation.untilFinished("r")
+        }
+        #expect(effects.lines == ["ship 7"])
+    }
+
+    @Test("a result is kept if the run was paused just after its owner had crashed")
+    func lostOwner() async throws {
+        try await withTask(onWorker: false) { simulation, _, token in
+            let owner = try #require(await simulation.owner(of: "r"))
+            let node = try simulation.node(owner % 3 + 1)
+            simulation.crash(owner)
+            try await node.control("r", .pause)
+            simulation.restart(owner)
+            await simulation.advance(by: .seconds(10))
+            try await node.forWorkers.finishTask(token, .json("7"))
+            try await node.control("r", .resume)
+            _ = try await simulation.untilFinished("r")
+        }
+        #expect(effects.lines == ["ship 7"])
     }
 
     @Test(
