@@ -10,7 +10,9 @@ extension WorkflowDescription {
         shown.output = output.map(codec.shown)
         shown.failure = failure?.mappingCause(codec.decode)
         for index in steps.indices { shown.steps[index].value = codec.shown(steps[index].value) }
-        for index in progress.indices { shown.progress[index].value = codec.shown(progress[index].value) }
+        for index in progress.indices {
+            shown.progress[index].value = TaskProgress.withoutOutcome(codec.shown(progress[index].value))
+        }
         for index in checkpoints.indices { shown.checkpoints[index].value = codec.shown(checkpoints[index].value) }
         return shown
     }

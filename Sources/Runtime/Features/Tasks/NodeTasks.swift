@@ -385,7 +385,8 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     private func lookUp(_ token: TaskToken) async throws -> (isAssigned: Bool, run: WorkflowDescription?) {
         let found: WorkflowDescription
         do {
-            found = try await router.perform(DescribeRun(id: token.workflowID, isBrief: true), on: token.workflowID)
+            let request = DescribeRun(id: token.workflowID, isBrief: true, taskDigest: token.digest)
+            found = try await router.perform(request, on: token.workflowID)
         } catch {
             let code = (error as? WorkflowError)?.code
             // This node ends, and another one will know.

@@ -149,15 +149,19 @@ package struct DescribeRun: RunRequest {
     package var id: String
     /// Leaves out what may be large: input, output, results and checkpoints. Nodes of earlier versions do not.
     package var isBrief: Bool?
+    /// Asks only for the run's summary and for the task record with this digest. Nodes of earlier versions ignore it.
+    package var taskDigest: [UInt8]?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> WorkflowDescription {
-        try await isBrief == true ? engine.describeBriefly(id) : engine.describe(id)
+        if let taskDigest { return try await engine.describe(id, taskDigest: taskDigest) }
+        return try await isBrief == true ? engine.describeBriefly(id) : engine.describe(id)
     }
 
-    package init(id: String, isBrief: Bool? = nil) {
+    package init(id: String, isBrief: Bool? = nil, taskDigest: [UInt8]? = nil) {
         self.id = id
         self.isBrief = isBrief
+        self.taskDigest = taskDigest
     }
 }
 

@@ -102,6 +102,51 @@ struct HeldTaskTests {
         #expect(effects.lines == ["ship 7"])
     }
 
+    @Test("a description leaves out a kept result")
+    func description() async throws {
+        try await withTask(onWorker: false) { simulation, node, token in
+            try await node.control("r", .pause)
+            await simulation.advance(by: .seconds(2))
+            let before = try await node.describe("r").progress.map(\.value.count)
+            try await node.forWorkers.finishTask(token, .json(String(repeating: "7", count: 10_000)))
+            #expect(try await node.describe("r").progress.map(\.value.count) == before)
+            for (digest, expected) in [(token.digest, [10_000]), ([0], [])] {
+                let found = try await node.router.perform(DescribeRun(id: "r", taskDigest: digest), on: "r")
+                let records = try found.progress.map { try JSONCoding.decode(TaskRecord.self, from: $0.value) }
+                #expect(records.map { $0.outcome?.output?.count ?? 0 } == expected)
+            }
+        }
+    }
+
+    @Test("the kept results of a run may exceed a frame")
+    func largeResults() async throws {
+        let (count, size) = (24, 500_000)
+        let wide = Workflow<Int, Int>("wide", version: 1) { [effects] _, context in
+            try await withThrowingTaskGroup(of: String.self) { group in
+                for index in 0..<count {
+                    group.addTask { try await context.task("a", input: index, step: "a\(index)") }
+                }
+                for try await text in group { effects.add("\(text.utf8.count)") }
+            }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [wide]) { simulation in
+            try await simulation.untilFormed()
+            _ = try await simulation.submit(wide, id: "r", input: 0)
+            var tokens: [TaskToken] = []
+            for _ in 0..<count { tokens.append(try await simulation.take("a").token) }
+            let node = try simulation.node(1)
+            try await node.control("r", .pause)
+            await simulation.advance(by: .seconds(2))
+            let outcome = TaskOutcome.json("\"\(String(repeating: "x", count: size))\"")
+            for token in tokens { try await node.forWorkers.finishTask(token, outcome) }
+            #expect(try JSONCoding.encode(await node.describe("r")).count < size)
+            try await node.control("r", .resume)
+            _ = try await simulation.untilFinished("r")
+        }
+        #expect(effects.lines == Array(repeating: "\(size)", count: count))
+    }
+
     @Test(
         "a failure or an undecodable result is kept too, and a retry runs the task again",
         arguments: [TaskOutcome.refused, .json("[]")], [false, true])
