@@ -8,18 +8,20 @@ import FlotillaWorkflows
 // Applies the overlap policy to a firing, and starts its run.
 
 extension ScheduleKeeper {
-    mutating func handle(_ firing: Int64) async throws {
+    /// - Parameter time: the recorded current time, if it may be later than the firing.
+    mutating func handle(_ firing: Int64, at time: Int64? = nil) async throws {
         guard state.retryAt != nil || state.running != nil && state.schedule.overlap != .allow else {
             return try await start(firing)
         }
+        let time = time ?? firing
         // A regular firing neither ends a backfill nor is lost to it.
         switch state.isBackfilling ? .queue : state.schedule.overlap {
-        case .skip: try await skip(firing)
+        case .skip: try await skip(at: time)
         case .queue, .allow:
             if state.queue.count >= ScheduleState.queueMax {
                 try await report("firings are skipped, because \(ScheduleState.queueMax) are queued")
             } else {
-                try await noteBlocked(firing, "queued")
+                try await noteBlocked(at: time, "queued")
             }
             enqueue([firing])
             // A run that hangs must not stop the schedule. Firings that only catch up do not count.
@@ -33,21 +35,21 @@ extension ScheduleKeeper {
         case .cancel:
             state.skipped += state.queue.count
             state.queue = [firing]
-            try await noteBlocked(firing, "skipped")
+            try await noteBlocked(at: time, "skipped")
             try await endRunning()
         }
     }
 
-    private mutating func skip(_ firing: Int64) async throws {
+    private mutating func skip(at time: Int64) async throws {
         state.skipped += 1
-        try await noteBlocked(firing, "skipped")
+        try await noteBlocked(at: time, "skipped")
     }
 
-    private mutating func noteBlocked(_ firing: Int64, _ verb: String) async throws {
+    private mutating func noteBlocked(at time: Int64, _ verb: String) async throws {
         guard isUpgraded, let running = state.running else { return }
-        let first = running.firstBlocked ?? firing
+        let first = running.firstBlocked ?? time
         state.running?.firstBlocked = first
-        guard firing &- first >= 3_600 * Schedule.second else { return }
+        guard time &- first >= 3_600 * Schedule.second else { return }
         try await report("firings have been \(verb) for an hour or more, because '\(running.workflowID)' is still open")
     }
 
@@ -158,7 +160,7 @@ extension ScheduleKeeper {
             return try await postpone(firing)
         case .openRun(let open):
             try await report("firings do not start while the earlier run '\(open)' is open")
-            guard isQueued || state.schedule.overlap != .skip else { return try await skip(firing) }
+            guard isQueued || state.schedule.overlap != .skip else { return try await skip(at: firing) }
             try await postpone(firing)
             if state.schedule.overlap == .cancel { try await context.execution.closeChild(open) }
             return

@@ -10,7 +10,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var isToEnd = false
         /// During a backfill, when the first firing queued behind it.
         var overdueAt: Int64?
-        /// The first firing that was skipped or queued for it.
+        /// When the first firing was skipped or queued for it.
         var firstBlocked: Int64?
     }
 
@@ -99,6 +99,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         package var checksDelay: Bool?
         /// Whether a pause keeps overdue firings. Nil below `FeatureLevel.release4`, because it adds a step.
         package var keepsOverdue: Bool?
+        /// Whether a blocked firing waits from when it is handled, rather than from its nominal time.
+        var timesBlocking: Bool?
 
         /// Whether `due` is only the time to plan again. Older versions replay such a plan in the same way.
         var waitsForTimeZone: Bool { next == nil && due != nil }

@@ -91,7 +91,7 @@ package struct ScheduleKeeper {
     /// Waits for the next firing, a command, or the end of what runs, and does what is to be done.
     package mutating func handleEvent() async throws {
         var (next, due): (Int64?, Int64?)
-        var checksDelay = false
+        var (checksDelay, timesBlocking) = (false, false)
         if !state.isPaused {
             let (state, environment) = (self.state, context.execution.environment)
             // Recorded: nodes may know time zones differently.
@@ -99,7 +99,7 @@ package struct ScheduleKeeper {
                 var plan = try state.plan(at: environment.loop.wallNow.nanoseconds)
                 let level = environment.context.featureLevel.agreed
                 if level >= FeatureLevel.release3 { plan.checksDelay = true }
-                if level >= FeatureLevel.release4 { plan.keepsOverdue = true }
+                if level >= FeatureLevel.release4 { (plan.keepsOverdue, plan.timesBlocking) = (true, true) }
                 if plan.waitsForTimeZone {
                     environment.context.missingTimeZones.note(state.schedule.timeZone, at: environment.loop.now)
                 }
@@ -112,6 +112,7 @@ package struct ScheduleKeeper {
             }
             waitsForTimeZone = plan.waitsForTimeZone
             checksDelay = plan.checksDelay == true
+            timesBlocking = plan.timesBlocking == true
             if plan.keepsOverdue == true { self.state.isUpgraded = true }
             next = plan.next
             due = plan.due ?? next.map { $0 + state.schedule.jitter(of: $0, state.name) }
@@ -127,11 +128,12 @@ package struct ScheduleKeeper {
             guard let next, let due else { return }
             state.last = next
             // The plan may be from before an outage.
-            if checksDelay, state.isTooLate(due: due, at: try await context.now().nanoseconds) {
+            let now = checksDelay ? try await context.now().nanoseconds : nil
+            if let now, state.isTooLate(due: due, at: now) {
                 state.skipped += 1
                 return
             }
-            try await handle(next)
+            try await handle(next, at: timesBlocking ? now : nil)
         case .childEnd: try await handleEnd()
         }
     }

@@ -67,6 +67,24 @@ struct ScheduleOverlapTests {
         }
     }
 
+    @Test("firings that catch up after a hold have not waited for an hour")
+    func catchUp() async throws {
+        try await Samples.run { simulation, node in
+            var schedule = schedule("held", every: 1_800, .queue)
+            schedule.catchUpSeconds = 86_400
+            try await node.createSchedule("s", schedule)
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            await simulation.skip(.seconds(4 * 3_600))
+            try await node.resumeFleet()
+            for expected in [false, true] {
+                await simulation.advance(by: .seconds(10))
+                #expect(try await node.facts(maxAge: .zero).problems.map(\.code).contains(.scheduleFailing) == expected)
+                await simulation.skip(.seconds(5_400))
+            }
+        }
+    }
+
     @Test("a firing waits while the cluster of a run that may have been retried does not respond")
     func outage() async throws {
         try await withSimulation(seed: 1, nodes: 10, workflows: Samples.all) { simulation in
