@@ -89,7 +89,8 @@ final class NodeServices: Sendable {
         self.workflows = workflows
         logger = configuration.logger
         gate = AdmissionGate(
-            configuration.allAdmission, now: { [loop = environment.loop] in loop.now }, memory: environment.memory)
+            configuration.allAdmission, now: { [loop = environment.loop] in loop.now }, memory: environment.memory,
+            trim: { [freed = FreedMemory(few: 1, many: 1)] in freed.note(isLast: true) })
         engines = try EngineTable(
             core, workflows: workflows, checkpoints: machines.checkpoints, boot: store.boot,
             limits: configuration.limits, codec: configuration.payloads, gate: gate, spans: environment.spans,

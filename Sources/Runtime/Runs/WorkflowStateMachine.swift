@@ -143,7 +143,7 @@ public final class WorkflowStateMachine: StateMachine {
         writeChanges()
         let (changes, hasStored) = (state.changes, !state.runs.justStored.isEmpty)
         state.changes = WorkflowChanges()
-        defer { if hasStored { checkpoints.free(exchange(&state.runs.justStored, with: [:])) } }
+        defer { if hasStored { state.runs.justStored = [:] } }
         if changes.executors { state.shareTypes(in: types) }
         if isLeader { lateRuns.add(changes.late, in: state) }
         if isLeader, changes.deliveries { deliveries(group) }

@@ -4,6 +4,8 @@ package import FlotillaRaft
 
 /// Lets rows be read while the journal writes or flushes, and while its disk is full.
 struct RowAccess: Sendable {
+    private static let bytesPerTrim = 24 << 20
+
     let worker: any Worker
     let onBlockingRead: (@Sendable () -> Void)?
     /// Held during a read, so that the store is not closed under it.
@@ -13,7 +15,9 @@ struct RowAccess: Sendable {
     fileprivate let groups = Lock<Set<GroupID>>([])
     fileprivate let hasBlocked = Lock(false)
     fileprivate let isOpen = Lock<Bool?>(nil)
-    fileprivate let freed = FreedMemory(few: 16, many: 16)
+    fileprivate let freed = FreedMemory(few: 1, many: 1)
+    /// About the memory of the runs that were stored since the last trim.
+    fileprivate let freedBytes = Lock(0)
 
     func didWrite(_ changes: [CheckpointChange]) {
         for case .putRows(let group, let rows) in changes {
@@ -21,6 +25,12 @@ struct RowAccess: Sendable {
                 for row in rows where unwritten[group]?[row.number] == row.bytes { unwritten[group]?[row.number] = nil }
                 if unwritten[group]?.isEmpty == true { unwritten[group] = nil }
             }
+            let isTrimDue = freedBytes.withLock { bytes in
+                bytes = rows.reduce(bytes) { $0 + $1.bytes.count + Run.overheadBytes }
+                defer { bytes %= Self.bytesPerTrim }
+                return bytes >= Self.bytesPerTrim
+            }
+            if isTrimDue { freed.note(isLast: true) }
         }
     }
 }
@@ -96,13 +106,6 @@ extension CheckpointJournal {
             }
         }
         worker.submit(work, then: {}, on: loop)
-    }
-
-    /// Frees runs that were stored, and now and then returns their memory to the system.
-    func free(_ runs: consuming LoadedRuns) {
-        let isMany = runs.count > 64
-        _ = consume runs
-        if isMany { rowAccess.freed.note(isLast: false) }
     }
 
     func noteBlockingRead() {

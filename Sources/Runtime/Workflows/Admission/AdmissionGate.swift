@@ -11,6 +11,7 @@ package final class AdmissionGate: Sendable {
         /// Of the process, in bytes, as of the last look.
         package var memory = 0
         package var looksAgainAt: MonotonicTime?
+        package var trimsAgainAt: MonotonicTime?
     }
 
     /// Between two looks at the memory.
@@ -19,15 +20,18 @@ package final class AdmissionGate: Sendable {
     package let limits: AdmissionLimits
     private let now: (@Sendable () -> MonotonicTime)?
     private let memory: @Sendable () -> Int
+    private let trim: @Sendable () -> Void
     private let state = Lock(Load())
 
     /// - Parameters:
     ///   - now: tells when it is time to look at the memory; nil never looks.
     ///   - memory: what this process takes, in bytes.
+    ///   - trim: begins to return freed memory to the system.
     package init(
         _ limits: AdmissionLimits = AdmissionLimits(), now: (@Sendable () -> MonotonicTime)? = nil,
-        memory: @escaping @Sendable () -> Int = { 0 }
+        memory: @escaping @Sendable () -> Int = { 0 }, trim: @escaping @Sendable () -> Void = {}
     ) {
+        self.trim = trim
         self.limits = limits
         self.now = now
         self.memory = memory
@@ -70,6 +74,11 @@ package final class AdmissionGate: Sendable {
             load.memory = memory()
         }
         guard load.memory > limits.memoryBytes else { return }
+        // A node that refuses work frees nothing more, so nothing else would return what it has freed.
+        if load.trimsAgainAt.map({ now >= $0 }) ?? true {
+            load.trimsAgainAt = now.advanced(by: .seconds(2))
+            trim()
+        }
         load.refused += 1
         throw WorkflowError(
             .overloaded,

@@ -99,6 +99,20 @@ import Testing
         #expect(gate.load.requests == 0 && gate.load.refused == 1)
     }
 
+    @Test("a gate that refuses for memory has freed memory returned, but not at every request")
+    func trims() async throws {
+        let (now, trims) = (Lock(MonotonicTime(nanoseconds: 0)), Lock(0))
+        var limits = AdmissionLimits()
+        limits.memoryBytes = 100
+        let gate = AdmissionGate(
+            limits, now: { now.withLock { $0 } }, memory: { trims.withLock { $0 } == 0 ? 200 : 50 },
+            trim: { trims.withLock { $0 += 1 } })
+        for _ in 0..<3 { await #expect(throws: WorkflowError.self) { try await gate.admit(1) {} } }
+        now.withLock { $0 = $0.advanced(by: .seconds(1)) }
+        try await gate.admit(1) {}
+        #expect(trims.withLock { $0 } == 1)
+    }
+
     @Test("limits below 1 are refused by name when the node starts")
     func configuration() {
         for change: (inout AdmissionLimits) -> Void in [
