@@ -72,6 +72,8 @@ class Call(asyncio.Future[None]):
             await self
         finally:
             branch.is_in_call = False
+            # It refers to this call.
+            self.enter = None
         if self.flags & frames.HEARD:
             branch.has_heard = True
         if branch.owed:

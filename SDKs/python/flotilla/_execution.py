@@ -3,11 +3,12 @@
 import asyncio
 import functools
 import sys
+import weakref
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _cleanup, _defaults, _error_classes, _failures, _refusals, _renames
+from . import _cleanup, _defaults, _error_classes, _failures, _refusals, _renames, _tracebacks
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -79,6 +80,9 @@ class Execution(WorkflowLoop):
         self._start: Callable[[], Coroutine[Any, Any, Any]] | None = None
         self._main: Branch | None = None
         self._leftovers: set[Branch] | None = None
+        #: The tasks that have failed or were cancelled before `end`, and the exceptions of those that it unwinds.
+        self._raisers: list[weakref.ref[Branch]] = []
+        self._last_errors: list[BaseException] = []
         self._is_silent = False
         #: What the application was handling when this turn began, and what a signal has raised since.
         self._outer_error: BaseException | None = None
@@ -176,6 +180,10 @@ class Execution(WorkflowLoop):
         if self.branches or self._generators:
             self.run(self.unwind)
         # These form cycles, and the collector should not be needed to free a run's values.
+        for raiser in self._raisers:
+            self._last_errors += _tracebacks.errors_of(raiser())
+        _tracebacks.clear_locals(self._last_errors)
+        self._last_errors, self.cleaning, self._leftovers = [], [], None
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = None
@@ -446,7 +454,10 @@ class Execution(WorkflowLoop):
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)
         if self.is_over:
+            self._last_errors += _tracebacks.errors_of(branch)
             return
+        if branch.cancelled() or branch._exception is not None:
+            self._raisers.append(weakref.ref(branch))
         if branch._exception is not None:
             _failures.make_printable(branch._exception)
             self._note_interrupt(branch._exception)

@@ -281,6 +281,10 @@ async def map(
             # Code around the map may catch its own class.
             raise wrappers[0] from wrappers[0].__cause__
         raise
+    finally:
+        # Their tracebacks refer to these lists.
+        problems.clear()
+        wrappers.clear()
     results = list(enumerate(outcome["results"]))
     return MapResults(
         {index: branches[index].result() for index, result in results if result},

@@ -202,6 +202,8 @@ class Work:
     def run(self) -> None:
         """Runs the function on a thread of the pool."""
         result, failure, context = None, None, self._context
+        # It refers to this work.
+        del self._context
         try:
             if self.is_aborted and not self.may_be_duplicate:
                 raise asyncio.CancelledError
@@ -213,6 +215,8 @@ class Work:
         # The loop may have closed meanwhile.
         with contextlib.suppress(RuntimeError):
             self.host.loop.call_soon_threadsafe(self._thread_ended, result, failure, context)
+        # Its traceback refers to this frame.
+        del failure
 
     def _thread_ended(self, result: Any, failure: BaseException | None, context: Context) -> None:
         self.host.threads.job_ended(self, self.host.has_execution(self.owner))
