@@ -1,5 +1,7 @@
 """Runs on disk, with the real RocksDB and the optimized executable."""
 
+import shutil
+
 from fleet import CommandTest, Fleet, Node
 from processes import eventually, run
 
@@ -53,3 +55,8 @@ class StoredRuns(CommandTest):
         self.check(restored, "r2")
         restored.run("fleet", "resume")
         self.finish(restored, "r2")
+
+        fleet.kill(7)
+        shutil.rmtree(node.data / "checkpoints")
+        for verb in ["verify", "repair"]:
+            self.assertIn("restore a backup", run("storage", verb, node.data, status=1).errors)

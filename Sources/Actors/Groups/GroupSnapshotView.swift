@@ -94,6 +94,7 @@ extension RaftGroup {
     func restoreAtStart(_ state: GroupRestoration) {
         guard let newest = snapshots.newest else { preconditionFailure("\(identity.group) has no snapshot") }
         restoreState(state, at: newest.index)
+        paged?.releaseSnapshots(before: newest.index)
         appliedTerm = newest.term
         campaignIfDue()
         // Whoever waits for what is in it may wait for ever otherwise: nothing may be applied behind it for long, and a

@@ -10,6 +10,8 @@ struct SnapshotCompletion {
     private(set) var message: Message
     /// Whom to ask, the next first.
     private var sources: [NodeID]
+    /// The sources that have said that they cannot answer.
+    var lacking: Set<NodeID> = []
     /// What is being asked for.
     private(set) var request: CompanionRequest?
     private(set) var askedAt: MonotonicTime
@@ -33,6 +35,7 @@ struct SnapshotCompletion {
 
     mutating func announcedAgain(_ message: Message, by node: NodeID) {
         self.message = message
+        guard !lacking.contains(node) else { return }
         sources.removeAll { $0 == node }
         sources.insert(node, at: 0)
     }
@@ -134,8 +137,12 @@ extension RaftGroup {
     func receiveCompanion(_ answer: CompanionAnswer, from node: NodeID) {
         guard stopReason == nil, let companion = stateMachine.companion else { return }
         guard !answer.isGone else {
-            // Another one is asked when the time is over: none may be able to answer just now.
             transfers.completion?.passOver(node)
+            // After each has said so once, the next is asked when the time is over: none may be able to answer just now.
+            if transfers.completion?.lacking.insert(node).inserted == true, let request = transfers.completion?.request
+            {
+                send(request)
+            }
             return
         }
         guard transfers.completion?.receive(answer, now: loop.now) == true else { return }

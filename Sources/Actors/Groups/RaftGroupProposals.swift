@@ -315,6 +315,19 @@ extension RaftGroup {
         }
     }
 
+    /// The members that lack committed entries, and whether each has answered lately. Empty on a follower. Loop only.
+    package nonisolated var laggingMembers: [NodeID: Bool] {
+        assumeOnLoop { group in
+            var lagging: [NodeID: Bool] = [:]
+            for member in group.core.configuration.members where member.replica != group.identity.replica {
+                guard let progress = group.core.progress(of: member.replica), progress.match < group.core.commitIndex
+                else { continue }
+                lagging[member.node] = progress.isActive
+            }
+            return lagging
+        }
+    }
+
     private func proposeUnobserved(_ operations: [Operation]) {
         guard stopReason == nil, !operations.isEmpty else { return }
         propose(operations.map { .init(operations: [$0], ownerEpoch: 0, completion: Completion()) })

@@ -150,6 +150,12 @@ extension RaftGroup {
                 LogBatch.Write(
                     group: identity.group, incarnation: identity.incarnation, snapshot: metadata,
                     keptFrom: core.firstIndex))
+            // A large prune may have ended meanwhile, and no entry may follow it.
+            if snapshots.isLarge(turnover: paged?.turnover ?? 0), isSnapshotDue(behind: core.appliedIndex),
+                withdrawal == nil
+            {
+                takeSnapshot(behind: core.appliedIndex, appliedTerm)
+            }
         }
         wake()
     }

@@ -48,7 +48,18 @@ enum StorageCommands {
         try RestoredDirectory.checkIsFinished(options.arguments[0], files: PosixFileSystem())
         let recovered = try StorageRepair.run(
             on: options.arguments[0], files: PosixFileSystem(), acceptsLoss: options.has("accept-loss"))
-        Terminal.write(text(of: recovered))
+        guard let damage = storeDamage(in: options.arguments[0]) else { return Terminal.write(text(of: recovered)) }
+        if !recovered.damages.isEmpty { Terminal.write(text(of: recovered)) }
+        throw CommandError("only the log can be repaired, and " + damage.message)
+    }
+
+    /// Why the stored runs or the history cannot be read, if they cannot.
+    private static func storeDamage(in directory: String) -> LogError? {
+        var failure: LogError?
+        _ = try? StorageVerification.run(on: directory, files: PosixFileSystem()) { (report, stored) throws(LogError) in
+            failure = CheckpointVerification(of: report, stored, files: PosixFileSystem()).readFailure
+        }
+        return failure
     }
 
     private static let rescue = Subcommand(
@@ -75,6 +86,9 @@ enum StorageCommands {
             Terminal.writeLine("\(group.group): continues without node \(lost)")
         }
         if !options.has("abandon-clusters") { try checkCoverage(of: directory) }
+        if let damage = storeDamage(in: directory) {
+            Terminal.writeLine("Warning: rescue another node if you can, because " + damage.message)
+        }
         if isForced { _ = try StorageRescue.run(on: directory, files: PosixFileSystem(), isForced: true) }
         let nodes = Set(groups.flatMap(\.lost)).sorted().map { "\($0.rawValue)" }
         guard isForced else {

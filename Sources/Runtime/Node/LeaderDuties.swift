@@ -24,6 +24,8 @@ package final class LeaderDuties: Sendable {
         /// The groups whose hold differs from this node's view, and the answers that `confirmHolds` has got for them.
         var toConfirm: Set<GroupID> = []
         var confirmed: [GroupID: Bool] = [:]
+        /// Since when the replicas of live executors have not answered.
+        var muteSince: [GroupID: [NodeID: MonotonicTime]] = [:]
         /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
         var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
@@ -104,6 +106,17 @@ package final class LeaderDuties: Sendable {
         state.withLock { $0.boots[executor.node].map { $0.since == nil && $0.number > executor.boot } ?? false }
     }
 
+    /// The executors whose replica has stopped, for example at a damaged file. Their nodes still answer heartbeats.
+    /// - Parameter lagging: see `RaftGroup.laggingMembers`.
+    private func stoppedReplicas(among lagging: [NodeID: Bool], of group: GroupID, at now: MonotonicTime) -> [NodeID] {
+        state.withLock { state in
+            var since: [NodeID: MonotonicTime] = [:]
+            for (node, answers) in lagging where !answers { since[node] = state.muteSince[group]?[node] ?? now }
+            state.muteSince[group] = since.isEmpty ? nil : since
+            return since.filter { $0.value.duration(to: now) > max(executorTimeout, .seconds(5)) }.map(\.key)
+        }
+    }
+
     private func isSilent(_ node: NodeID, _ core: NodeCore) -> Bool {
         node != core.node && core.silence(of: node).map { $0 > executorTimeout } ?? false
     }
@@ -166,13 +179,16 @@ package final class LeaderDuties: Sendable {
         let mayAssign = core.featureLevel.agreed >= FeatureLevel.release3
         let group = core.hosted[id]
         let confirmed = state.withLock { $0.confirmed.removeValue(forKey: id) }
+        let behind = group?.laggingMembers ?? [:]
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
             guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }
+            let lagging = behind.filter { machine.state.executors[$0.key]?.isAlive == true }
+            let stopped = stoppedReplicas(among: lagging, of: id, at: core.loop.now)
             var operations = machine.executors.filter { executor in
                 guard executor.isAlive, executor.node != core.node else { return false }
                 return configuration.replica(on: executor.node) == nil
                     || !members.isEmpty && !members.contains(executor.node) || isSilent(executor.node, core)
-                    || executor.ownedRuns > 0 && isReplaced(executor)
+                    || executor.ownedRuns > 0 && isReplaced(executor) || stopped.contains(executor.node)
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
             let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
@@ -180,7 +196,8 @@ package final class LeaderDuties: Sendable {
                 mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
             let queues = queueDuty(
                 in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, confirmed: confirmed)
-            let duties = [duty, archiving, assigning, queues, evictionDuty(in: machine, core)]
+            let watching = lagging.isEmpty ? LeaderDuty.nothing : .asked
+            let duties = [duty, archiving, assigning, queues, evictionDuty(in: machine, core), watching]
             for case .ask(let operation) in duties { operations.append(operation) }
             return (operations, duties)
         }
@@ -190,6 +207,7 @@ package final class LeaderDuties: Sendable {
             if case .asked = duty { isAwaited = true }
         }
         state.withLock { state in
+            if found == nil { state.muteSince[id] = nil }
             if let due { state.due.set(due, of: id) } else { state.due.remove(id) }
             guard isAwaited else { return state.awaited.remove(id) }
             // What is applied is noted as well, and mostly sooner.

@@ -12,6 +12,8 @@ struct CaptureStream {
     private var states: [(group: GroupID, pieces: SnapshotPieces)] = []
     private var scans: [(key: GroupID, value: HistoryScan)]
     private var history = ExpectedHistory()
+    /// After an error the position is unknown, so no read may follow.
+    private var failure: (any Error)?
     private var last: (number: Int, records: [BackupRecord]) = (-1, [])
 
     init(_ captures: [GroupPause.Capture], _ scans: [GroupID: HistoryScan]) {
@@ -26,16 +28,21 @@ struct CaptureStream {
 
     /// Blocks.
     mutating func read(_ request: ReadCapture) throws -> [BackupRecord] {
+        if let failure { throw failure }
         if request.number == last.number { return last.records }
         guard request.number == last.number + 1 else {
             throw WorkflowError(.conflict, "read \(request.number) of a backup does not follow read \(last.number)")
         }
-        // After an error the position is unknown, so no read may follow.
-        last.number = .min
         var (records, size) = ([BackupRecord](), 0)
-        while size < BackupRecord.targetSize, let record = try next(request.kind) {
-            records.append(record)
-            size += Int(record.size)
+        do {
+            while size < BackupRecord.targetSize, let record = try next(request.kind) {
+                records.append(record)
+                size += Int(record.size)
+            }
+        } catch {
+            let known = (error as? LogError).map { WorkflowError(.notFound, "the backup is incomplete: \($0.message)") }
+            failure = known ?? error
+            throw failure ?? error
         }
         last = (request.number, records)
         return records

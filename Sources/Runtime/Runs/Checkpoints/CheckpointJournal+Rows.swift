@@ -13,6 +13,8 @@ struct RowAccess: Sendable {
     fileprivate let unwritten = Lock<[GroupID: [UInt64: [UInt8]]]>([:])
     /// The groups whose rows were read or written.
     fileprivate let groups = Lock<Set<GroupID>>([])
+    /// The first failure of a read.
+    let damage = Lock<LogError?>(nil)
     fileprivate let hasBlocked = Lock(false)
     fileprivate let isOpen = Lock<Bool?>(nil)
     fileprivate let freed = FreedMemory(few: 1, many: 1)
@@ -41,7 +43,7 @@ extension CheckpointJournal {
     /// Whether the store takes rows now. The first call begins to open it, which fails if RocksDB is not installed.
     package func acceptsRows() -> Bool {
         let known = rowAccess.isOpen.withLock { isOpen in exchange(&isOpen, with: isOpen ?? false) }
-        guard known == nil else { return known == true && warning == nil }
+        guard known == nil else { return known == true && isWritable }
         let open: @Sendable () -> Void = { [self] in
             let isOpen = tryToOpen()
             rowAccess.isOpen.withLock { $0 = isOpen }
@@ -75,9 +77,17 @@ extension CheckpointJournal {
             let found = rowAccess.store.withLock { store in
                 store.map { store in Result { () throws(LogError) in try store.row(number, of: group) } }
             }
+            if case .failure(let error)? = found { noteDamage(error) }
             if let found { return try found.get() }
             return try withStore { store throws(LogError) in try store.row(number, of: group) }
+        } onFailure: { [self] in
+            noteDamage($0)
         }
+    }
+
+    private func noteDamage(_ error: LogError) {
+        guard rowAccess.damage.withLock({ first in exchange(&first, with: first ?? error) }) == nil else { return }
+        logger.error("cannot read a stored run", ["reason": error.message])
     }
 
     package func onRowWorker<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {

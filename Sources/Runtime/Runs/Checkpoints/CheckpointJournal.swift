@@ -132,10 +132,12 @@ package final class CheckpointJournal: Sendable {
     /// Whether so little waits that more may be applied: what is not on the disk is in memory.
     package var hasRoom: Bool { backlog.withLock { $0.bytes <= Self.backlogBytesMax } }
 
+    var isWritable: Bool { backlog.withLock { $0.problem == nil } }
+
     /// What an operator has to know; nil if all is well.
     package var warning: String? {
         switch backlog.withLock({ $0.problem }) {
-        case nil: nil
+        case nil: rowAccess.damage.withLock { $0 }.map { "a stored run cannot be read: \($0.message)" }
         case .stalled(let error, _): "checkpoints wait for free disk space: \(error.message)"
         case .failed(let error): "checkpoints are not stored until this node is restarted: \(error.message)"
         }
@@ -295,7 +297,8 @@ package final class CheckpointJournal: Sendable {
             backlog.problem = .failed(error)
         }
         logger.error(
-            "cannot store checkpoints; the group stops at its next snapshot, and a restart repairs them",
+            "cannot store checkpoints; the group stops at its next snapshot"
+                + (error.code == .damaged ? "" : ", and a restart repairs them"),
             ["reason": error.description])
         return error
     }

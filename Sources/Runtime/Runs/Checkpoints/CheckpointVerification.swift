@@ -11,6 +11,8 @@ package struct CheckpointVerification {
     package private(set) var records = 0
     /// What is wrong, and what can be done.
     package private(set) var problems: [LogError] = []
+    /// The problem that ended the verification.
+    package private(set) var readFailure: LogError?
 
     private var path = ""
     /// Of each key the sequence number behind its last record.
@@ -37,6 +39,7 @@ package struct CheckpointVerification {
             }
         } catch {
             problems.append(error)
+            readFailure = error
         }
         keys = ends.count
         runs = Set(ends.keys.map(\.run)).count

@@ -26,6 +26,8 @@ extension RowReference {
 package struct RowSource: Sendable {
     let group: GroupID
     let read: @Sendable (GroupID, UInt64) throws(LogError) -> [UInt8]?
+    /// Hears of a row that should be there, and cannot be read.
+    var onFailure: @Sendable (LogError) -> Void = { _ in }
 
     /// - Returns: nil if the row is missing, or is a leftover of an earlier incarnation of the group.
     func bytes(_ row: RowReference) throws(LogError) -> [UInt8]? {
@@ -49,7 +51,10 @@ package struct RowSource: Sendable {
         _ row: RowReference, _ decode: ([UInt8]) throws(WireError) -> Value
     ) throws(LogError) -> Value {
         guard let bytes = try bytes(row) else {
-            throw .damagedCheckpoints("the run store", "row \(row.number) of \(group) is missing or has changed")
+            let error = LogError.damagedCheckpoints(
+                "the run store", "row \(row.number) of \(group) is missing or has changed")
+            onFailure(error)
+            throw error
         }
         do {
             return try decode(bytes)

@@ -285,7 +285,9 @@ extension EngineEnvironment {
             do {
                 try await reader.load()
             } catch let error as LogError {
-                throw GroupError(.stopped, "\(client.node) cannot read a run from disk: \(error.message)")
+                guard error.code != .closed else { throw GroupError(.stopped, "\(client.node) is shutting down") }
+                throw WorkflowError(
+                    .unexpectedAnswer, "\(client.node) cannot read the run, but another node may: \(error.message)")
             }
             attempt = try await client.withState { ($0 as? WorkflowStateMachine)?.attempt(body, with: reader) }
         }

@@ -1,4 +1,5 @@
 import FlotillaActors
+import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
 import FlotillaSimulation
@@ -112,6 +113,38 @@ import Testing
             for _ in 0..<30 { try await near.start(waiting, id: "a", input: 1) }
             simulation.heal()
             #expect(try await result == 7)
+        }
+    }
+
+    @Test("a leader with a lost row reports it, blocks no new member, and loses its runs once its replica stops")
+    func lostRow() async throws {
+        try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
+            for input in 0..<10 { try await simulation.submit(waiting, id: "r\(input)", input: input) }
+            try await until(10, areStoredIn: simulation)
+            for _ in 0..<30 { try await simulation.submit(waiting, id: "r0", input: 0) }
+            let (damaged, healthy) = (try simulation.node(1), try simulation.node(2))
+            try await damaged.running().core.hosted[.common]?.withState { machine in
+                guard let machine = machine as? WorkflowStateMachine,
+                    let row = machine.state.runs.stored[RunKey("default", "r1")]?.row
+                else { return }
+                machine.checkpoints.append([.removeRows(.common, [row..<row + 1])])
+            }
+            await simulation.advance(by: .seconds(1))
+            let error = await #expect(throws: WorkflowError.self) { try await damaged.describe("r1") }
+            #expect(error?.code == .unexpectedAnswer && error?.message.contains("is damaged") == true)
+            #expect(try await damaged.status().warnings.contains { $0.contains("a stored run cannot be read") })
+
+            simulation.addNode(workflows: [waiting])
+            try await until(10, areStoredIn: simulation)
+
+            for input in stride(from: 1, to: 10, by: 2) { try await healthy.signal("r\(input)", Self.go, 1) }
+            for input in stride(from: 11, to: 30, by: 2) {
+                try await healthy.start(waiting, id: "r\(input)", input: input)
+                try await healthy.signal("r\(input)", Self.go, 1)
+            }
+            for input in stride(from: 1, to: 30, by: 2) {
+                #expect(try await healthy.result(of: "r\(input)", as: Int.self, timeout: .seconds(30)) == input * 2 + 1)
+            }
         }
     }
 
