@@ -150,10 +150,19 @@ package struct WorkflowRouter: Sendable {
 
     /// Asks this node's replica of a group, or its members one after the other until one answers.
     private func ask(_ request: any RunRequest, in group: GroupID) async throws -> RunAttempt<AnyReply> {
+        func isUnreadable(_ attempt: RunAttempt<AnyReply>) -> Bool {
+            guard case .failed(let error) = attempt, type(of: request).isRepeatable else { return false }
+            return (error as? WorkflowError)?.isUnreadableRun == true
+        }
+        var unreadable: RunAttempt<AnyReply>?
         if core.hosted[group] != nil {
             try checkRunning()
             let attempt = try await engines.engine(of: group).attempt(request)
-            guard case .notHere = attempt, core.hosted[group] == nil else { return attempt }
+            switch attempt {
+            case .notHere where core.hosted[group] == nil: break
+            case _ where isUnreadable(attempt): unreadable = attempt
+            default: return attempt
+            }
         }
         try checkRunning()
         var reason = "\(group) has no member that this node knows"
@@ -162,10 +171,11 @@ package struct WorkflowRouter: Sendable {
             switch try await ask(request, node, group: group) {
             case .notHere(let why): reason = why
             case .unknownOutcome(let why) where type(of: request).isRepeatable: (reason, mayBeDone) = (why, true)
+            case let attempt where isUnreadable(attempt): unreadable = attempt
             case let attempt: return attempt
             }
         }
-        return mayBeDone ? .unknownOutcome(reason) : .notHere(reason)
+        return mayBeDone ? .unknownOutcome(reason) : unreadable ?? .notHere(reason)
     }
 
     // MARK: One node

@@ -13,6 +13,8 @@ struct RowAccess: Sendable {
     fileprivate let unwritten = Lock<[GroupID: [UInt64: [UInt8]]]>([:])
     /// The groups whose rows were read or written.
     fileprivate let groups = Lock<Set<GroupID>>([])
+    /// How often the rows of a group were removed with its replica, under readers that may still be at work.
+    fileprivate let removals = Lock<[GroupID: Int]>([:])
     /// The first failure of a read.
     let damage = Lock<LogError?>(nil)
     fileprivate let hasBlocked = Lock(false)
@@ -63,6 +65,7 @@ extension CheckpointJournal {
     /// Call it after the group's replica has been removed.
     package func removeRows(of group: GroupID) {
         guard rowAccess.groups.withLock({ $0.remove(group) }) != nil else { return }
+        rowAccess.removals.withLock { $0[group, default: 0] += 1 }
         append([.removeRows(group, [0..<UInt64.max])])
         tidy { store throws(LogError) in
             try store.sync()
@@ -71,11 +74,15 @@ extension CheckpointJournal {
     }
 
     func rows(of group: GroupID) -> RowSource {
-        RowSource(group: group) { [self] group, number throws(LogError) in
+        let removals = rowAccess.removals.withLock { $0[group] }
+        return RowSource(group: group) { [self] group, number throws(LogError) in
             if let bytes = rowAccess.unwritten.withLock({ $0[group]?[number] }) { return bytes }
             rowAccess.groups.withLock { _ = $0.insert(group) }
             let found = rowAccess.store.withLock { store in
                 store.map { store in Result { () throws(LogError) in try store.row(number, of: group) } }
+            }
+            guard rowAccess.removals.withLock({ $0[group] }) == removals else {
+                throw LogError(.closed, "\(group) has left this node")
             }
             if case .failure(let error)? = found { noteDamage(error) }
             if let found { return try found.get() }

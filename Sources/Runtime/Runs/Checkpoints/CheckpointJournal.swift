@@ -132,7 +132,7 @@ package final class CheckpointJournal: Sendable {
     /// Whether so little waits that more may be applied: what is not on the disk is in memory.
     package var hasRoom: Bool { backlog.withLock { $0.bytes <= Self.backlogBytesMax } }
 
-    var isWritable: Bool { backlog.withLock { $0.problem == nil } }
+    package var isWritable: Bool { backlog.withLock { $0.problem == nil } }
 
     /// What an operator has to know; nil if all is well.
     package var warning: String? {

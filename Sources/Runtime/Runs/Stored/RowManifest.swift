@@ -32,16 +32,18 @@ struct RowManifest: Sendable {
     }
     static func place(of row: UInt64) -> (segment: UInt64, slot: Int) { (row >> 8, Int(row & 0xFF)) }
 
-    /// All rows, in spans of about 64 MiB. Not for a loop.
+    /// All rows, in spans that had about 64 MiB when they were written. Not for a loop.
     var spans: [RowSpan] {
         var (spans, start, bytes) = ([RowSpan](), UInt64(0), UInt64(0))
+        var written: UInt64 = 0
         for (number, segment) in segments.elements {
+            written += segment.bytes * UInt64(segment.size) / UInt64(max(1, segment.live.count))
             // The second term is for keys and outlines.
             bytes += segment.bytes + UInt64(segment.live.count) * 128
-            guard bytes >= 64 << 20, number + 1 < next else { continue }
+            guard written >= 64 << 20, number + 1 < next else { continue }
             let end = Self.row(number + 1, slot: 0)
             spans.append(RowSpan(rows: start..<end, bytes: bytes))
-            (start, bytes) = (end, 0)
+            (start, bytes, written) = (end, 0, 0)
         }
         return spans + [RowSpan(rows: start..<Self.row(next, slot: 0), bytes: bytes)]
     }

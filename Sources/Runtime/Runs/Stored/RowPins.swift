@@ -7,12 +7,12 @@ final class RowPin: Sendable {
     let manifest: RowManifest
     let group: GroupID
     let journal: CheckpointJournal
+    let source: RowSource
 
     fileprivate init(_ manifest: RowManifest, _ group: GroupID, _ journal: CheckpointJournal) {
         (self.manifest, self.group, self.journal) = (manifest, group, journal)
+        source = journal.rows(of: group)
     }
-
-    var source: RowSource { journal.rows(of: group) }
 
     /// Blocks.
     func load(_ rows: [RowReference]) throws(LogError) -> LoadedRuns {

@@ -285,9 +285,8 @@ extension EngineEnvironment {
             do {
                 try await reader.load()
             } catch let error as LogError {
-                guard error.code != .closed else { throw GroupError(.stopped, "\(client.node) is shutting down") }
-                throw WorkflowError(
-                    .unexpectedAnswer, "\(client.node) cannot read the run, but another node may: \(error.message)")
+                guard error.code != .closed else { throw GroupError(.stopped, error.message) }
+                throw WorkflowError(.unexpectedAnswer, WorkflowError.unreadableRun + "\(client.node): \(error.message)")
             }
             attempt = try await client.withState { ($0 as? WorkflowStateMachine)?.attempt(body, with: reader) }
         }
@@ -296,4 +295,11 @@ extension EngineEnvironment {
         }
         return result
     }
+}
+
+extension WorkflowError {
+    fileprivate static let unreadableRun = "the run cannot be read on "
+
+    /// Whether one replica's disk has failed, so that another member may have the answer.
+    package var isUnreadableRun: Bool { code == .unexpectedAnswer && message.hasPrefix(Self.unreadableRun) }
 }

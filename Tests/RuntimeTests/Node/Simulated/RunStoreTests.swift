@@ -130,8 +130,7 @@ import Testing
                 machine.checkpoints.append([.removeRows(.common, [row..<row + 1])])
             }
             await simulation.advance(by: .seconds(1))
-            let error = await #expect(throws: WorkflowError.self) { try await damaged.describe("r1") }
-            #expect(error?.code == .unexpectedAnswer && error?.message.contains("is damaged") == true)
+            #expect(try await damaged.describe("r1").input == [49])
             #expect(try await damaged.status().warnings.contains { $0.contains("a stored run cannot be read") })
 
             simulation.addNode(workflows: [waiting])

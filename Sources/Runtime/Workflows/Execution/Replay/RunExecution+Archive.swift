@@ -147,7 +147,7 @@ extension RunExecution {
                 }
                 if isStale == true { throw halt(.lost) }
                 // The store works and lacks only this record, so the node's other runs can continue.
-                if isStale == false, environment.checkpoints.warning == nil { throw stopForLostHistory(error) }
+                if isStale == false, environment.checkpoints.isWritable { throw stopForLostHistory(error) }
             }
             environment.logger.log(.error, "the history of checkpoints cannot be used: \(error)", metadata)
             throw halt(.shutdown)
