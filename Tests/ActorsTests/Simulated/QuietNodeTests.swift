@@ -247,7 +247,7 @@ import Testing
                 let request = RequestID(client: group.client, sequence: 1, acknowledgedBelow: 0)
                 let before = group.sessions.lookUp(request, in: group.core.configuration)
                 let bytes = group.snapshotView().serialize()
-                group.restoreState(try! RaftGroup.decodeState(bytes, for: Journal.self))
+                group.restoreState(try! RaftGroup.decodeState(bytes, for: Journal.self, by: nil), at: .zero)
                 return (before, group.sessions.lookUp(request, in: group.core.configuration))
             }
             #expect(known.0 == known.1)
