@@ -201,24 +201,25 @@ class Work:
 
     def run(self) -> None:
         """Runs the function on a thread of the pool."""
-        result, failure, context = None, None, self._context
+        result, context = None, self._context
         # It refers to this work.
         del self._context
+        # A traceback refers to this frame, so a variable with the exception would make a cycle. The loop empties it.
+        failures: list[BaseException] = []
         try:
             if self.is_aborted and not self.may_be_duplicate:
                 raise asyncio.CancelledError
             result = context.run(self._function)
         except BaseException as problem:
-            failure = problem
+            failures.append(problem)
         if os.getpid() != self.host.process:
-            _end_forked_child(failure)
+            _end_forked_child(failures[0] if failures else None)
         # The loop may have closed meanwhile.
         with contextlib.suppress(RuntimeError):
-            self.host.loop.call_soon_threadsafe(self._thread_ended, result, failure, context)
-        # Its traceback refers to this frame.
-        del failure
+            self.host.loop.call_soon_threadsafe(self._thread_ended, result, failures, context)
 
-    def _thread_ended(self, result: Any, failure: BaseException | None, context: Context) -> None:
+    def _thread_ended(self, result: Any, failures: list[BaseException], context: Context) -> None:
+        failure = failures.pop() if failures else None
         self.host.threads.job_ended(self, self.host.has_execution(self.owner))
         if isinstance(failure, asyncio.CancelledError) and not self.is_aborted:
             self._cancelled_by_others(failure)
