@@ -5,7 +5,7 @@ import FlotillaValues
 /// A size is that of the run's last transition, so replicas may differ. No command depends on it.
 struct IdleRuns: Sendable {
     struct Lane: Sendable {
-        /// By sequence number.
+        /// The sizes by sequence number.
         private(set) var sizes = OrderedMap<UInt64, Int>()
         private(set) var bytes = 0
 
