@@ -10,13 +10,18 @@ import (
 
 // Recorder is a *Context or an *Attempt. What an attempt records is recorded again if its step is retried.
 type Recorder interface {
-	record(wire.Frame) ([]byte, error)
+	record(wire.Frame, *options) ([]byte, error)
 	session() *session
 }
 
-func (w *Context) record(f wire.Frame) ([]byte, error) { return w.perform(f, &options{}, nil) }
+func (w *Context) record(f wire.Frame, o *options) ([]byte, error) { return w.perform(f, o, nil) }
 
-func (a *Attempt) record(f wire.Frame) ([]byte, error) { return a.work.call(f) }
+func (a *Attempt) record(f wire.Frame, o *options) (_ []byte, err error) {
+	if f.Options, err = o.encode(); err != nil {
+		return nil, err
+	}
+	return a.work.call(f)
+}
 
 func (a *Attempt) session() *session {
 	if a.work == nil {
@@ -25,28 +30,37 @@ func (a *Attempt) session() *session {
 	return a.work.session
 }
 
-func recordValue[T any](r Recorder, kind wire.Kind, name string, value T) error {
+func recordValue[T any](r Recorder, kind wire.Kind, name string, value T, o *options) error {
 	if w, ok := r.(*Context); ok {
-		_, err := performWith(w, kind, name, value, &options{})
+		_, err := performWith(w, kind, name, value, o)
 		return err
 	}
 	payload, err := encodeValue(r.session(), value, "the value for '"+cut(name, 100)+"'")
-	if err == nil {
-		_, err = r.record(wire.Frame{Kind: kind, Name: name, Payload: payload})
+	if err != nil {
+		return err
 	}
+	_, err = r.record(wire.Frame{Kind: kind, Name: name, Payload: payload}, o)
 	return err
 }
 
+func keepLast(n int) *options { return &options{members: object{"keepLast": n}} }
+
 // Checkpoint records a value under a key. Clients read it with Client.Checkpoints.
 func Checkpoint(r Recorder, key string, value any) error {
-	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value))
+	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value), &options{})
+}
+
+// CheckpointKeepLast is like Checkpoint, and drops all but the key's last n values. n must be at least 1. Nothing more
+// is dropped once the workflow function has read the key with Latest.
+func CheckpointKeepLast(r Recorder, key string, value any, n int) error {
+	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value), keepLast(n))
 }
 
 // Latest returns the last value that the run has recorded under a key, and whether there is one. A value that
 // does not decode as T pauses the run. In a step, it is an ErrUndecodableResult, which pauses the run if an
 // at-least-once step returns it.
 func Latest[T any](r Recorder, key string) (value T, ok bool, err error) {
-	payload, err := r.record(wire.Frame{Kind: wire.Latest, Name: key})
+	payload, err := r.record(wire.Frame{Kind: wire.Latest, Name: key}, &options{})
 	if err != nil || len(payload) == 0 {
 		return value, false, err
 	}
@@ -75,12 +89,12 @@ func SetAttributes(r Recorder, set map[string]string, remove []string, opts ...O
 	for name, value := range set {
 		changes[name] = value
 	}
-	return recordValue(r, wire.SetAttributes, o.name, changes)
+	return recordValue(r, wire.SetAttributes, o.name, changes, &options{})
 }
 
 // Attributes returns the run's attributes.
 func Attributes(r Recorder) (map[string]string, error) {
-	payload, err := r.record(wire.Frame{Kind: wire.Attributes})
+	payload, err := r.record(wire.Frame{Kind: wire.Attributes}, &options{})
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +108,15 @@ type Stream[T any] struct{ name string }
 func NewStream[T any](name string) Stream[T] { return Stream[T]{name} }
 
 // Emit appends a value to the stream.
-func (s Stream[T]) Emit(r Recorder, value T) error { return recordValue(r, wire.Emit, s.name, value) }
+func (s Stream[T]) Emit(r Recorder, value T) error {
+	return recordValue(r, wire.Emit, s.name, value, &options{})
+}
+
+// EmitKeepLast is like Emit, and drops all but the stream's last n values. n must be at least 1. A reader whose next
+// value was dropped gets ErrInvalidPage.
+func (s Stream[T]) EmitKeepLast(r Recorder, value T, n int) error {
+	return recordValue(r, wire.Emit, s.name, value, keepLast(n))
+}
 
 // StreamEvent is one value of a stream.
 type StreamEvent[T any] struct {

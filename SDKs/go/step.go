@@ -177,9 +177,9 @@ func (a *Attempt) Closing() <-chan struct{} {
 // Heartbeat reports that the attempt is alive. Unless progress is nil, the next attempt can read it with Progress.
 func (a *Attempt) Heartbeat(progress any) error {
 	if progress != nil {
-		return recordValue(a, wire.Heartbeat, "", encodeByInterface(progress))
+		return recordValue(a, wire.Heartbeat, "", encodeByInterface(progress), &options{})
 	}
-	_, err := a.record(wire.Frame{Kind: wire.Heartbeat})
+	_, err := a.record(wire.Frame{Kind: wire.Heartbeat}, &options{})
 	return err
 }
 
@@ -213,7 +213,7 @@ type StoredPayload struct {
 
 // Store writes bytes that are too large to record to the payload store.
 func (a *Attempt) Store(data []byte) (StoredPayload, error) {
-	payload, err := a.record(wire.Frame{Kind: wire.Store, Payload: data})
+	payload, err := a.record(wire.Frame{Kind: wire.Store, Payload: data}, &options{})
 	if err != nil {
 		return StoredPayload{}, err
 	}
@@ -223,5 +223,5 @@ func (a *Attempt) Store(data []byte) (StoredPayload, error) {
 // Load reads bytes from the payload store.
 func (a *Attempt) Load(stored StoredPayload) ([]byte, error) {
 	reference, _ := json.Marshal(stored) // Its fields always encode.
-	return a.record(wire.Frame{Kind: wire.Load, Payload: reference})
+	return a.record(wire.Frame{Kind: wire.Load, Payload: reference}, &options{})
 }

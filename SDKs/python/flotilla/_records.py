@@ -90,19 +90,23 @@ async def pause_if_ambiguous(value: object, hint: object, what: str) -> None:
         required(what).doubt(f"{what} may have changed: {doubt}")
 
 
-async def _record(what: str, kind: int, name: str = "", payload: bytes = b"") -> bytes:
+async def _record(what: str, kind: int, name: str = "", payload: bytes = b"", keep_last: int | None = None) -> bytes:
+    given = options(keepLast=keep_last)
     if execution := running():
-        return await execution.call(kind, name, b"", payload).reply()
+        return await execution.call(kind, name, given, payload).reply()
     if attempt := _attempts.current.get():
-        return await attempt.request(kind, name, b"", payload)
+        return await attempt.request(kind, name, given, payload)
     raise WrongState(f"{what} works only in a workflow function and its steps")
 
 
-async def checkpoint(key: str, value: object) -> None:
-    """Records a value under a key. Clients can read all values of the key."""
+async def checkpoint(key: str, value: object, *, keep_last: int | None = None) -> None:
+    """Records a value under a key. Clients can read it and the key's earlier values.
+
+    `keep_last` drops all but so many values. Nothing more is dropped once the workflow function has read the key.
+    """
     if type(value) is dict or (codec := codec_of(value)) is ANY:
         codec = UNDECLARED
-    await _record("checkpoint", frames.CHECKPOINT, key, await encode_in_run(codec, value))
+    await _record("checkpoint", frames.CHECKPOINT, key, await encode_in_run(codec, value), keep_last)
 
 
 @overload
@@ -125,9 +129,12 @@ async def latest(key: str, type: object = Any) -> Any:
     return value
 
 
-async def emit(value: object, stream: str = "progress") -> None:
-    """Appends a value to one of the run's streams. A step that is repeated emits its values again."""
-    await _record("emit", frames.EMIT, stream, await encode_in_run(UNDECLARED, value))
+async def emit(value: object, stream: str = "progress", *, keep_last: int | None = None) -> None:
+    """Appends a value to one of the run's streams. A step that is repeated emits its values again.
+
+    `keep_last` drops all but so many values. A reader whose next value was dropped gets `InvalidPage`.
+    """
+    await _record("emit", frames.EMIT, stream, await encode_in_run(UNDECLARED, value), keep_last)
 
 
 class Stream(Generic[Value]):
@@ -138,9 +145,9 @@ class Stream(Generic[Value]):
         self._codec = Codec(type, f"a value of stream '{name}'")
         self._decode = self._codec.decode
 
-    async def emit(self, value: Value) -> None:
-        """Appends a value to this stream of the current run."""
-        await _record("emit", frames.EMIT, self.name, await encode_in_run(self._codec, value))
+    async def emit(self, value: Value, *, keep_last: int | None = None) -> None:
+        """Appends a value to this stream of the current run. See `flotilla.emit`."""
+        await _record("emit", frames.EMIT, self.name, await encode_in_run(self._codec, value), keep_last)
 
 
 async def set_attributes(changes: Mapping[str, str | None], *, name: str = "") -> None:

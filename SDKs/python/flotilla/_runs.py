@@ -140,7 +140,7 @@ class Run(Generic[Out]):
             after = page.get("next") or after
 
     async def checkpoints(self, key: str, type: TypeForm[Value] = JSON) -> list[Value]:
-        """Returns all values that the run has recorded under a key, oldest first."""
+        """Returns all values that the run keeps under a key, oldest first."""
         values: list[Value] = []
         decode, start = decoder(type), None
         while True:

@@ -43,6 +43,20 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
         call(new Frame(Wire.CHECKPOINT, key).payload(encode(value, type, key)));
     }
 
+    /**
+     * Records a value, and drops all but the key's last {@code count} values, which must be at least 1. Nothing more is
+     * dropped once the workflow function has read the key.
+     */
+    public void checkpointKeepLast(String key, Object value, int count) {
+        // As an overload of checkpoint, this would capture the calls checkpoint(key, type, 1).
+        call(new Frame(Wire.CHECKPOINT, key).options("keepLast", count).payload(undeclared(value, key)));
+    }
+
+    /** Like {@link #checkpointKeepLast(String, Object, int)}, for a value of your own generic class. */
+    public <T> void checkpointKeepLast(String key, TypeRef<T> type, T value, int count) {
+        call(new Frame(Wire.CHECKPOINT, key).options("keepLast", count).payload(encode(value, type, key)));
+    }
+
     byte[] undeclared(Object value, String name) {
         return values.undeclared(value, name, this instanceof WorkflowContext ? execution.fiber() : null).bytes();
     }
@@ -69,6 +83,14 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
     /** Appends a value to a stream, which clients read with {@link Run#stream}. */
     public void emit(String stream, Object value) {
         call(new Frame(Wire.EMIT, stream).payload(undeclared(value, stream)));
+    }
+
+    /**
+     * Appends a value, and drops all but the stream's last {@code count} values, which must be at least 1. A reader
+     * whose next value was dropped gets {@link ErrorCode#INVALID_PAGE}.
+     */
+    public void emitKeepLast(String stream, Object value, int count) {
+        call(new Frame(Wire.EMIT, stream).options("keepLast", count).payload(undeclared(value, stream)));
     }
 
     /** Changes searchable attributes of the run. A null value removes its attribute. */

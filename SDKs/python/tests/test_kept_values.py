@@ -1,0 +1,116 @@
+"""Checkpoints and streams that keep only their last values."""
+
+import logging
+from typing import Any
+
+import pytest
+
+import flotilla
+from flotilla.errors import InvalidInput, InvalidPage
+from support import node_with, redeploy, result_of, stock_node, until_waiting
+from test_workers import worker_with
+
+pytestmark = pytest.mark.flotilla
+
+go = flotilla.Signal("go", bool)
+typed = flotilla.Stream("typed", int)
+
+
+async def record(keep_last: int | None, numbers: range = range(5)) -> None:
+    for number in numbers:
+        await flotilla.checkpoint("count", number, keep_last=keep_last)
+        await flotilla.emit(number, keep_last=keep_last)
+        await typed.emit(number, keep_last=keep_last)
+
+
+async def assert_keeps(run: flotilla.Run[Any], values: list[int]) -> None:
+    assert await run.checkpoints("count") == values
+    assert [event.value async for event in run.stream()] == values
+    assert [event.value async for event in run.stream(typed)] == values
+
+
+@flotilla.step
+async def async_step(keep_last: int | None) -> None:
+    await record(keep_last)
+
+
+@flotilla.step
+def plain_step(keep_last: int | None) -> None:
+    flotilla.current_step().run(record(keep_last))
+
+
+@pytest.mark.parametrize("write", [record, async_step, plain_step], ids=["function", "async step", "plain step"])
+@pytest.mark.parametrize(("keep_last", "kept"), [(1, [4]), (None, [3, 4]), (3, [2, 3, 4])])
+async def test_keep_last_overrides_the_default_of_the_node(write: Any, keep_last: int | None, kept: list[int]) -> None:
+    @flotilla.workflow
+    async def counts() -> None:
+        await write(keep_last)
+
+    async with node_with(counts, keep_values=2, run_cache=64 << 20) as node:
+        run = await node.start(counts)
+        await run.result()
+        await assert_keeps(run, kept)
+        history = await run.history()
+    await flotilla.testing.replay([counts], history)
+
+
+@pytest.mark.parametrize("count", [0, -1, 1.5])
+async def test_keep_last_must_be_a_positive_whole_number(count: Any) -> None:
+    @flotilla.workflow
+    async def refused() -> str:
+        try:
+            await record(count)
+        except InvalidInput as error:
+            return str(error)
+        return "accepted"
+
+    assert "keepLast" in await result_of(refused)
+
+
+async def test_a_reader_whose_next_value_was_dropped_gets_invalid_page() -> None:
+    @flotilla.workflow
+    async def outruns() -> None:
+        await flotilla.emit(-1)
+        await go.receive()
+        await record(2)
+
+    async with node_with(outruns) as node:
+        run = await node.start(outruns)
+        events = run.stream()
+        assert (await anext(events)).value == -1
+        await run.signal(go, True)
+        await run.result()
+        with pytest.raises(InvalidPage):
+            await anext(events)
+
+
+async def test_the_default_of_the_node_applies_on_a_worker_before_and_after_a_replay(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level(logging.INFO, "flotilla.node")
+
+    @flotilla.workflow
+    async def counts() -> tuple[int | None, int]:
+        await record(None)
+        for number in range(8):
+            await flotilla.checkpoint("own", number, keep_last=1)
+            await flotilla.checkpoint("read", number)
+            if number == 3:
+                read = await flotilla.latest("read", int)
+        await go.receive()
+        await record(None, range(5, 8))
+        return read, flotilla.current_run().execution
+
+    with stock_node("--keep-values", "2") as address:
+        async with worker_with(address, counts) as worker:
+            run = await worker.start(counts)
+            await until_waiting(run)
+            assert await run.checkpoints("count") == [3, 4]
+            await redeploy(run)
+            await run.signal(go, True)
+            read, execution = await run.result()
+            assert read == 3
+            assert execution > 1
+            await assert_keeps(run, [6, 7])
+            assert await run.checkpoints("own") == [7]
+            assert await run.checkpoints("read") == [2, 3, 4, 5, 6, 7]
