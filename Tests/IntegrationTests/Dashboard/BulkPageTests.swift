@@ -31,6 +31,50 @@ struct BulkPageTests {
             """)
     }
 
+    @Test("each of the further filters narrows the list and the bulk operations, and stays in the address")
+    func moreFilters() async throws {
+        try await CommandDesk.with("more-filters") { desk in
+            for size in ["9", "10"] {
+                try await desk.flotilla(
+                    "workflow", "start", "sample_words", "--id", "size-\(size)", "--input", #"["signal"]"#,
+                    "--attributes", "size=\(size)")
+            }
+            let address = await desk.cluster.api(1).address
+            try await Browser.with(desk.directory) { browser in
+                try await browser.open("http://\(address)/#/runs")
+                try await browser.wait(says: "More filters")
+                #expect(try await browser.evaluate("document.querySelector('.filters details').open") == false)
+                let cases: [(String, String, String)] = [
+                    ("finishedFrom", "2001-01-01T00:00", ""), ("finishedBefore", "2101-01-01T00:00", ""),
+                    ("parent", "other", ""), ("version", "99", ""), ("queueKey", "acme", ""),
+                    ("attributePrefix", "size=1", "size-10"), ("attributeFrom", "size=10", "size-10"),
+                    ("attributeBefore", "size=10", "size-9"),
+                ]
+                for (name, value, found) in cases {
+                    try await browser.evaluate("location.hash = '#/runs'")
+                    try await browser.wait(for: "\(Self.rows) === 'size-10,size-9'")
+                    try await enter(browser, name, value)
+                    try await browser.wait(says: "More filters (1 set)")
+                    try await browser.wait(for: "\(Self.rows) === '\(found)' && location.hash.includes('\(name)=')")
+                }
+                try await enter(browser, "attributeFrom", "size")
+                #expect(try await browser.evaluate("location.hash.includes('attributeFrom')") == false)
+                try await look(browser, "more-filters")
+                try await browser.press("Pause")
+                try await browser.wait(says: "Pause 1 run")
+                #expect(await browser.complaints.isEmpty)
+            }
+        }
+    }
+
+    private func enter(_ browser: Browser, _ name: String, _ value: String) async throws {
+        try await browser.evaluate(
+            """
+            { const field = document.querySelector('.filters [name=\(name)]');
+              field.value = \(quoted(value)); field.dispatchEvent(new Event('change')) }
+            """)
+    }
+
     @Test("runs are searched, and a selection or all matches are changed after the count was shown")
     func searchAndAct() async throws {
         try await CommandDesk.with("bulk-pages") { desk in

@@ -6,7 +6,20 @@ import { offer } from "./dialogs.js";
 import { h, show } from "./dom.js";
 import { attributes, badge, localized, moment, plural, queueName, runBadge, runLink, runTime, statuses, table, text, typeName } from "./parts.js";
 
-const names = ["status", "type", "idPrefix", "attribute", "since", "until", "startedFrom", "startedBefore", "internal"];
+const pair = (placeholder) => ({ placeholder, title: placeholder, pattern: "[^=]+=.+" });
+/// The fields under "More filters": a label, and the properties of the input.
+const more = {
+  finishedFrom: ["Finished from"],
+  finishedBefore: ["Finished before"],
+  parent: ["Parent", { placeholder: "ID" }],
+  version: ["Version", { pattern: "[0-9]+", title: "a whole number", inputmode: "numeric", size: 3 }],
+  queueKey: ["Queue key"],
+  attributePrefix: ["Attribute prefix", pair("name=prefix")],
+  attributeFrom: ["Attribute at least", pair("name=value")],
+  attributeBefore: ["Attribute below", pair("name=value")],
+};
+const dates = ["startedFrom", "startedBefore", "finishedFrom", "finishedBefore"];
+const names = ["status", "type", "idPrefix", "attribute", "since", "until", "startedFrom", "startedBefore", "internal", ...Object.keys(more)];
 const ages = [["", "any time"], ["15m", "last 15 minutes"], ["1h", "last hour"], ["1d", "last day"], ["7d", "last week"]];
 const limit = 50;
 
@@ -73,9 +86,16 @@ const any = (names) => [["", "any"], ...names.filter(Boolean).map((name) => [nam
 function form(params, types) {
   const apply = (event) => {
     event.preventDefault();
-    const data = new FormData(event.target.form ?? event.target);
+    const element = event.target.form ?? event.target;
+    // An unfinished date counts as none, so only patterns are checked.
+    const invalid = element.querySelector("[pattern]:invalid");
+    if (invalid) {
+      invalid.closest("details").open = true;
+      return invalid.reportValidity();
+    }
+    const data = new FormData(element);
     const values = { ...Object.fromEntries(data), status: data.getAll("status").join(), until: params.until };
-    for (const name of ["startedFrom", "startedBefore"]) if (values[name]) values[name] = new Date(values[name]).toISOString();
+    for (const name of dates) if (values[name]) values[name] = new Date(values[name]).toISOString();
     location.hash = address(values);
   };
   const field = (label, control) => h("label", null, h("span", null, label), control);
@@ -84,17 +104,22 @@ function form(params, types) {
     options.map(([value, text]) => h("option", { value }, text)));
   const check = (name, value, label) => h("label", null,
     h("input", { type: "checkbox", name, value, checked: !!params[name]?.split(",").includes(value), onchange: apply }), label);
+  const input = (name, properties) => h("input", { name, value: params[name] ?? "", size: 10, onchange: apply, ...properties });
+  const active = Object.keys(more).filter((name) => params[name]).length;
   const isOtherAge = params.since && !ages.some(([age]) => age === params.since);
   return h("form.filters", { onsubmit: apply, role: "search" },
     h("label.search", null, h("span", null, "Search"),
       h("input", { name: "idPrefix", type: "search", value: params.idPrefix ?? "", placeholder: "ID or ID prefix", onchange: apply })),
     field("Workflow", choice("type", any([...new Set([...types, params.type ?? types[0]])]))),
-    field("Attribute", h("input", { name: "attribute", value: params.attribute ?? "", placeholder: "name=value", size: 14, onchange: apply })),
+    field("Attribute", input("attribute", { placeholder: "name=value", size: 14 })),
     field("Started", choice("since", isOtherAge ? [...ages, [params.since, `last ${params.since}`]] : ages)),
     field("First", choice("order", [["newest", "newest"], ["oldest", "oldest"]])),
     field("Started from", date("startedFrom")), field("Started before", date("startedBefore")),
     h("fieldset", { "aria-label": "Statuses" }, statuses.map((status) => check("status", status, badge(status))),
-      check("internal", "1", "internal runs")));
+      check("internal", "1", "internal runs")),
+    h("details", { open: active > 0 }, h("summary", null, "More filters", active > 0 && ` (${active} set)`),
+      h("div.filters", null, Object.entries(more).map(([name, [label, properties]]) =>
+        field(label, dates.includes(name) ? date(name) : input(name, properties))))));
 }
 
 /// As fields for dates write it: local time without a zone.
