@@ -85,8 +85,10 @@ final class ProgramSupervisor: Sendable {
                     (end.status, end.signal) = signal == 0 ? (report.value >> 8 & 0xFF, nil) : (nil, signal)
                 } else {
                     (isStopping, orderAt) = (true, .now)
-                    if pipes.isOutputOpen, policy.linger > .zero, end.status == 0 { end.bytesAtExit = bytesAtExit }
-                    if report.value != 0 { end.limit = end.limit ?? .time }
+                    // At a deadline, the guardian's signal may have closed the output before this report is read.
+                    let isCut = pipes.isOutputOpen || report.value != 0
+                    if isCut, policy.linger > .zero, end.status == 0 { end.bytesAtExit = bytesAtExit }
+                    if report.value != 0, !hasExited { end.limit = end.limit ?? .time }
                 }
             }
             if hasExited, !isStopping, !pipes.isOutputOpen {

@@ -90,8 +90,10 @@ import Testing
         let script = "sleep 1000 >/dev/null & (while kill -0 $$; do sleep 0.01; done; echo 42) &"
         let whole = try await ChildProgram.run(["sh", "-c", script], input: [], linger: .seconds(1_000))
         #expect(whole.output == Array("42\n".utf8) && !whole.mayLackOutput)
-        let cut = try await ChildProgram.run(["sh", "-c", "sleep 1000 &"], input: [], linger: .seconds(2))
-        #expect(cut.status == 0 && cut.mayLackOutput)
+        for _ in 0..<50 {
+            let cut = try await ChildProgram.run(["sh", "-c", "sleep 1000 &"], input: [], linger: .microseconds(1))
+            #expect(cut.status == 0 && cut.limit == nil && cut.mayLackOutput)
+        }
     }
 
     @Test("a child that keeps writing does not keep the program running")

@@ -156,7 +156,7 @@ _Noreturn void flotilla_guardian_run(const int *descriptors) {
         int64_t time = now(), stop_at = MIN(orders.stop_at, lingers_until);
         if (!stopped_at && time >= stop_at) {
             stopped_at = time;
-            flotilla_guardian_send(control, flotilla_event_stopping, !has_exited && orders.stop_at != 0);
+            flotilla_guardian_send(control, flotilla_event_stopping, orders.stop_at != 0);
             if (orders.grace > 0) signal_tree(program, SIGTERM);
         }
         int64_t wake_at = stopped_at ? MIN(orders.kill_at, stopped_at + orders.grace) : stop_at;
