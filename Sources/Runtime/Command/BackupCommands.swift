@@ -35,7 +35,7 @@ enum BackupCommands {
             arguments: ["FILE"])
     ) { options in
         let path = options.arguments[0]
-        let contents = try await reading(path) { try BackupContents(reading: $0) }
+        let contents = try await reading(path) { try BackupContents(reading: $0, merging: $1) }
         Terminal.write(text(of: contents))
         if let text = BackupError.text(ofIncompleteRuns: contents.incompleteRuns) {
             throw CommandError("the backup can be restored, but is incomplete: " + text)
@@ -61,7 +61,7 @@ enum BackupCommands {
         let contents: BackupContents
         do {
             contents = try await reading(options.arguments[0]) {
-                try await BackupContents.restore(from: $0, to: directory, format: format, in: environment)
+                try await BackupContents.restore(from: $0, to: directory, format: format, in: environment, merging: $1)
             }
         } catch {
             await environment.shutdown()
@@ -84,7 +84,8 @@ enum BackupCommands {
 
     /// Shows progress, and names the file in errors.
     private static func reading(
-        _ path: String, _ body: (BackupContents.Source) async throws -> BackupContents
+        _ path: String,
+        _ body: (BackupContents.Source, @escaping @Sendable (Int, Int) -> Void) async throws -> BackupContents
     ) async throws -> BackupContents {
         let (input, progress) = (try ByteStream(reading: path), Progress(on: .error))
         var count = 0
@@ -95,6 +96,8 @@ enum BackupCommands {
                 count += bytes.count
                 if count > 1 << 20 { progress.update("Read \(size(count))") }
                 return bytes
+            } _: { done, total in
+                progress.update("Processed \(done) of \(total) runs")
             }
         } catch let error as BackupError {
             throw CommandError("\(path == "-" ? "standard input" : path) \(error)")

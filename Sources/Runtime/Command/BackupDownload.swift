@@ -105,7 +105,7 @@ struct BackupDownload {
         let location = "/v1/backups/" + PercentEncoding.encode(id)
         defer { _ = try? client.send("DELETE", location) }
         let total = String(decoding: backup["runs"]?.canonicalBytes ?? [], as: UTF8.self).escapedForTerminals
-        var decoder = BackupDecoder()
+        var decoder = BackupDecoder { [progress] in progress?.update("Checked \($0) of \($1) runs") }
         do {
             for number in 0... {
                 guard !decoder.isAtEnd, let bytes = try await part(at: "\(location)/parts/\(number)") else { break }

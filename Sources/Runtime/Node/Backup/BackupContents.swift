@@ -1,6 +1,6 @@
 package import FlotillaAPI
 import FlotillaFleet
-import FlotillaRuns
+package import FlotillaRuns
 import FlotillaValues
 
 /// A backup that has been read and verified to its end. Its active runs and the outlines of the others are in
@@ -21,11 +21,18 @@ package struct BackupContents {
 
     /// Blocks.
     /// - Throws: `BackupError`, or an error of the source.
-    package init(reading source: Source) throws { try self.init(reading: source, spill: nil) { _ in } }
+    package init(reading source: Source) throws { try self.init(reading: source, merging: { _, _ in }) }
+
+    package init(reading source: Source, merging: @escaping MergedRuns.Progress) throws {
+        try self.init(reading: source, spill: nil, merging: merging) { _ in }
+    }
 
     /// - Parameter history: receives the history, with the keys of the common cluster.
-    init(reading source: Source, spill: RunSpill?, history: ([CheckpointChange]) throws -> Void) throws {
-        var decoder = BackupDecoder(spill: spill)
+    init(
+        reading source: Source, spill: RunSpill?, merging: @escaping MergedRuns.Progress,
+        history: ([CheckpointChange]) throws -> Void
+    ) throws {
+        var decoder = BackupDecoder(spill: spill, merging: merging)
         while case let bytes = try source(), !bytes.isEmpty {
             let changes = try decoder.read(bytes)
             if !changes.isEmpty { try history(changes) }

@@ -18,9 +18,11 @@ package struct BackupDecoder {
     /// Set after the last state.
     private var fleet: (management: ManagementState, runs: MergedRuns)?
     private let isRestoring: Bool
+    private let merging: MergedRuns.Progress
 
     /// - Parameter spill: nil only verifies the backup.
-    package init(spill: RunSpill? = nil) {
+    package init(spill: RunSpill? = nil, merging: @escaping MergedRuns.Progress = { _, _ in }) {
+        self.merging = merging
         isRestoring = spill != nil
         self.spill = spill ?? RunSpill(cacheBytes: WorkflowLimits().runCacheBytes, write: { _ in }, store: nil)
     }
@@ -96,7 +98,7 @@ package struct BackupDecoder {
                 throw BackupError.incomplete("it lacks the state of cluster \(id)")
             }
         }
-        fleet = (state, try groups.merged(into: .common))
+        fleet = (state, try groups.merged(into: .common, progress: merging))
     }
 
     private static func decoding<Value>(_ body: () throws -> Value) throws -> Value {

@@ -3,7 +3,7 @@ package import FlotillaActors
 import FlotillaFleet
 import FlotillaIO
 import FlotillaRaft
-import FlotillaRuns
+package import FlotillaRuns
 import FlotillaValues
 
 extension BackupContents {
@@ -11,7 +11,8 @@ extension BackupContents {
     /// - Throws: `BackupError`, `LogError`, or an error of the source. Nothing is left in the directory then.
     package static func restore(
         from source: Source, to path: String, format: StorageFormat = .log,
-        cacheBytes: Int = WorkflowLimits().runCacheBytes, in environment: NodeEnvironment
+        cacheBytes: Int = WorkflowLimits().runCacheBytes, in environment: NodeEnvironment,
+        merging: @escaping MergedRuns.Progress = { _, _ in }
     ) async throws -> BackupContents {
         let directory = try RestoredDirectory(path, files: environment.fileSystem)
         var history: (any CheckpointStore)?
@@ -21,7 +22,7 @@ extension BackupContents {
         }
         do {
             let spill = RunSpill(cacheBytes: cacheBytes, write: write) { history }
-            let contents = try BackupContents(reading: source, spill: spill, history: write)
+            let contents = try BackupContents(reading: source, spill: spill, merging: merging, history: write)
             try history?.sync()
             history.take()?.close()
             try await contents.write(to: directory, format: format, environment)

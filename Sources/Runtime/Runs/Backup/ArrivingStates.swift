@@ -78,7 +78,7 @@ package struct ArrivingStates {
         for group in states.keys.sorted() { try read(pending[group] ?? [], into: group, isLast: true) }
     }
 
-    package func merged(into group: GroupID) throws -> MergedRuns {
-        try MergedRuns(states, into: group, spill: spill, storedHistory: expected)
+    package func merged(into group: GroupID, progress: MergedRuns.Progress = { _, _ in }) throws -> MergedRuns {
+        try MergedRuns(states, into: group, spill: spill, storedHistory: expected, progress: progress)
     }
 }

@@ -37,10 +37,12 @@ package struct MergedRuns {
     /// The histories of the copies that were kept.
     private var histories: Set<CheckpointRun> = []
 
+    package typealias Progress = @Sendable (_ done: Int, _ total: Int) -> Void
+
     /// - Parameter storedHistory: the history of the runs that are in `spill`.
     package init(
         _ groups: [GroupID: WorkflowState], into target: GroupID = .common, spill: RunSpill? = nil,
-        storedHistory: ExpectedHistory = ExpectedHistory()
+        storedHistory: ExpectedHistory = ExpectedHistory(), progress: Progress = { _, _ in }
     ) throws {
         expected = storedHistory
         for (_, source) in groups.sorted(by: { $0.key < $1.key }) {
@@ -49,7 +51,9 @@ package struct MergedRuns {
         }
         state.timeoutClock.heldSince = groups.values.compactMap(\.timeoutClock.heldSince).min()
         var unstorable = 0
-        for place in Self.latestCopies(in: groups) {
+        let places = Self.latestCopies(in: groups)
+        for (done, place) in places.enumerated() {
+            if done > 0, done.isMultiple(of: 5_000) { progress(done, places.count) }
             guard let source = groups[place.group], var copy = Self.copy(at: place, in: source) else { continue }
             if let entry = source.runs.stored[sequence: place.sequence] {
                 let rows = spill?.store?().map { RowSource(RunSpill.scratch(for: place.group), in: $0) }
