@@ -96,6 +96,7 @@ public final class WorkflowStateMachine: StateMachine {
         try apply(DecodedCommand(command, at: index, time: time, in: group), at: index)
     }
 
+    @inline(__always)
     func apply(_ command: DecodedCommand, at index: LogIndex) throws(ApplyError) -> Answer {
         let (first, others) = (command.first, command.others)
         var context = command.context

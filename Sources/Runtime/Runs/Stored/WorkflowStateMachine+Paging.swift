@@ -8,10 +8,9 @@ extension WorkflowStateMachine: PagedStateMachine {
     private static let readAheadBytes = 8 << 20
 
     package func applyIfLoaded(_ command: Command, at index: LogIndex, time: Int64) throws(ApplyError) -> Answer? {
+        if state.runs.stored.isEmpty { return try apply(command, at: index, time: time) }
         let decoded = try DecodedCommand(command, at: index, time: time, in: group)
-        guard state.runs.stored.isEmpty || storedRuns(neededBy: decoded).allSatisfy(state.runs.isLoaded) else {
-            return nil
-        }
+        guard storedRuns(neededBy: decoded).allSatisfy({ state.runs.isLoaded($0) }) else { return nil }
         return try apply(decoded, at: index)
     }
 

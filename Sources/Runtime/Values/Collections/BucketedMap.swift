@@ -143,7 +143,7 @@ package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendabl
     var roundSize: Int { 1 << (Int.bitWidth - 1 - buckets.count.leadingZeroBitCount) }
 
     @inlinable
-    func place(of key: Key) -> Int? { few.firstIndex { $0.key == key } }
+    func place(of key: Key) -> Int? { few.indices.first { few[$0].key == key } }
 
     @inlinable
     mutating func grow() {

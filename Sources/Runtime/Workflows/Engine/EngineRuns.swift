@@ -9,9 +9,12 @@ import FlotillaValues
 extension WorkflowEngine: WorkflowObserver {
     /// On the loop, after each batch of commands.
     package func workflowsDidChange(_ changes: WorkflowChanges, in machine: WorkflowStateMachine) {
-        if changes.hold || changes.everything { followHold(of: machine.state) }
-        noteInterruptions(by: changes, in: machine.state)
-        let isRegistered = isRegistered(in: machine.state)
+        // Each call that takes the state or a whole run copies it. So there is one copy here, and the loop tests single
+        // fields of a run first.
+        let replica = machine.state
+        if changes.hold || changes.everything { followHold(of: replica) }
+        noteInterruptions(by: changes, in: replica)
+        let isRegistered = isRegistered(in: replica)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
         var draining: [(any RunListener, DrainReason)] = []
@@ -35,7 +38,9 @@ extension WorkflowEngine: WorkflowObserver {
                     changes.everything && machine.state.runs.resident(key) == nil
                     ? machine.state.runs.outline(key) : nil
                 let run = outline.map { Boxed($0) } ?? machine.state.runs.shared(key)
-                if let run, isRegistered, machine.state.isOwned(run.value, by: node) {
+                if let run, isRegistered, run.value.owner == node, run.value.status == .running,
+                    replica.isOwned(run.value, by: node)
+                {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
                     if needsExemption(run.value, key) { state.exempt[key] = assignment.epoch }
                     if let stop = state.evictNamesake(of: assignment, run.value.runID) {
@@ -59,9 +64,11 @@ extension WorkflowEngine: WorkflowObserver {
                         resumed.append(listener)
                     }
                     if run.value.cancellation != nil, let here = state.running[key] { cancels.append(here) }
-                } else if let run, isRegistered, let listener = state.listener(ofPaused: run.value, key, on: node) {
+                } else if let run, isRegistered, run.value.pausedOwner != nil,
+                    let listener = state.listener(ofPaused: run.value, key, on: node)
+                {
                     draining.append((listener, .pause))
-                } else if let run, isRegistered, machine.state.isExecuted(run.value, by: node) {
+                } else if let run, isRegistered, run.value.pausedOwner != nil, replica.isExecuted(run.value, by: node) {
                     let assignment = Assignment(key: key, epoch: run.value.epoch)
                     if needsExemption(run.value, key) { state.exempt[key] = assignment.epoch }
                     state.receive(assignment)
@@ -82,7 +89,7 @@ extension WorkflowEngine: WorkflowObserver {
             for key in told {
                 let run = machine.state.runs.shared(key)
                 state.touch(key, epoch: run?.value.epoch)
-                guard let run, run.value.hasOpenCommand(key), isRegistered, machine.state.isOwned(run.value, by: node)
+                guard let run, run.value.hasOpenCommand(key), isRegistered, replica.isOwned(run.value, by: node)
                 else { continue }
                 state.exempt[key] = run.value.epoch
                 if isHeld { state.receive(Assignment(key: key, epoch: run.value.epoch)) }
@@ -96,7 +103,7 @@ extension WorkflowEngine: WorkflowObserver {
             return state.readAfter != nil || !state.inbox.isEmpty
         }
         // A node that is not registered yet is replaying its log.
-        if machine.isLeader, isRegistered { reportOutsideEnds(changes, in: machine.state) }
+        if machine.isLeader, isRegistered { reportOutsideEnds(changes, in: replica) }
         if hasPutOff { watchRests() }
         for (stop, reason) in stops { stop.fulfill(reason) }
         for (listener, reason) in draining { listener.drain(for: reason) }
