@@ -116,7 +116,11 @@ package struct RunSearch: Sendable {
     private func status(
         ofMatch key: RunKey, in state: WorkflowState, _ unserved: Set<AssignmentIndex.Need>
     ) -> WorkflowStatus? {
-        guard let run = state.runs.resident(key), conditions.allSatisfy({ $0.holds(in: run.value) }) else { return nil }
+        // Single fields rule out most runs without a copy of them.
+        guard let run = state.runs.resident(key), run.value.startedAt >= filter.startedFrom ?? .min,
+            run.value.startedAt <= filter.startedBefore ?? .max, filter.parent == nil || run.value.relations != nil,
+            conditions.allSatisfy({ $0.mayHold(for: run.value.attributes) })
+        else { return nil }
         return filter.status(ofMatch: run.value, key, unserved)
     }
 

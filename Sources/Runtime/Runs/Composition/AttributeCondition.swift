@@ -22,9 +22,22 @@ struct AttributeCondition {
         run.attribute(ByteText(String(decoding: name, as: UTF8.self))).map { holds(for: $0.text.utf8) } ?? false
     }
 
+    /// The attributes that come from start options are not among a run's own.
+    var isOfStartOption: Bool { name.first == UInt8(ascii: "$") }
+
+    func mayHold(for attributes: RunAttributes) -> Bool {
+        var holds = isOfStartOption
+        attributes.visit { if $0.text.utf8.elementsEqual(name) { holds = holds || self.holds(for: $1.text.utf8) } }
+        return holds
+    }
+
+    @inline(__always)
     func holds(for value: some Collection<UInt8>) -> Bool {
         guard kind != .prefix else { return value.starts(with: bound) }
         guard let number else { return value.lexicographicallyPrecedes(bound) == (kind == .before) }
+        if let whole, (1...18).contains(value.count), value.allSatisfy({ $0 &- 48 < 10 }) {
+            return (Int128(value.reduce(0) { $0 * 10 + Int($1 - 48) }) < whole) == (kind == .before)
+        }
         let text = String(decoding: value, as: UTF8.self)
         if let whole, let own = Int128(text) { return (own < whole) == (kind == .before) }
         return Self.number(text).map { ($0 < number) == (kind == .before) } ?? false

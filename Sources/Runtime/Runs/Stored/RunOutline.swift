@@ -67,16 +67,19 @@ extension Run {
     }
 
     /// Finds the value of an attribute in what `writeOutline` has written, without an allocation.
+    @inline(__always)
     static func attribute(_ name: [UInt8], inOutline bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         var position = 0
+        @inline(__always)
         func varint() -> Int {
             var (value, shift) = (0, 0)
             repeat {
-                value |= Int(bytes[position] & 0x7F) << shift
+                value |= Int(bytes[position] & 0x7F) &<< shift
                 (position, shift) = (position + 1, shift + 7)
             } while bytes[position - 1] >= 0x80
             return value
         }
+        @inline(__always)
         func text(before end: Int) -> UnsafeRawBufferPointer {
             guard position < end else { return UnsafeRawBufferPointer(start: nil, count: 0) }
             position += 1
@@ -89,7 +92,8 @@ extension Run {
             let length = varint()
             guard field == 3 else { continue }
             let end = position + length
-            if text(before: end).elementsEqual(name) { return text(before: end) }
+            let own = text(before: end)
+            if own.count == name.count, name.indices.allSatisfy({ own[$0] == name[$0] }) { return text(before: end) }
             position = end
         }
         return nil

@@ -41,6 +41,8 @@ final class SegmentSummary: Sendable {
     let kinds: [Kind]
     /// The sorted `RunIndex.Term.short` of all entries' attributes, so that a search can skip the segment.
     let terms: [UInt32]
+    /// The range of the start times, for the same purpose.
+    let starts: (earliest: Int64, latest: Int64)
     private let ends: [UInt32]
     private let entries: [UInt8]
 
@@ -73,6 +75,14 @@ final class SegmentSummary: Sendable {
         (self.slots, self.kinds, self.terms, self.ends) = (slots, kinds, terms.sorted(), ends)
         // A copy has no spare capacity.
         self.entries = entries.withUnsafeBytes { Array($0) }
+        starts = Self.starts(in: entries, ends)
+    }
+
+    private static func starts(in entries: [UInt8], _ ends: [UInt32]) -> (Int64, Int64) {
+        let times = entries.withUnsafeBytes { bytes in
+            ([0] + ends).dropLast().map { Head(in: bytes, at: Int($0)).startedAt }
+        }
+        return (times.min() ?? .min, times.max() ?? .max)
     }
 
     // MARK: Entries
@@ -179,6 +189,7 @@ final class SegmentSummary: Sendable {
         }
         (self.slots, self.kinds, self.entries) = (slots, kinds, entries)
         (self.terms, self.ends) = (terms.map { UInt32(clamping: $0) }, ends.map { UInt32(clamping: $0) })
+        starts = Self.starts(in: entries, self.ends)
     }
 }
 

@@ -21,8 +21,7 @@ struct StoredSearch {
         ]
         terms = (filter.attributeTerms + relations.compactMap(\.self)).map(\.short)
         prefix = Array((filter.idPrefix ?? "").utf8)
-        // Outlines do not have the attributes that come from start options.
-        conditions = filter.attributeConditions.filter { $0.name.first != UInt8(ascii: "$") }
+        conditions = filter.attributeConditions.filter { !$0.isOfStartOption }
         var rest = filter
         (rest.status, rest.statuses, rest.type, rest.version, rest.excludesInternal) = (nil, nil, nil, nil, false)
         (rest.idPrefix, rest.startedFrom, rest.startedBefore, rest.finishedFrom, rest.finishedBefore) = (
@@ -76,7 +75,10 @@ struct StoredSearch {
 
     private func candidates(in segment: StoredRuns.Segment) -> SegmentSlots {
         let summary = segment.summary
-        guard terms.allSatisfy(summary.terms.contains) else { return SegmentSlots() }
+        guard summary.starts.latest >= filter.startedFrom ?? .min,
+            summary.starts.earliest <= filter.startedBefore ?? .max,
+            terms.allSatisfy(summary.terms.contains)
+        else { return SegmentSlots() }
         let kinds = summary.kinds.map { kind in
             (filter.includes(kind.status) || kind.status == .running && filter.includes(.parked) && !unserved.isEmpty)
                 && (kind.status.isFinished || filter.includes(finishedAt: nil))
@@ -88,16 +90,18 @@ struct StoredSearch {
         func isWithin(_ time: Int64, _ range: (from: Int64?, before: Int64?)) -> Bool {
             time >= range.from ?? .min && range.before.map { time < $0 } ?? true
         }
-        var found = summary.matches { head, id, _ in
-            kinds[Int(head.kind)] && isWithin(head.startedAt, starts) && isWithin(head.time, ends)
-                && id.starts(with: prefix)
-        }
+        var found = segment.live
         for condition in conditions where !found.isEmpty {
-            let others = summary.matches { _, _, outline in
-                Run.attribute(condition.name, inOutline: outline).map { !condition.holds(for: $0) } ?? true
-            }
-            found = found.subtracting(others)
+            found = found.subtracting(
+                summary.matches { _, _, outline in
+                    Run.attribute(condition.name, inOutline: outline).map { !condition.holds(for: $0) } ?? true
+                })
         }
-        return found.subtracting(summary.slots.subtracting(segment.live))
+        guard !found.isEmpty else { return found }
+        let others = summary.matches { head, id, _ in
+            !kinds[Int(head.kind)] || !isWithin(head.startedAt, starts) || !isWithin(head.time, ends)
+                || !id.starts(with: prefix)
+        }
+        return found.subtracting(others)
     }
 }
