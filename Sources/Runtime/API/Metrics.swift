@@ -52,7 +52,13 @@ package enum Metrics {
             UInt64(status.groups.count - groups.count))
         add(figures, to: &page)
         addMachine(figures, to: &page)
-        for counter in counters { page.counter("flotilla_\(counter.name)_total", counter.help, counter.value) }
+        for counter in counters {
+            if counter.isGauge {
+                page.gauge("flotilla_\(counter.name)", counter.help, counter.value)
+            } else {
+                page.counter("flotilla_\(counter.name)_total", counter.help, counter.value)
+            }
+        }
         return page.text
     }
 

@@ -122,8 +122,10 @@ package struct NodeCounter: Hashable, Sendable {
     package var name: String
     package var help: String
     package var value: UInt64
+    package var isGauge: Bool
 
-    package init(name: String, help: String, value: UInt64) {
+    package init(name: String, help: String, value: UInt64, isGauge: Bool = false) {
+        self.isGauge = isGauge
         self.name = name
         self.help = help
         self.value = value

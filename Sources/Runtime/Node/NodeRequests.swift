@@ -277,6 +277,6 @@ extension NodeServices {
                     name: "frames_cut", help: "Connections that ended within a frame.", value: network.framesCut),
             ]
         }
-        return counters
+        return await counters + runStoreGauges()
     }
 }

@@ -158,6 +158,7 @@ final class NodeServices: Sendable {
             group.addTask { await self.answerJoinRequests() }
             group.addTask { await self.engines.run() }
             group.addTask { await self.followHold() }
+            group.addTask { await self.gate.measureRuns(on: self.core.loop, by: self.estimatedRunBytes) }
             group.addTask {
                 await self.machines.duties.confirmHolds { try await self.groupAccess.freshView().isHeld }
             }

@@ -105,6 +105,8 @@ package struct RunMap: Sendable {
         stored.visit { body($0.key, $0.outline) }
     }
 
+    func visitResident(_ body: (Run) -> Void) { runs.visit { body($1.value) } }
+
     /// The resident runs by descending sequence number, without copying them. Not for a loop.
     func newestFirst() -> [(key: RunKey, value: Boxed<Run>)] {
         runs.members.sorted { $0.value.value.sequence > $1.value.value.sequence }

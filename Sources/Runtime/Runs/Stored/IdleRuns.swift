@@ -32,6 +32,22 @@ struct IdleRuns: Sendable {
     }
 }
 
+extension WorkflowState {
+    package var cachedBytes: Int { idle.bytes }
+
+    /// Not for a loop.
+    package var storedBytes: UInt64 { runs.stored.manifest.segments.elements.reduce(0) { $0 + $1.value.bytes } }
+
+    /// The upper estimates of the sizing page. Not for a loop.
+    package var estimatedMemoryBytes: Int {
+        var bytes = runs.storedCount * 200 + rememberedIDs.count * 64
+        runs.visitResident { run in
+            bytes += run.isIdle ? run.estimatedBytes : 20 << 10 + 6 * run.estimatedBytes
+        }
+        return bytes
+    }
+}
+
 extension Run {
     /// About the memory of a run without records, with its entries in the indexes.
     static let overheadBytes = 800

@@ -10,6 +10,8 @@ package final class AdmissionGate: Sendable {
         package var refused: UInt64 = 0
         /// Of the process, in bytes, as of the last look.
         package var memory = 0
+        /// The estimated memory of the runs. It is measured only while the process is above the limit.
+        package var runBytes = 0
         package var looksAgainAt: MonotonicTime?
         package var trimsAgainAt: MonotonicTime?
     }
@@ -22,6 +24,7 @@ package final class AdmissionGate: Sendable {
     private let memory: @Sendable () -> Int
     private let trim: @Sendable () -> Void
     private let state = Lock(Load())
+    private let measurements = Bell()
 
     /// - Parameters:
     ///   - now: tells when it is time to look at the memory; nil never looks.
@@ -73,7 +76,7 @@ package final class AdmissionGate: Sendable {
             load.looksAgainAt = now.advanced(by: Self.lookInterval)
             load.memory = memory()
         }
-        guard load.memory > limits.memoryBytes else { return }
+        guard isFull(load.memory, runBytes: load.runBytes) else { return }
         // A node that refuses work frees nothing more, so nothing else would return what it has freed.
         if load.trimsAgainAt.map({ now >= $0 }) ?? true {
             load.trimsAgainAt = now.advanced(by: .seconds(2))
@@ -87,8 +90,25 @@ package final class AdmissionGate: Sendable {
         )
     }
 
+    private func isFull(_ memory: Int, runBytes: Int) -> Bool {
+        guard memory > limits.memoryBytes else { return false }
+        guard limits.memoryBytes == AdmissionLimits.defaultMemoryBytes else { return true }
+        measurements.ring()
+        return runBytes > limits.memoryBytes / 16
+    }
+
+    /// Keeps `Load.runBytes` current, until the task is cancelled.
+    package func measureRuns(on loop: any Loop, by measure: () async -> Int) async {
+        for await _ in measurements.rings {
+            let start = loop.now
+            let bytes = await measure()
+            state.withLock { $0.runBytes = bytes }
+            try? await loop.sleep(for: max(.milliseconds(200), start.duration(to: loop.now) * 20))
+        }
+    }
+
     package var warning: String? {
-        guard now != nil, memory() > limits.memoryBytes else { return nil }
+        guard now != nil, isFull(memory(), runBytes: load.runBytes) else { return nil }
         return "this node rejects new work, because it uses more than \(limits.memoryBytes >> 20) MiB of memory: raise "
             + "--max-memory, or prune finished runs"
     }

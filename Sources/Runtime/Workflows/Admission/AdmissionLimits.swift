@@ -22,7 +22,12 @@ public struct AdmissionLimits: Hashable, Sendable {
     ///
     /// Existing runs continue, so leave room for the data that they record. The default is 80% of the machine's memory
     /// or of the process's cgroup limit. Each node checks only its own memory.
-    public var memoryBytes = MachineMemory.available().map { $0 / 5 * 4 } ?? .max
+    ///
+    /// The default rejects nothing while the runs take less than a sixteenth of it, because the memory is then your
+    /// program's. A value that you set always applies.
+    public var memoryBytes = AdmissionLimits.defaultMemoryBytes
+
+    package static let defaultMemoryBytes = MachineMemory.available().map { $0 / 5 * 4 } ?? .max
 
     /// Creates the default limits, which do not limit the number of runs.
     public init() {}

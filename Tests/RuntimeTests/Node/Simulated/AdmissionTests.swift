@@ -99,6 +99,25 @@ import Testing
         #expect(gate.load.requests == 0 && gate.load.refused == 1)
     }
 
+    @Test("by default, a host program's own memory refuses nothing, and that of the runs does")
+    func hostMemory() async throws {
+        try await withSimulation(seed: 1, workflows: []) { simulation in
+            let loop = try await simulation.node(1).running().core.loop
+            let (limit, runs) = (AdmissionLimits().memoryBytes, Lock(1 << 20))
+            let gate = AdmissionGate(now: { loop.now }, memory: { limit + 1 })
+            async let _ = gate.measureRuns(on: loop) { runs.withLock { $0 } }
+            for _ in 0..<2 {
+                try await gate.admit(1) {}
+                await simulation.advance(by: .seconds(1))
+            }
+            runs.withLock { $0 = limit / 2 }
+            try await simulation.wait(until: "the gate warns", within: .seconds(5)) { gate.warning != nil }
+            await #expect(throws: WorkflowError.self) { try await gate.admit(1) {} }
+            runs.withLock { $0 = 0 }
+            try await simulation.wait(until: "the gate opens", within: .seconds(5)) { gate.warning == nil }
+        }
+    }
+
     @Test("a gate that refuses for memory has freed memory returned, but not at every request")
     func trims() async throws {
         let (now, trims) = (Lock(MonotonicTime(nanoseconds: 0)), Lock(0))

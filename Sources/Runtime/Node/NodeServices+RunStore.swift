@@ -1,0 +1,38 @@
+import FlotillaAPI
+import FlotillaActors
+import FlotillaFleet
+import FlotillaRuns
+
+// The memory and the disk that this node's runs take.
+
+extension NodeServices {
+    private func visitStates(_ body: (WorkflowState) -> Void) async {
+        for group in core.hosted.all where group.identity.kind == .workflow {
+            if let state = try? await group.withState({ ($0 as? WorkflowStateMachine)?.state }) { body(state) }
+        }
+    }
+
+    /// Takes time in proportion to the resident runs, off the loop.
+    func estimatedRunBytes() async -> Int {
+        var bytes = 0
+        await visitStates { bytes += $0.estimatedMemoryBytes }
+        return bytes
+    }
+
+    func runStoreGauges() async -> [NodeCounter] {
+        var (runs, bytes, cached) = (0, UInt64(0), 0)
+        await visitStates { state in
+            runs += state.runs.storedCount
+            bytes += state.storedBytes
+            cached += state.cachedBytes
+        }
+        return [
+            ("stored_runs", "Idle runs that this node has on disk only.", UInt64(runs)),
+            (
+                "stored_run_bytes", "Size of the runs on disk before compression, without their checkpoint history.",
+                bytes
+            ),
+            ("run_cache_bytes", "Estimated size of the idle runs in memory.", UInt64(clamping: cached)),
+        ].map { NodeCounter(name: $0, help: $1, value: $2, isGauge: true) }
+    }
+}
