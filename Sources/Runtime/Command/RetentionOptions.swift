@@ -13,6 +13,10 @@ enum RetentionOptions {
             "keep-failed", "DURATION,N|forever",
             "the same for failed workflows and dead jobs, which are counted separately (default: as --keep-finished)"),
         .value(
+            "keep-values", "N",
+            "keep only the last N values of each checkpoint and stream, unless the workflow sets a number (default: all)"
+        ),
+        .value(
             "id-window", "DURATION",
             "how long an ID cannot be started again after retention has removed its workflow "
                 + "(default: 24h, or 0s with --keep-finished)"),
@@ -37,6 +41,7 @@ enum RetentionOptions {
             configuration.idWindow = window
         }
         if let cap = try options.number("max-remembered-ids", in: 0...Int.max) { configuration.rememberedIDsMax = cap }
+        if let count = try options.number("keep-values", in: 1...Int.max) { configuration.limits.keptValues = count }
         if let bytes = try options.number("run-cache", in: 0...Int.max) { configuration.limits.runCacheBytes = bytes }
     }
 

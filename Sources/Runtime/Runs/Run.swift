@@ -117,8 +117,11 @@ package struct Run: Sendable {
         package var recordedAt: Int64
         /// The first value that the store has; version 0.2.0 could drop earlier ones when the run moved.
         package var first: UInt64 = 0
+        /// The records before this number have lost their values. See `CheckpointChange.dropValues`.
+        package var dropped: UInt64 = 0
 
-        package init(count: UInt64, value: [UInt8], recordedAt: Int64, first: UInt64 = 0) {
+        package init(count: UInt64, value: [UInt8], recordedAt: Int64, first: UInt64 = 0, dropped: UInt64 = 0) {
+            self.dropped = dropped
             self.count = count
             self.value = value
             self.recordedAt = recordedAt

@@ -44,6 +44,7 @@ extension Run {
                 writer.bytes(3, checkpoint.value)
                 writer.signed(5, checkpoint.recordedAt)
                 writer.varint(40, checkpoint.first)
+                writer.varint(41, checkpoint.dropped)
             }
         }
         if let finishedAt { writer.varintAlways(14, UInt64(bitPattern: finishedAt)) }
@@ -151,7 +152,7 @@ extension Run {
                 run.checkpoints.insert(
                     Checkpoint(
                         count: member.occurrence, value: member.value, recordedAt: member.recordedAt,
-                        first: member.first),
+                        first: member.first, dropped: member.dropped),
                     for: key.name)
             }
         }
@@ -351,6 +352,7 @@ private struct RunMember {
     var effort = StepEffort(attempt: 0, duration: 0)
     var firedAt: Int64?
     var first: UInt64 = 0
+    var dropped: UInt64 = 0
     var fingerprint: UInt64 = 0
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -368,6 +370,7 @@ private struct RunMember {
             case 10: firedAt = Int64(bitPattern: try reader.varint())
             case 11: fingerprint = try reader.fixed64()
             case 40: first = try reader.varint()
+            case 41: dropped = try reader.varint()
             default: throw reader.unknownField(in: "a step, timer or checkpoint")
             }
         }

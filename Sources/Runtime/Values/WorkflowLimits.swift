@@ -40,6 +40,9 @@ public struct WorkflowLimits: Hashable, Sendable {
     /// back. A run that repeats the same steps in a loop therefore uses constant memory.
     public var stepsInMemory = 256
 
+    /// The number of last values that each checkpoint key and stream keeps, unless its workflow says otherwise. Nil keeps
+    /// all of them, and so does a number below 1.
+    public var keptValues: Int?
     /// The memory, in bytes, for runs that are finished or only wait. The others of those runs are on disk.
     ///
     /// A node's clusters share it equally. In each cluster, the leader's setting applies.

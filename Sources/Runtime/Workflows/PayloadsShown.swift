@@ -13,7 +13,9 @@ extension WorkflowDescription {
         for index in progress.indices {
             shown.progress[index].value = TaskProgress.withoutOutcome(codec.shown(progress[index].value))
         }
-        for index in checkpoints.indices { shown.checkpoints[index].value = codec.shown(checkpoints[index].value) }
+        for index in checkpoints.indices {
+            shown.checkpoints[index].value = codec.shownCheckpoint(checkpoints[index].value)
+        }
         return shown
     }
 }
@@ -24,7 +26,11 @@ extension WorkflowHistory {
         shown.input = input.map(codec.shown)
         shown.output = output.map(codec.shown)
         shown.failure = failure?.mappingCause(codec.decode)
-        for index in events.indices { shown.events[index].value = events[index].value.map(codec.shown) }
+        for (index, event) in events.enumerated() {
+            shown.events[index].value = event.value.map {
+                event.detail == .checkpoint ? codec.shownCheckpoint($0) : codec.shown($0)
+            }
+        }
         return shown
     }
 
@@ -32,4 +38,11 @@ extension WorkflowHistory {
     package var isUnreadable: Bool {
         ([input, output] + events.map(\.value)).contains { $0.map(PayloadCoding.isUnreadable) ?? false }
     }
+}
+
+extension PayloadCoding {
+    /// Stands for a dropped value in a description or a history.
+    static let droppedValue = Array(#"{"$dropped":true}"#.utf8)
+
+    fileprivate func shownCheckpoint(_ value: [UInt8]) -> [UInt8] { value.isEmpty ? Self.droppedValue : shown(value) }
 }

@@ -143,13 +143,21 @@ public struct WorkflowContext: Sendable {
         try await execution.setCheckpoint(key, value)
     }
 
+    /// Records a value under a key, and drops all but the key's last `keepLast` values.
+    ///
+    /// Nothing more is dropped once the workflow function has read the key, because a replay needs those values.
+    /// - Throws: the errors of `step`; `invalidInput` if `keepLast` is below 1.
+    public func checkpoint<Value: Codable & Sendable>(_ key: String, _ value: Value, keepLast: Int) async throws {
+        try await execution.setCheckpoint(key, value, keepLast: keepLast)
+    }
+
     /// Returns the last value that this workflow function recorded under `key`, or nil if there is none yet.
     ///
     /// At each point of a replay, the function gets the value that it originally got there.
     public func checkpoint<Value: Codable & Sendable>(_ key: String, as type: Value.Type)
         async throws -> Value?
     {
-        try execution.latestCheckpoint(key, as: type)
+        try await execution.latestCheckpoint(key, as: type)
     }
 }
 

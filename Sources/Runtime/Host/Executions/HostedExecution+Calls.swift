@@ -199,10 +199,18 @@ extension HostedExecution {
 extension WorkflowContext {
     /// The calls that work both in a workflow function and inside its steps.
     func record(_ call: Frame) async throws -> [UInt8] {
+        // Released callers could send any options here.
+        func keepLast() throws -> Int? {
+            guard !call.options.isEmpty, let count = (try? JSONValue(parsing: call.options))?["keepLast"] else {
+                return nil
+            }
+            return try FrameOptions(.object(["keepLast": count]), allowing: ["keepLast"]).whole(
+                "keepLast", in: 1...Int.max)
+        }
         switch call.kind {
-        case .checkpoint: try await checkpoint(call.name, try call.value)
+        case .checkpoint: try await execution.setCheckpoint(call.name, try call.value, keepLast: try keepLast())
         case .latest: return try await checkpoint(call.name, as: JSONText.self)?.bytes ?? []
-        case .emit: try await emit(try call.value, to: call.name)
+        case .emit: try await execution.emit(try call.value, to: call.name, keepLast: try keepLast())
         case .attributes: return try JSONCoding.encode(try await attributes)
         case .setAttributes:
             guard let changes = try? JSONCoding.decode([String: String?].self, from: call.payload) else {

@@ -9,7 +9,7 @@ import FlotillaValues
 extension CheckpointChange {
     private enum Kind: UInt64 {
         case append = 0
-        case prune, remove, putRows, removeRows
+        case prune, remove, putRows, removeRows, dropValues
     }
 
     package var encoded: [UInt8] {
@@ -24,6 +24,11 @@ extension CheckpointChange {
             key.write(to: &writer)
             writer.varint(6, Kind.prune.rawValue)
             writer.varint(7, sequence)
+        case .dropValues(let key, let range):
+            key.write(to: &writer)
+            writer.varint(6, Kind.dropValues.rawValue)
+            writer.varint(7, range.lowerBound)
+            writer.packed(12, [range.upperBound])
         case .remove(let run):
             run.write(to: &writer)
             writer.varint(6, Kind.remove.rawValue)
@@ -70,6 +75,7 @@ extension CheckpointChange {
         switch kind {
         case .append: self = .append(try parts.key, record)
         case .prune: self = .prune(try parts.key, before: record.sequence)
+        case .dropValues: self = .dropValues(try parts.key, record.sequence..<max(record.sequence, ends.first ?? 0))
         case .remove: self = .remove(try parts.key.run)
         case .putRows: self = .putRows(GroupID(parts.group), zip(numbers, rows).map(StoredRow.init))
         case .removeRows: self = .removeRows(GroupID(parts.group), zip(numbers, ends).map { $0..<max($0, $1) })

@@ -70,7 +70,7 @@ package struct CheckpointKey: Hashable, Sendable {
 package struct CheckpointRecord: Hashable, Sendable {
     /// Counts the key's records, from 0.
     package var sequence: UInt64
-    /// JSON.
+    /// JSON. It is empty after `CheckpointChange.dropValues`.
     package var value: [UInt8]
     /// The group's time, in nanoseconds since 1970.
     package var recordedAt: Int64
@@ -86,6 +86,8 @@ package enum CheckpointChange: Hashable, Sendable {
     case append(CheckpointKey, CheckpointRecord)
     /// Removes the key's records with lower sequence numbers.
     case prune(CheckpointKey, before: UInt64)
+    /// Empties the values of these records. Their times stay, because a replay delivers outcomes in that order.
+    case dropValues(CheckpointKey, Range<UInt64>)
     case remove(CheckpointRun)
     case putRows(GroupID, [StoredRow])
     case removeRows(GroupID, [Range<UInt64>])
@@ -95,7 +97,7 @@ package enum CheckpointChange: Hashable, Sendable {
         switch self {
         case .append(let key, let record): record.value.count + key.name.text.utf8.count + 128
         case .putRows(_, let rows): rows.reduce(0) { $0 + $1.bytes.count + 64 }
-        case .prune, .remove, .removeRows: 128
+        case .prune, .dropValues, .remove, .removeRows: 128
         }
     }
 }

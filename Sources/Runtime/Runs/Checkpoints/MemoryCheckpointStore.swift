@@ -110,6 +110,13 @@ extension MemoryCheckpointStore.State {
             }
             records[key.run, default: [:]][key.name] = known
         case .prune(let key, let sequence): records[key.run]?[key.name]?.removeAll { $0.sequence < sequence }
+        case .dropValues(let key, let range):
+            guard var known = records[key.run]?.removeValue(forKey: key.name) else { return }
+            for place in known.indices.reversed() {
+                guard known[place].sequence >= range.lowerBound else { break }
+                if known[place].sequence < range.upperBound { known[place].value = [] }
+            }
+            records[key.run]?[key.name] = known
         case .remove(let run): records[run] = nil
         case .putRows(let group, let new):
             for row in new {

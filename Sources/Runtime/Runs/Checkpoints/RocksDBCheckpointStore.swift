@@ -1,6 +1,7 @@
 package import FlotillaActors
 package import FlotillaIO
 package import FlotillaRaft
+import FlotillaValues
 
 /// The history of checkpoints in RocksDB.
 ///
@@ -38,6 +39,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
     package func apply(_ changes: [CheckpointChange]) throws(LogError) {
         let batch = RocksBatch(for: database)
         var emptied: [(start: [UInt8], last: [UInt8])] = []
+        var dropped: [CheckpointRun: [ByteText: Range<UInt64>]] = [:]
         for change in changes {
             switch change {
             case .append(let key, let record):
@@ -45,7 +47,12 @@ package final class RocksDBCheckpointStore: CheckpointStore {
             case .prune(let key, let sequence):
                 batch.remove(
                     from: key.bytes(sequence: 0), before: key.bytes(sequence: sequence), in: Self.family)
+            case .dropValues(let key, let range):
+                let known = dropped[key.run]?[key.name] ?? range
+                dropped[key.run, default: [:]][key.name] =
+                    min(known.lowerBound, range.lowerBound)..<max(known.upperBound, range.upperBound)
             case .remove(let run):
+                dropped[run] = nil
                 batch.remove(from: run.bytes, before: run.bytes.prefixEnd, in: Self.family)
             case .putRows(let group, let rows):
                 for row in rows { batch.put(row.bytes, for: group.key(ofRow: row.number), in: Self.family) }
@@ -68,6 +75,25 @@ package final class RocksDBCheckpointStore: CheckpointStore {
             try database.write(batch, isSynced: false)
         } catch {
             throw LogError(checkpoints: path, error)
+        }
+        for (run, series) in dropped {
+            for (name, range) in series { try dropValues(range, of: CheckpointKey(run: run, name: name)) }
+        }
+    }
+
+    /// A record that cannot be read stays as it is, and its next reader reports it.
+    private func dropValues(_ range: Range<UInt64>, of key: CheckpointKey) throws(LogError) {
+        var rest = range
+        while !rest.isEmpty {
+            let limit = Int(clamping: rest.upperBound - rest.lowerBound)
+            let page = (try? history(of: key, from: rest.lowerBound, limit: limit, bytesMax: 256 << 10)) ?? []
+            let records = page.filter { rest.contains($0.sequence) }
+            guard let last = records.last else { return }
+            try apply(
+                records.map {
+                    .append(key, CheckpointRecord(sequence: $0.sequence, value: [], recordedAt: $0.recordedAt))
+                })
+            rest = last.sequence + 1..<rest.upperBound
         }
     }
 

@@ -126,8 +126,10 @@ extension WorkflowState {
         for series in archive.values {
             let records = series.records.enumerated().prefix { $1.sequence == $0 && $1.recordedAt < end }.map(\.element)
             guard let last = records.last else { continue }
+            let dropped = records.last { $0.value.isEmpty }.map { $0.sequence + 1 } ?? 0
             run.checkpoints.insert(
-                Run.Checkpoint(count: last.sequence + 1, value: last.value, recordedAt: last.recordedAt),
+                Run.Checkpoint(
+                    count: last.sequence + 1, value: last.value, recordedAt: last.recordedAt, dropped: dropped),
                 for: series.name)
             let place = CheckpointKey(run: owner, name: series.name)
             for record in records { changes.checkpoints.append(.append(place, record)) }

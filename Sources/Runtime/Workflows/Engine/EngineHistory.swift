@@ -8,8 +8,7 @@ package import FlotillaValues
 extension WorkflowEngine {
     /// Returns a page of the checkpoint values that a run recorded under a key, oldest first.
     /// - Parameters:
-    ///   - start: the number of the first value, counted from 0. Values that were not transferred when the run moved to
-    ///     another group are omitted.
+    ///   - start: the number of the first value, counted from 0. Dropped values are omitted.
     ///   - limit: the page size, capped at `WorkflowLimits.listLimitMax`.
     /// - Throws: the errors of `describe`; also `unavailable` if this node's store cannot be read.
     public func checkpoints(
@@ -18,14 +17,19 @@ extension WorkflowEngine {
         let key = RunKey(defaultNamespace, id)
         let run = try await recordedRun(key)
         let checkpoint = run.checkpoints[ByteText(name)]
-        let (start, count) = (max(start, checkpoint?.first ?? 0), checkpoint?.count ?? 0)
+        let (start, count) = (max(start, checkpoint?.first ?? 0, checkpoint?.dropped ?? 0), checkpoint?.count ?? 0)
         let owner = run.checkpointRun(key, in: environment.group)
-        let records = try await readingHistory(of: run, key) { journal in
+        var records = try await readingHistory(of: run, key) { journal in
             try await journal.page(
                 of: CheckpointKey(run: owner, name: ByteText(name)), from: start,
                 limit: max(1, min(limit, WorkflowLimits.listLimitMax)), until: count)
         }
         let next = start + UInt64(records.count)
+        // The run may have dropped more values since its state was read.
+        if let latest = checkpoint, next == count, records.last?.value.isEmpty == true {
+            records[records.count - 1].value = latest.value
+        }
+        records.removeAll { $0.value.isEmpty }
         return CheckpointPage(
             checkpoints: records.map {
                 CheckpointPage.Checkpoint(

@@ -34,7 +34,7 @@ extension WorkflowEngine {
     ) async throws -> Value? {
         let key = RunKey(defaultNamespace, id)
         let run = try await withContent(try await recordedRun(key), key)
-        guard let checkpoint = run.checkpoints[ByteText(name)] else { return nil }
+        guard let checkpoint = run.checkpoints[ByteText(name)], !checkpoint.value.isEmpty else { return nil }
         let value = try environment.codec.decode(checkpoint.value)
         do {
             return try JSONCoding.decode(type, from: value)

@@ -10,7 +10,8 @@ extension WorkflowEngine {
     ///   - after: as a page before named it; nil begins with the oldest that is kept. Former executions come first.
     ///   - limit: at most `WorkflowLimits.listLimitMax`; more is cut to that.
     /// - Returns: a page without events where the time is over.
-    /// - Throws: as `describe`; `invalidPage` where `after` is no place; `unknownPayloadKey` or `damagedPayload`.
+    /// - Throws: as `describe`; `invalidPage` if `after` is no place, or the next value was dropped;
+    ///   `unknownPayloadKey` or `damagedPayload`.
     package func stream(
         _ name: String, of id: String, after: String?, limit: Int, timeout: Duration
     ) async throws -> WorkflowStreamPage {
@@ -25,6 +26,9 @@ extension WorkflowEngine {
         let deadline = environment.loop.now.advanced(by: timeout)
         // What was emitted before the call is seen.
         try await namingErrors { [environment] in try await environment.client.barrier() }
+        if after == nil { position.execution = try await lastShortenedExecution(of: name, key) ?? 1 }
+        // The store can be ahead of the state, also in a restored fleet.
+        var emptied = StreamPosition(execution: 0, number: 0)
         while true {
             let bell = environment.bells.bell(for: key)
             defer { environment.bells.giveBack(bell, for: key) }
@@ -37,8 +41,24 @@ extension WorkflowEngine {
                 }.get()
             }
             position = look.position
-            if let found = look.found {
+            if var found = look.found {
+                if emptied.execution == position.execution { found.dropped = max(found.dropped, emptied.number) }
+                if position.number < found.dropped {
+                    let last = StreamPosition(execution: position.execution, number: found.dropped - 1).text
+                    guard after == nil else {
+                        throw WorkflowError(
+                            .invalidPage,
+                            "stream '\(name)' keeps only its last values, and has dropped those from \(position.text) "
+                                + "to \(last); read it without a position, or after \(last)")
+                    }
+                    position.number = found.dropped
+                    if found.dropped >= found.count { continue }
+                }
                 let page = try await page(of: found, name, from: position, limit: limit, key)
+                guard !page.isEmpty else {
+                    emptied = StreamPosition(execution: position.execution, number: position.number + 1)
+                    continue
+                }
                 return WorkflowStreamPage(events: page, next: page.last?.position ?? after, hasEnded: false)
             }
             if look.isUnfinished { continue }
@@ -54,15 +74,37 @@ extension WorkflowEngine {
         }
     }
 
+    /// The latest execution that has dropped values of the stream. A new reader begins there, so that it meets no gap.
+    private func lastShortenedExecution(of name: String, _ key: RunKey) async throws -> UInt64? {
+        let series = ByteText(StreamKey.text(name))
+        var next = key
+        // Each may cost a read from disk. An older gap is reported when the reader gets there.
+        for _ in 0..<100 {
+            let found = try await namingErrors { [environment, next] in
+                try await environment.withMachine { machine in
+                    machine.state.runs.read(next) {
+                        (execution: $0.execution, dropped: $0.checkpoints[series]?.dropped ?? 0)
+                    }
+                }
+            }
+            guard let found, found.execution > 1 else { return nil }
+            if found.dropped > 0 { return found.execution }
+            next = RunKey(key.namespace.text, ExecutionID.text(key.workflowID.text, execution: found.execution - 1))
+        }
+        return nil
+    }
+
     private func page(
         of found: StreamLook.Found, _ name: String, from position: StreamPosition, limit: Int, _ key: RunKey
     ) async throws -> [WorkflowStreamPage.Event] {
-        let records = try await readingHistory(of: found.run, key) { journal in
+        var records = try await readingHistory(of: found.run, key) { journal in
             try await journal.page(
                 of: CheckpointKey(run: found.owner, name: ByteText(StreamKey.text(name))), from: position.number,
                 limit: max(1, min(limit, WorkflowLimits.listLimitMax)), until: found.count)
         }
-        return try records.map { record in
+        // The state has the last value, so a reader makes progress however fast the writer drops them.
+        if records.first?.value.isEmpty == true, position.number + 1 == found.count { records[0].value = found.last }
+        return try records.prefix { !$0.value.isEmpty }.map { record in
             WorkflowStreamPage.Event(
                 position: StreamPosition(execution: position.execution, number: record.sequence).text,
                 recordedAt: record.recordedAt, value: try environment.codec.decode(record.value))
@@ -77,6 +119,8 @@ private struct StreamLook: Sendable {
         var run: Run
         var owner: CheckpointRun
         var count: UInt64
+        var dropped: UInt64
+        var last: [UInt8]
     }
 
     /// The next that there is, or will be.
@@ -106,7 +150,9 @@ extension WorkflowState {
             {
                 position.number = max(position.number, kept.first)
                 let owner = execution.checkpointRun(at, in: group)
-                return StreamLook(position: position, found: .init(run: run, owner: owner, count: kept.count))
+                let found = StreamLook.Found(
+                    run: run, owner: owner, count: kept.count, dropped: kept.dropped, last: kept.value)
+                return StreamLook(position: position, found: found)
             }
             guard isFormer else { return StreamLook(position: position, hasEnded: run.status.isFinished) }
             position = StreamPosition(execution: position.execution + 1, number: 0)

@@ -15,6 +15,16 @@ extension WorkflowContext {
     {
         try await execution.emit(value, to: stream)
     }
+
+    /// Appends a value to a stream, and drops all but the stream's last `keepLast` values.
+    ///
+    /// A reader that falls further behind gets `invalidPage`.
+    /// - Throws: the errors of `checkpoint(_:_:keepLast:)`.
+    public func emit<Value: Codable & Sendable>(
+        _ value: Value, to stream: String = WorkflowStreams.standard, keepLast: Int
+    ) async throws {
+        try await execution.emit(value, to: stream, keepLast: keepLast)
+    }
 }
 
 /// Names of streams.

@@ -121,6 +121,23 @@ import Testing
         }
     }
 
+    @Test("dropped values leave their numbers and times, also if the changes are repeated", arguments: Kind.allCases)
+    func drops(_ kind: Kind) throws {
+        let large = String(repeating: "v", count: 100_000)
+        let changes: [CheckpointChange] =
+            (0..<9).map { .append(key("a"), record($0, large)) }
+            + [.append(key("b"), record(0)), .dropValues(key("a"), 0..<6), .dropValues(key("a"), 6..<7)]
+        try with(kind) { store, _ in
+            for start in [0, 4] {
+                try store.apply(Array(changes[start...]))
+                let records = try all(store, key("a"))
+                #expect(records.map(\.recordedAt) == (0..<9).map { $0 * 10 })
+                #expect(records.filter { !$0.value.isEmpty }.map(\.sequence) == [7, 8])
+                #expect(try all(store, key("b")) == [record(0)])
+            }
+        }
+    }
+
     @Test("changes that are made again, from any point on, change nothing", arguments: Kind.allCases)
     func again(_ kind: Kind) throws {
         let key = key("a")
@@ -174,7 +191,7 @@ import Testing
     func coding() throws {
         let changes: [CheckpointChange] = [
             .append(key("a:b"), record(3)), .append(key(""), CheckpointRecord(sequence: 0, value: [], recordedAt: -5)),
-            .prune(key("x"), before: 1 << 40), .remove(key("gone").run),
+            .prune(key("x"), before: 1 << 40), .remove(key("gone").run), .dropValues(key("x"), 2..<5),
         ]
         for change in changes { #expect(try CheckpointChange(decoding: change.encoded) == change) }
     }

@@ -93,11 +93,15 @@ struct BodyCalls: Sendable {
     }
 
     private func propose(_ encoded: Operation, _ number: Int, _ execution: RunExecution) {
-        guard let operation = try? WorkflowOperation(encoded), operation.isAllowed(toBodyOf: key.workflowID.text) else {
+        guard var operation = try? WorkflowOperation(encoded), operation.isAllowed(toBodyOf: key.workflowID.text) else {
             end.fulfill(
                 .otherVersion(
                     "its worker requested operation \(encoded.type), which a workflow function may not request"))
             return
+        }
+        if case .setCheckpoint(var write) = operation, write.keeping == RunExecution.keepingOfNode {
+            write.keeping = execution.defaultKeeping
+            operation = .setCheckpoint(write)
         }
         let reply: @Sendable (WorkflowAnswer) -> Void = { answer in
             let encoded = answer.encoded
@@ -106,7 +110,7 @@ struct BodyCalls: Sendable {
         execution.submit(operation) { error in
             if let refused = error as? Refused { return reply(.refused(refused.code, refused.message)) }
             if !(error is CancellationError) { link.send(.answer(call: number, .init(error: LinkBytes(error: error)))) }
-        } done: { result in
+        } done: { [operation] result in
             reply(.applied([result]))
             guard case .finishRun(let finish) = operation, execution.isTraced else { return }
             environment.loop.executeOnPool { execution.report(finish.result) }

@@ -4,22 +4,27 @@ import FlotillaRuns
 import FlotillaValues
 
 extension RunExecution {
-    package func setCheckpoint<Value: Codable & Sendable>(_ name: String, _ value: Value) async throws {
+    package func setCheckpoint<Value: Codable & Sendable>(_ name: String, _ value: Value, keepLast: Int? = nil)
+        async throws
+    {
         try checkName(name)
-        try await append(value, to: name)
+        try await append(value, to: name, keepLast)
     }
 
-    package func emit<Value: Codable & Sendable>(_ value: Value, to stream: String) async throws {
+    package func emit<Value: Codable & Sendable>(_ value: Value, to stream: String, keepLast: Int? = nil) async throws {
         try checkName(stream)
-        try await append(value, to: StreamKey.text(stream))
+        try await append(value, to: StreamKey.text(stream), keepLast)
     }
 
-    private func append<Value: Codable & Sendable>(_ value: Value, to name: String) async throws {
+    private func append<Value: Codable & Sendable>(_ value: Value, to name: String, _ keepLast: Int?) async throws {
+        if let keepLast, keepLast < 1 {
+            throw WorkflowError(.invalidInput, "keepLast must be at least 1, got \(keepLast)").permanent
+        }
         // Before a number is taken: a value that is refused must not leave a gap.
         let bytes = try encode(value, "checkpoint '\(name)'")
         let key = ByteText(name)
         if let heart = enclosingStep?.context.heart {
-            return try await heart.excusing { try await appendInsideStep(bytes, to: key) }
+            return try await heart.excusing { try await appendInsideStep(bytes, to: key, keepLast) }
         }
         try begin("checkpoint", name, counter: .checkpoints)
         defer { finish("checkpoint", name) }
@@ -29,14 +34,35 @@ extension RunExecution {
         if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
             withWriter(of: key, { $0.skipQueue(slot, value: bytes) })
         {
-            writeBehind(.setCheckpoint(address, record.key, value: bytes))
+            writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping(keepLast, of: key)))
             return state.withLock { $0.checkpoints.didWrite(bytes, to: key) }
         }
         let reply = try await schedule(record, .record) { [self] in
-            write(bytes, to: key, slot) { if let error = $0 { self.fail(record, error) } }
+            write(bytes, to: key, slot, keepLast) { if let error = $0 { self.fail(record, error) } }
         }
         guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
-        state.withLock { $0.checkpoints.didWrite(latest, to: key) }
+        state.withLock { $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, to: key) }
+    }
+
+    /// A worker sends this as `SetCheckpoint.keeping` to ask for the setting of the run's node.
+    package static let keepingOfNode = UInt64.max
+
+    package var defaultKeeping: UInt64 {
+        remoteOwner == nil ? UInt64(clamping: environment.limits.keptValues ?? 0) : Self.keepingOfNode
+    }
+
+    /// Once the function has read a key, a replay needs its values.
+    private func keeping(_ keepLast: Int?, of key: ByteText) -> UInt64 {
+        let count = keepLast.map { UInt64($0) } ?? defaultKeeping
+        guard count > 0, environment.context.featureLevel.agreed >= FeatureLevel.release4 else { return 0 }
+        guard state.withLock({ $0.checkpoints.readKeys.contains(key) }) else { return count }
+        if keepLast != nil, !state.withLock({ exchange(&$0.checkpoints.hasWarned, with: true) }) {
+            environment.logger.log(
+                .warning,
+                "checkpoint '\(key.text.printable)' keeps all of its values, because the workflow function reads it; "
+                    + "read a variable instead", metadata)
+        }
+        return 0
     }
 
     /// Passes over the values that the handler of a retried failure has written.
@@ -49,10 +75,10 @@ extension RunExecution {
         }
     }
 
-    private func appendInsideStep(_ bytes: [UInt8], to key: ByteText) async throws {
+    private func appendInsideStep(_ bytes: [UInt8], to key: ByteText, _ keepLast: Int?) async throws {
         guard !isOver else { throw CancellationError() }
         let written = Promise<(any Error)?>()
-        write(bytes, to: key, withWriter(of: key) { $0.claimForStep() }) { written.fulfill($0) }
+        write(bytes, to: key, withWriter(of: key) { $0.claimForStep() }, keepLast) { written.fulfill($0) }
         if let error = try await written.wait() { throw error }
     }
 
@@ -61,11 +87,13 @@ extension RunExecution {
     }
 
     private func write(
-        _ bytes: [UInt8], to key: ByteText, _ slot: CheckpointWriter.Slot,
+        _ bytes: [UInt8], to key: ByteText, _ slot: CheckpointWriter.Slot, _ keepLast: Int?,
         _ done: @escaping @Sendable ((any Error)?) -> Void
     ) {
         guard !isOver else { return }
-        withWriter(of: key) { $0.enqueue(CheckpointWriter.Write(slot: slot, value: bytes, done: done)) }
+        withWriter(of: key) {
+            $0.enqueue(CheckpointWriter.Write(slot: slot, value: bytes, keepLast: keepLast, done: done))
+        }
         submitNextWrite(to: key)
     }
 
@@ -73,7 +101,9 @@ extension RunExecution {
         guard let write = withWriter(of: key, { $0.takeNext() }) else { return }
         let submitValue: @Sendable () -> Void = { [self] in
             let checkpoint = StepKey(key.text, write.slot.number)
-            submit(.setCheckpoint(address, checkpoint, value: write.value), refused: write.done) { _ in
+            let keeping = keeping(write.keepLast, of: key)
+            submit(.setCheckpoint(address, checkpoint, value: write.value, keeping: keeping), refused: write.done) {
+                _ in
                 self.withWriter(of: key) { $0.didWrite(write) }
                 write.done(nil)
                 self.submitNextWrite(to: key)
@@ -84,14 +114,27 @@ extension RunExecution {
         submit(.recordStep(address, marker, value: number), refused: write.done) { _ in submitValue() }
     }
 
-    package func latestCheckpoint<Value: Codable>(_ name: String, as type: Value.Type) throws -> Value? {
+    /// The state lacks the last value of a run that was archived before a retry, and of a fork that inherited a dropped one.
+    private func latestInsideStep(of key: ByteText) async throws -> [UInt8]? {
+        if let latest = withWriter(of: key, { $0.latest }) { return latest }
+        guard let count = recorded.checkpoints[key]?.count, count > 0 else { return nil }
+        let record = RecordKey(.checkpoint, StepKey(key.text, count - 1))
+        let found = try await withoutDeliveries { try await archivedOutcome(of: record) }
+        if case .value(let value)? = found?.outcome, !value.isEmpty { return value }
+        if let latest = withWriter(of: key, { $0.latest }) { return latest }
+        throw WorkflowError(
+            .wrongState, "checkpoint '\(key)' was dropped before the fork; fork the run from the step that writes it"
+        ).permanent
+    }
+
+    package func latestCheckpoint<Value: Codable>(_ name: String, as type: Value.Type) async throws -> Value? {
         try checkName(name)
         let key = ByteText(name)
         let isInStep = enclosingStep != nil
         // The function sees only its own writes, because a step's writes have no position in the replay.
         guard
             let latest = isInStep
-                ? withWriter(of: key, { $0.latest }) : state.withLock({ $0.checkpoints.latestValue(of: key) })
+                ? try await latestInsideStep(of: key) : state.withLock({ $0.checkpoints.readLatest(of: key) })
         else { return nil }
         do {
             let value: Value = try decode(latest, "checkpoint '\(name)'")

@@ -115,8 +115,9 @@ package struct HistoryReplay {
                 guard event.occurrence == run.checkpoints[step.name]?.count ?? 0 else {
                     throw WorkflowError(.invalidInput, "the history lacks a checkpoint before \(step)")
                 }
+                let isDropped = event.bytes == 0 && event.value == PayloadCoding.droppedValue
                 let record = CheckpointRecord(
-                    sequence: event.occurrence, value: event.value ?? [], recordedAt: event.recordedAt)
+                    sequence: event.occurrence, value: isDropped ? [] : event.value ?? [], recordedAt: event.recordedAt)
                 run.checkpoints.insert(
                     Run.Checkpoint(
                         count: event.occurrence + 1, value: record.value, recordedAt: event.recordedAt),

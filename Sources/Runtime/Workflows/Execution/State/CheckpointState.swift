@@ -6,8 +6,15 @@ struct CheckpointState {
     /// The function's last value of each key, as of its current position in the history.
     private var latest: [ByteText: [UInt8]] = [:]
     private var writers: [ByteText: CheckpointWriter] = [:]
+    /// The keys of which the function has read a value.
+    private(set) var readKeys: Set<ByteText> = []
+    var hasWarned = false
 
-    func latestValue(of key: ByteText) -> [UInt8]? { latest[key] }
+    mutating func readLatest(of key: ByteText) -> [UInt8]? {
+        guard let value = latest[key] else { return nil }
+        readKeys.insert(key)
+        return value
+    }
 
     mutating func didWrite(_ value: [UInt8], to key: ByteText) { latest[key] = value }
 

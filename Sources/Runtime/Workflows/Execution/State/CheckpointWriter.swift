@@ -15,6 +15,7 @@ struct CheckpointWriter {
     struct Write: Sendable {
         var slot: Slot
         var value: [UInt8]
+        var keepLast: Int?
         var done: @Sendable ((any Error)?) -> Void
     }
 

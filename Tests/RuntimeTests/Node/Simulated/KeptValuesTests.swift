@@ -1,0 +1,135 @@
+import FlotillaActors
+import FlotillaFleet
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+/// Checkpoints and streams that keep only their last values.
+@Suite(.timeLimit(.minutes(5))) struct KeptValuesTests {
+    private static let go = WorkflowSignal<Int>("go")
+
+    @Sendable private static func configure(_ configuration: inout NodeConfiguration) {
+        configuration.limits.keptValues = 3
+        configuration.limits.runCacheBytes = 0
+        configuration.limits.restsAfter = .milliseconds(100)
+        configuration.groups.snapshotThreshold = 10
+        configuration.groups.entriesKeptBehindSnapshot = 1
+    }
+
+    private func values(_ node: Node, of id: String = "a", after: String? = nil) async throws -> [Int] {
+        try await node.stream(of: id, as: Int.self, after: after).reduce(into: []) { $0.append($1.value) }
+    }
+
+    @Test("racing branches replay in their order after their values were dropped, also on a new member")
+    func order() async throws {
+        let workflow = Workflow("racing", version: 1) { (_: Int, context: WorkflowContext) async throws -> Bool in
+            let order = Lock<[Int]>([])
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask {
+                    for value in 0..<20 {
+                        try await context.checkpoint("seen", value)
+                        try await context.emit(value, keepLast: 2)
+                        order.withLock { $0.append(value) }
+                    }
+                }
+                for value in 100..<130 {
+                    let result = try await context.step("other") { _ in value }
+                    order.withLock { $0.append(result) }
+                }
+                try await group.waitForAll()
+            }
+            let first = try await context.step("order") { _ in order.withLock { $0 } }
+            _ = try await context.receive(Self.go)
+            return first == order.withLock { $0 }
+        }
+        for seed in Simulation.seeds(3) {
+            try await withSimulation(seed: seed, workflows: [workflow], configure: Self.configure) { simulation in
+                try await simulation.submit(workflow, id: "a", input: 0)
+                await simulation.advance(by: .seconds(5))
+                for number in simulation.nodes { simulation.crash(number, dropUnsynced: true) }
+                for number in simulation.nodes { simulation.restart(number) }
+                simulation.addNode(workflows: [workflow])
+                await simulation.advance(by: .seconds(20))
+                try await simulation.signal("a", Self.go, 1)
+                #expect(try await simulation.result(of: "a", as: Bool.self))
+                try await simulation.untilConverged()
+                for node in try simulation.nodes.map(simulation.node) {
+                    #expect(try await node.checkpoints("seen", of: "a").checkpoints.map(\.number) == [17, 18, 19])
+                    #expect(try await values(node) == [18, 19])
+                    let events = try await node.wholeHistory(of: "a").events
+                    #expect(events.count { $0.value == PayloadCoding.droppedValue } == 17 + 18)
+                }
+            }
+        }
+    }
+
+    @Test("a function that reads its checkpoint gets the original values in a replay")
+    func reading() async throws {
+        let draws = Lock(0)
+        let workflow = Workflow("reading", version: 1) { (_: Int, context: WorkflowContext) async throws -> [Int?] in
+            var read: [Int?] = []
+            for _ in 0..<5 {
+                try await context.checkpoint("drawn", draws.withLock { exchange(&$0, with: $0 + 1) }, keepLast: 1)
+                read.append(try await context.checkpoint("drawn", as: Int.self))
+            }
+            try await context.sleep(for: .seconds(5))
+            return read
+        }
+        try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
+            try await simulation.submit(workflow, id: "a", input: 0)
+            #expect(try await simulation.result(of: "a", as: [Int?].self) == [0, 1, 2, 3, 4])
+            #expect(draws.withLock { $0 } > 5)
+        }
+    }
+
+    @Test("a new reader begins after the last gap, and one that has fallen behind gets an error")
+    func gaps() async throws {
+        let workflow = Workflow("emitting", version: 1) { (round: Int, context: WorkflowContext) async throws -> Int in
+            for value in 0..<(round == 1 ? 5 : 1) { try await context.emit(round * 10 + value) }
+            if round < 2 { try await context.continueAsNew(round + 1) }
+            return 0
+        }
+        try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
+            try await simulation.submit(workflow, id: "a", input: 0)
+            _ = try await simulation.result(of: "a", as: Int.self)
+            let (node, lastDropped) = (try simulation.node(2), StreamPosition(execution: 2, number: 1).text)
+            for after in [nil, lastDropped] { #expect(try await values(node, after: after) == [12, 13, 14, 20]) }
+            let error = await #expect(throws: WorkflowError.self) {
+                try await values(node, after: StreamPosition(execution: 1, number: 0).text)
+            }
+            #expect(error?.code == .invalidPage && error?.message.hasSuffix("after \(lastDropped)") == true)
+        }
+    }
+
+    @Test("a step of a fork fails if it reads a value that the source has dropped")
+    func fork() async throws {
+        let workflow = Workflow("counting", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
+            var count = 0
+            for _ in 0..<8 {
+                count = try await context.step("add") { _ in
+                    let next = try await (context.checkpoint("count", as: Int.self) ?? 0) + 1
+                    try await context.checkpoint("count", next)
+                    return next
+                }
+            }
+            return count
+        }
+        try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
+            try await simulation.submit(workflow, id: "a", input: 0)
+            #expect(try await simulation.result(of: "a", as: Int.self) == 8)
+            _ = try await simulation.node(1).fork("a", from: "add", occurrence: 7, id: "late")
+            #expect(try await simulation.result(of: "late", as: Int.self) == 8)
+            _ = try await simulation.node(1).fork("a", from: "add", occurrence: 2, id: "early")
+            let error = await #expect(throws: (any Error).self) {
+                try await simulation.result(of: "early", as: Int.self)
+            }
+            #expect(String(describing: error).contains("was dropped before the fork"))
+        }
+    }
+}
