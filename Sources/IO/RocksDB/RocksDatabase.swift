@@ -57,7 +57,7 @@ public final class RocksDatabase: @unchecked Sendable {
         }
         guard let opened else { preconditionFailure("RocksDB opened nothing and said nothing") }
         if !isReadOnly { Embedding.skipDestructorsInForks() }
-        database = opened
+        (database, self.path) = (opened, path)
         families = handles.compactMap(\.self)
         precondition(families.count == names.count, "RocksDB opened \(families.count) of \(names)")
     }
@@ -72,17 +72,22 @@ public final class RocksDatabase: @unchecked Sendable {
         functions.close(database)
     }
 
+    private let path: String
+
     /// The room that opening a database takes, its report included.
     private static let openingBytes: UInt64 = 1 << 20
 
     /// - Throws: `diskFull` where it could not be opened; see `OptionSettings.reportLevel`.
     private static func checkRoom(at path: String) throws(RocksDBError) {
+        guard let left = freeBytes(at: path), left < openingBytes else { return }
+        throw RocksDBError(.diskFull, "No space left on device: \(left >> 10) KiB are too few to open \(path)")
+    }
+
+    private static func freeBytes(at path: String) -> UInt64? {
         var status = statvfs()
         let parent = String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)])
-        guard statvfs(path, &status) == 0 || statvfs(parent, &status) == 0 else { return }
-        let left = UInt64(status.f_bavail) * UInt64(status.f_frsize)
-        guard left < openingBytes else { return }
-        throw RocksDBError(.diskFull, "No space left on device: \(left >> 10) KiB are too few to open \(path)")
+        guard statvfs(path, &status) == 0 || statvfs(parent, &status) == 0 else { return nil }
+        return UInt64(status.f_bavail) * UInt64(status.f_frsize)
     }
 
     // MARK: Writing
@@ -123,7 +128,8 @@ public final class RocksDatabase: @unchecked Sendable {
                     functions.approximate_sizes_cf(
                         database, families[family + 1], 1, [start], [startCount], [end], [endCount], &size, $0)
                 }
-                guard size > bytesMax else { return }
+                // The new files are written before the old ones are deleted, and the log may share the disk.
+                guard size > bytesMax, Self.freeBytes(at: path) ?? .max > bytesMax else { return }
                 functions.compact_range_cf(database, families[family + 1], start, startCount, end, endCount)
             }
         }
