@@ -14,6 +14,8 @@ extension NodeServices {
 
     /// Takes time in proportion to the resident runs, off the loop.
     func estimatedRunBytes() async -> Int {
+        // The run store itself is then in memory.
+        if case .memory = configuration.data { return .max }
         var bytes = 0
         await visitStates { bytes += $0.estimatedMemoryBytes }
         return bytes
