@@ -1,6 +1,8 @@
 """Checkpoints and streams that keep only their last values."""
 
+import asyncio
 import logging
+import urllib.request
 from typing import Any
 
 import pytest
@@ -113,4 +115,25 @@ async def test_the_default_of_the_node_applies_on_a_worker_before_and_after_a_re
             assert execution > 1
             await assert_keeps(run, [6, 7])
             assert await run.checkpoints("own") == [7]
-            assert await run.checkpoints("read") == [2, 3, 4, 5, 6, 7]
+            assert await run.checkpoints("read") == [3, 4, 5, 6, 7]
+
+
+async def test_a_reader_can_skip_dropped_values_and_a_browser_is_notified() -> None:
+    @flotilla.workflow
+    async def outruns() -> None:
+        await flotilla.emit(-1)
+        await go.receive()
+        await record(2)
+
+    with stock_node() as address:
+        async with worker_with(address, outruns) as worker:
+            run = await worker.start(outruns, id="a")
+            events = run.stream(after="~")
+            first = await anext(events)
+            await run.signal(go, True)
+            await run.result()
+            assert [event.value async for event in events] == [3, 4]
+            headers = {"Accept": "text/event-stream", "Last-Event-ID": first.position}
+            request = urllib.request.Request(f"http://{address}/v1/workflows/a/stream", headers=headers)
+            with await asyncio.to_thread(urllib.request.urlopen, request) as response:
+                assert b"event: dropped\ndata: {}\n\nid: 1.4\ndata: 3\n" in response.read()

@@ -17,7 +17,7 @@ enum HistoryCommands {
             summary: "Prints a workflow's stream, one event per line, until it ends.", arguments: ["ID"],
             options: [
                 .value("stream", "NAME", "(default: \(WorkflowStreams.standard))"),
-                .value("after", "PLACE", "resume after the event at this position"),
+                .value("after", "PLACE", "resume after the event at this position; a final ~ skips dropped values"),
                 SharedOptions.namespace, APIClient.option, SharedOptions.json,
             ])
     ) { options in

@@ -145,7 +145,7 @@ public struct WorkflowContext: Sendable {
 
     /// Records a value under a key, and drops all but the key's last `keepLast` values.
     ///
-    /// Nothing more is dropped once the workflow function has read the key, because a replay needs those values.
+    /// Dropping stops at a value that the workflow function has read or can still read, because a replay needs it.
     /// - Throws: the errors of `step`; `invalidInput` if `keepLast` is below 1.
     public func checkpoint<Value: Codable & Sendable>(_ key: String, _ value: Value, keepLast: Int) async throws {
         try await execution.setCheckpoint(key, value, keepLast: keepLast)

@@ -109,15 +109,26 @@ enum MessageRoutes {
         let request = call.request
         // A client of server-sent events names its last event when it reconnects.
         let seen = request.wantsEvents ? request.header("last-event-id").flatMap { $0.isEmpty ? nil : $0 } : nil
-        let page = try call.found(
-            await call.node.streamWorkflow(
-                call[0], namespace: call.namespace, stream: request.text("stream") ?? WorkflowStreams.standard,
-                after: seen ?? request.text("after"), limit: call.limit,
-                wait: call.wait(default: HTTPAPI.streamWaitDefault)))
+        func read(after: String?) async throws -> WorkflowStreamPage {
+            try call.found(
+                await call.node.streamWorkflow(
+                    call[0], namespace: call.namespace, stream: request.text("stream") ?? WorkflowStreams.standard,
+                    after: after, limit: call.limit, wait: call.wait(default: HTTPAPI.streamWaitDefault)))
+        }
+        let after = seen ?? request.text("after")
+        let page: WorkflowStreamPage
+        var gap = ""
+        do {
+            page = try await read(after: after)
+        } catch let error as WorkflowError where error.code == .invalidPage && request.wantsEvents {
+            // A browser would neither show an error nor reconnect after it.
+            guard let after, StreamPosition(after) != nil else { throw error }
+            (page, gap) = (try await read(after: after + StreamPosition.skipMark), "event: dropped\ndata: {}\n\n")
+        }
         guard request.wantsEvents else { return .json(WorkflowJSON.value(page).bytes) }
         // 204 tells such a client not to reconnect.
         guard !page.hasEnded || !page.events.isEmpty else { return .done }
-        var text = "retry: 100\n\n" + (page.events.isEmpty ? ": nothing yet\n\n" : "")
+        var text = "retry: 100\n\n" + gap + (page.events.isEmpty ? ": nothing yet\n\n" : "")
         for event in page.events {
             text += "id: \(event.position)\ndata: "
             text += String(decoding: WorkflowJSON.document(event.value).bytes, as: UTF8.self) + "\n\n"

@@ -98,6 +98,9 @@ package final class CheckpointCompanion: StateCompanion {
                     let key = CheckpointKey(run: owner, name: series.name)
                     // Records come in their order, here as there, so the last one tells what is missing.
                     let from = try store.latest(of: key).map { $0.sequence + 1 } ?? 0
+                    if from > 0, let dropped = run.checkpoints[series.name]?.dropped, dropped > 0 {
+                        try store.apply([.dropValues(key, 0..<min(from, dropped))])
+                    }
                     if from < series.end { needs.append(Need(key: key, from: from, count: series.end)) }
                 }
             }

@@ -90,7 +90,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
             let records = page.filter { rest.contains($0.sequence) }
             guard let last = records.last else { return }
             try apply(
-                records.map {
+                records.filter { !$0.value.isEmpty }.map {
                     .append(key, CheckpointRecord(sequence: $0.sequence, value: [], recordedAt: $0.recordedAt))
                 })
             rest = last.sequence + 1..<rest.upperBound

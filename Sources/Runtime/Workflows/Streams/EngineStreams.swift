@@ -7,7 +7,7 @@ import FlotillaValues
 extension WorkflowEngine {
     /// What a run has emitted to a stream behind a place; waits until there is something.
     /// - Parameters:
-    ///   - after: as a page before named it; nil begins with the oldest that is kept. Former executions come first.
+    ///   - after: as a page before named it; nil begins after the last dropped value. Former executions come first.
     ///   - limit: at most `WorkflowLimits.listLimitMax`; more is cut to that.
     /// - Returns: a page without events where the time is over.
     /// - Throws: as `describe`; `invalidPage` if `after` is no place, or the next value was dropped;
@@ -16,8 +16,10 @@ extension WorkflowEngine {
         _ name: String, of id: String, after: String?, limit: Int, timeout: Duration
     ) async throws -> WorkflowStreamPage {
         var position = StreamPosition(execution: 1, number: 0)
-        if let after {
-            guard let place = StreamPosition(after) else {
+        let mark = after?.hasSuffix(StreamPosition.skipMark) == true ? StreamPosition.skipMark : ""
+        let isFromStart = after == nil || after == StreamPosition.skipMark
+        if let after, !isFromStart {
+            guard let place = StreamPosition(String(after.dropLast(mark.count))) else {
                 throw WorkflowError(.invalidPage, "'\(after)' is not a stream position; use the position of an event")
             }
             position = StreamPosition(execution: place.execution, number: place.number + 1)
@@ -45,11 +47,11 @@ extension WorkflowEngine {
                 if emptied.execution == position.execution { found.dropped = max(found.dropped, emptied.number) }
                 if position.number < found.dropped {
                     let last = StreamPosition(execution: position.execution, number: found.dropped - 1).text
-                    guard after == nil else {
+                    if let after, mark.isEmpty {
                         throw WorkflowError(
                             .invalidPage,
                             "stream '\(name)' keeps only its last values, and has dropped those from \(position.text) "
-                                + "to \(last); read it without a position, or after \(last)")
+                                + "to \(last); to skip dropped values, read after '\(after)\(StreamPosition.skipMark)'")
                     }
                     position.number = found.dropped
                     if found.dropped >= found.count { continue }
@@ -59,7 +61,7 @@ extension WorkflowEngine {
                     emptied = StreamPosition(execution: position.execution, number: position.number + 1)
                     continue
                 }
-                return WorkflowStreamPage(events: page, next: page.last?.position ?? after, hasEnded: false)
+                return WorkflowStreamPage(events: page, next: page.last.map { $0.position + mark }, hasEnded: false)
             }
             if look.isUnfinished { continue }
             if look.hasEnded || environment.loop.now >= deadline {

@@ -58,6 +58,9 @@ package struct StreamPosition: Hashable, Sendable {
     package var execution: UInt64
     package var number: UInt64
 
+    /// After a position, or alone: the reader accepts that it misses dropped values.
+    package static let skipMark = "~"
+
     package var text: String { "\(execution).\(number)" }
 
     package init(execution: UInt64, number: UInt64) { (self.execution, self.number) = (execution, number) }

@@ -78,12 +78,15 @@ import Testing
                 try await context.checkpoint("drawn", draws.withLock { exchange(&$0, with: $0 + 1) }, keepLast: 1)
                 read.append(try await context.checkpoint("drawn", as: Int.self))
             }
+            try await context.checkpoint("shared", draws.withLock { $0 })
+            try await context.step("more") { _ in for _ in 0..<5 { try await context.checkpoint("shared", -1) } }
+            read.append(try await context.checkpoint("shared", as: Int.self))
             try await context.sleep(for: .seconds(5))
             return read
         }
         try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
             try await simulation.submit(workflow, id: "a", input: 0)
-            #expect(try await simulation.result(of: "a", as: [Int?].self) == [0, 1, 2, 3, 4])
+            #expect(try await simulation.result(of: "a", as: [Int?].self) == [0, 1, 2, 3, 4, 5])
             #expect(draws.withLock { $0 } > 5)
         }
     }
@@ -103,7 +106,9 @@ import Testing
             let error = await #expect(throws: WorkflowError.self) {
                 try await values(node, after: StreamPosition(execution: 1, number: 0).text)
             }
-            #expect(error?.code == .invalidPage && error?.message.hasSuffix("after \(lastDropped)") == true)
+            #expect(error?.code == .invalidPage && error?.message.hasSuffix("after '1.0~'") == true)
+            #expect(try await values(node, after: "1.0~") == [12, 13, 14, 20])
+            #expect(try await values(node, after: "~") == [0, 12, 13, 14, 20])
         }
     }
 

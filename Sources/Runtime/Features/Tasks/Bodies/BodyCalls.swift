@@ -99,8 +99,8 @@ struct BodyCalls: Sendable {
                     "its worker requested operation \(encoded.type), which a workflow function may not request"))
             return
         }
-        if case .setCheckpoint(var write) = operation, write.keeping == RunExecution.keepingOfNode {
-            write.keeping = execution.defaultKeeping
+        if case .setCheckpoint(var write) = operation {
+            write.keeping = execution.keeping(askedByWorker: write.keeping)
             operation = .setCheckpoint(write)
         }
         let reply: @Sendable (WorkflowAnswer) -> Void = { answer in

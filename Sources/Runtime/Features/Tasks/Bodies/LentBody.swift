@@ -255,7 +255,10 @@ final class LentBody: RemoteExecution {
         let deaths = isQuery ? run.traps?.queries : run.traps?.deaths.filter { $0.place == run.lastPlace }
         if deaths?.count ?? 0 >= RunTraps.suspiciousDeaths { offer.needs.resources = [Self.trial: 1] }
         if run.semantics == .v2 { offer.needs.labels = [Self.semanticsLabel.name: Self.semanticsLabel.value] }
-        if run.hasFingerprints { offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value }
+        // The same version of the workers added dropped values.
+        if run.hasFingerprints || run.checkpoints.members.contains(where: { $0.value.dropped > 0 }) {
+            offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value
+        }
         offer.needs.labels[TaskWorker.buildLabel] = pinnedBuild ?? (isReferral ? newestBuild : nil)
         if isReferral { offer.isReferral = true }
         if run.isObjectWithRecordedState(key) { offer.priority = Self.objectPriority }

@@ -31,38 +31,51 @@ extension RunExecution {
         _ = count(name, counter: .checkpoints)
         let slot = nextSlot(of: key)
         let record = RecordKey(.checkpoint, StepKey(name, slot.number))
+        let isLastJob = executor.isLastJob
+        state.withLock { state in
+            let isAlone = isLastJob && state.scheduler.isEmpty && state.foreign?.function.allowsShortcut != false
+            if !StreamKey.isStream(key) { state.checkpoints.willWrite(slot.number, of: key, isAlone: isAlone) }
+        }
         if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
             withWriter(of: key, { $0.skipQueue(slot, value: bytes) })
         {
-            writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping(keepLast, of: key)))
-            return state.withLock { $0.checkpoints.didWrite(bytes, to: key) }
+            writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping(keepLast, at: record.key)))
+            return state.withLock { $0.checkpoints.didWrite(bytes, as: record.key) }
         }
         let reply = try await schedule(record, .record) { [self] in
             write(bytes, to: key, slot, keepLast) { if let error = $0 { self.fail(record, error) } }
         }
         guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
-        state.withLock { $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, to: key) }
+        state.withLock { $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key) }
     }
 
-    /// A worker sends this as `SetCheckpoint.keeping` to ask for the setting of the run's node.
-    package static let keepingOfNode = UInt64.max
+    /// A worker sets this bit of `SetCheckpoint.keeping` to ask for the setting of the run's node. The rest is a minimum.
+    private static let keepingOfNode: UInt64 = 1 << 63
 
-    package var defaultKeeping: UInt64 {
+    package func keeping(askedByWorker asked: UInt64) -> UInt64 {
+        guard asked >= Self.keepingOfNode else { return asked }
+        return defaultKeeping == 0 ? 0 : max(defaultKeeping, asked - Self.keepingOfNode)
+    }
+
+    private var defaultKeeping: UInt64 {
         remoteOwner == nil ? UInt64(clamping: environment.limits.keptValues ?? 0) : Self.keepingOfNode
     }
 
-    /// Once the function has read a key, a replay needs its values.
-    private func keeping(_ keepLast: Int?, of key: ByteText) -> UInt64 {
+    /// A replay needs every value that the function has read, or may still read.
+    private func keeping(_ keepLast: Int?, at write: StepKey) -> UInt64 {
         let count = keepLast.map { UInt64($0) } ?? defaultKeeping
         guard count > 0, environment.context.featureLevel.agreed >= FeatureLevel.release4 else { return 0 }
-        guard state.withLock({ $0.checkpoints.readKeys.contains(key) }) else { return count }
-        if keepLast != nil, !state.withLock({ exchange(&$0.checkpoints.hasWarned, with: true) }) {
+        guard let first = state.withLock({ $0.checkpoints.firstNeeded(of: write.name) }), first < write.occurrence
+        else { return count }
+        let needed = write.occurrence - first + 1
+        if keepLast != nil, needed - 1 > count, !state.withLock({ exchange(&$0.checkpoints.hasWarned, with: true) }) {
             environment.logger.log(
                 .warning,
-                "checkpoint '\(key.text.printable)' keeps all of its values, because the workflow function reads it; "
-                    + "read a variable instead", metadata)
+                "checkpoint '\(write.name.text.printable)' keeps more than \(count) values, because the workflow function "
+                    + "reads it or shares it with steps; read a variable instead, and give steps their own key",
+                metadata)
         }
-        return 0
+        return count == Self.keepingOfNode ? Self.keepingOfNode | needed : max(count, needed)
     }
 
     /// Passes over the values that the handler of a retried failure has written.
@@ -101,7 +114,7 @@ extension RunExecution {
         guard let write = withWriter(of: key, { $0.takeNext() }) else { return }
         let submitValue: @Sendable () -> Void = { [self] in
             let checkpoint = StepKey(key.text, write.slot.number)
-            let keeping = keeping(write.keepLast, of: key)
+            let keeping = keeping(write.keepLast, at: checkpoint)
             submit(.setCheckpoint(address, checkpoint, value: write.value, keeping: keeping), refused: write.done) {
                 _ in
                 self.withWriter(of: key) { $0.didWrite(write) }
@@ -123,7 +136,7 @@ extension RunExecution {
         if case .value(let value)? = found?.outcome, !value.isEmpty { return value }
         if let latest = withWriter(of: key, { $0.latest }) { return latest }
         throw WorkflowError(
-            .wrongState, "checkpoint '\(key)' was dropped before the fork; fork the run from the step that writes it"
+            .wrongState, "checkpoint '\(key)' was dropped before the fork; fork from a later step, or start a new run"
         ).permanent
     }
 

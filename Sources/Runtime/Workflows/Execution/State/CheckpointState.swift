@@ -6,17 +6,28 @@ struct CheckpointState {
     /// The function's last value of each key, as of its current position in the history.
     private var latest: [ByteText: [UInt8]] = [:]
     private var writers: [ByteText: CheckpointWriter] = [:]
-    /// The keys of which the function has read a value.
-    private(set) var readKeys: Set<ByteText> = []
+    /// The number of the first value that the function has read, and of the oldest one that it can still read.
+    private var firstRead: [ByteText: UInt64] = [:]
+    private var readable: [ByteText: UInt64] = [:]
     var hasWarned = false
+
+    func firstNeeded(of key: ByteText) -> UInt64? { firstRead[key] ?? readable[key] }
 
     mutating func readLatest(of key: ByteText) -> [UInt8]? {
         guard let value = latest[key] else { return nil }
-        readKeys.insert(key)
+        firstRead[key] = firstNeeded(of: key)
         return value
     }
 
-    mutating func didWrite(_ value: [UInt8], to key: ByteText) { latest[key] = value }
+    /// - Parameter isAlone: whether no other branch can read the previous value during the write.
+    mutating func willWrite(_ number: UInt64, of key: ByteText, isAlone: Bool) {
+        if isAlone || readable[key] == nil { readable[key] = number }
+    }
+
+    mutating func didWrite(_ value: [UInt8], as write: StepKey) {
+        latest[write.name] = value
+        readable[write.name]? = write.occurrence
+    }
 
     mutating func withWriter<Result>(
         of key: ByteText, in run: Run, _ body: (inout CheckpointWriter) -> Result
