@@ -43,7 +43,7 @@ def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[
     """Registers an exception class, so that it and its subclasses can be restored from a history.
 
     A step without a retry policy then raises it as itself. Elsewhere it is the `cause` of a `FlotillaError`.
-    The fields of a dataclass are recorded. For other classes, `args` and the public attributes are recorded as JSON.
+    The fields of a dataclass, `args` and the public attributes are recorded as JSON.
     An attribute that cannot be encoded comes back as None. A message is cut or escaped instead.
     """
 
@@ -175,15 +175,28 @@ def _members(problem: BaseException) -> dict[str, object]:
     if dataclasses.is_dataclass(problem):
         if (rebuilt := _rebuilt(problem, value)) is not None:
             added = dict(_added(problem, vars(rebuilt), value))
+            added |= _own_arguments(problem, rebuilt.args, value | added)
             if added:
                 value = _encodable(problem, value | {_ADDED: _with_types(type(problem), _encodable(problem, added))})
             if _DROPPED not in value:
                 _warn_of_private(problem, vars(rebuilt))
                 return value
         value = _encodable(problem, _attributes(problem) | _public(problem))
+        value |= _own_arguments(problem, (), value)
         value.setdefault(_DROPPED, [])
     _warn_of_private(problem, value)
     return _with_types(type(problem), value)
+
+
+def _own_arguments(problem: BaseException, built: tuple[object, ...], kept: dict[str, object]) -> dict[str, object]:
+    """Returns a dataclass's `args`, unless its constructor or its fields give them back. Attributes take precedence."""
+    fields = _attributes(problem)
+    restored = built or tuple(fields.values())[: len(problem.args)]
+    if "args" in fields or [*map(id, restored)] == [*map(id, problem.args)] or has_same_json(restored, problem.args):
+        return {}
+    room = _VALUE_BYTES_MAX - sum(_member_size(name, item) for name, item in kept.items())
+    value = _encodable(problem, {"args": problem.args}, max(room, 0))
+    return {} if _DROPPED in value else value
 
 
 def _warn_of_private(problem: BaseException, kept: dict[str, object]) -> None:
@@ -305,6 +318,10 @@ def _size(item: object) -> int:
         return _VALUE_BYTES_MAX + 1
 
 
+def _member_size(name: str, item: object) -> int:
+    return _size(item) + len(name) + 8
+
+
 def _escaped(item: object) -> object:
     if isinstance(item, str) and (text := item.encode(errors="backslashreplace").decode()) != item:
         return text
@@ -339,25 +356,28 @@ def _shortened(problem: BaseException, name: str, item: object) -> object:
     return item
 
 
-def _encodable(problem: BaseException, attributes: dict[str, object]) -> dict[str, object]:
+def _encodable(
+    problem: BaseException, attributes: dict[str, object], room: int = _VALUE_BYTES_MAX
+) -> dict[str, object]:
     """Drops what has no JSON form, and then cuts or drops the largest attributes until the rest fits."""
     owner = type(problem).__qualname__
     attributes = {name: _escaped(item) for name, item in attributes.items()}
     if isinstance(args := attributes.get("args"), tuple):
         attributes["args"] = [_argument(each, f"{owner}.args[{index}]") for index, each in enumerate(args)]
-    sizes = {name: _size(item) + len(name) + 8 for name, item in attributes.items()}
+    sizes = {name: _member_size(name, item) for name, item in attributes.items()}
     dropped: list[str] = []
-    while sum(sizes.values()) > _VALUE_BYTES_MAX:
+    while sum(sizes.values()) > room:
         largest = max(sizes, key=sizes.__getitem__)
         attributes[largest] = _shortened(problem, largest, attributes[largest])
-        if (size := _size(attributes[largest]) + len(largest) + 8) < sizes[largest]:
+        if (size := _member_size(largest, attributes[largest])) < sizes[largest]:
             sizes[largest] = size
             warn(f"{owner}.{largest} is cut to {_CUT_MESSAGE_MAX} characters: it is too large")
             continue
         dropped.append(largest)
         del sizes[largest]
         if largest != _ADDED:
-            result = "empty" if largest == "args" else "as None"
+            without_args = "as the fields give them" if dataclasses.is_dataclass(problem) else "empty"
+            result = without_args if largest == "args" else "as None"
             warn(f"{owner}.{largest} comes back {result}: it is too large or not JSON")
     return {name: attributes[name] for name in sizes} | ({_DROPPED: dropped} if dropped else {})
 
@@ -423,14 +443,11 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
     # The constructor is bypassed if the value has this member, even an empty one.
     if dataclasses.is_dataclass(blank) and _DROPPED not in members:
         blank = decoder(type(blank))({name: item for name, item in members.items() if name[0] != "$"})
-        _set_attributes(blank, members.get(_ADDED, {}))
+        if "args" in (added := dict(members.get(_ADDED, {}))):
+            _take_arguments(blank, added)
+        _set_attributes(blank, added)
     else:
-        args = tuple(
-            decoder(bytes)(item) if index in members.get(_BYTES, []) else item
-            for index, item in enumerate(members.pop("args", ()))
-        )
-        # The class may be frozen.
-        object.__setattr__(blank, "args", args)
+        _take_arguments(blank, members)
         _django_errors.fill(blank, members.get(_django_errors.MEMBER))
         _set_attributes(blank, members)
     if dataclasses.is_dataclass(blank) and not blank.args:
@@ -438,6 +455,15 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
     if _TEXT in members:
         _keep_text(blank, members[_TEXT])
     return blank
+
+
+def _take_arguments(problem: BaseException, members: dict[str, Any]) -> None:
+    args = tuple(
+        decoder(bytes)(item) if index in members.get(_BYTES, []) else item
+        for index, item in enumerate(members.pop("args", ()))
+    )
+    # The class may be frozen.
+    object.__setattr__(problem, "args", args)
 
 
 def _set_attributes(problem: BaseException, members: dict[str, Any]) -> None:

@@ -636,3 +636,39 @@ async def test_an_attribute_that_is_not_restored_gets_only_one_explanation(caplo
         with pytest.raises(flotilla.RunFailed):
             await (await node.start(fetching)).result()
     assert [caplog.text.count(f"LibraryError.{name} ") for name in ("info", "_request")] == [1, 1]
+
+
+class Stolen(Overdrawn):
+    def __init__(self, message):
+        super().__init__(4)
+        Exception.__init__(self, message)
+
+
+@flotilla.error
+@dataclass
+class Disputed(Exception):
+    amount: Decimal
+    evidence: str = ""
+
+
+def reworded(error, *args):
+    error.args = args
+    return error
+
+
+@pytest.mark.parametrize(
+    "error",
+    [Overdrawn(5), Stolen("card 7"), Disputed(Decimal(1), "a"), reworded(Disputed(Decimal(1)), "order 7", b"\xff")],
+    ids=["changed field", "subclass", "plain", "assigned args"],
+)
+async def test_a_dataclass_keeps_its_message_and_arguments(error):
+    assert [(each, str(each), each.args) for each in await caught(lambda: error)] == [
+        (error, str(error), error.args)
+    ] * 2
+
+
+@pytest.mark.parametrize("size", [40_000, 59_000])
+async def test_the_arguments_of_a_dataclass_do_not_displace_a_field(size, caplog):
+    error = reworded(Disputed(Decimal(1), "e" * size), "m" * 30_000)
+    assert await caught(lambda: error) == [error] * 2
+    assert "Disputed.args" in caplog.text
