@@ -36,6 +36,8 @@ T = TypeVar("T")
 In = TypeVar("In")
 Out = TypeVar("Out")
 
+_JOIN_SECONDS = 5
+
 _nodes: set[Client] = set()
 os.register_at_fork(after_in_child=_nodes.clear)
 
@@ -69,7 +71,7 @@ class _LoopThread:
         self._lock = threading.RLock()
         self._opener: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
+        self._thread: StepThread | None = None
         self._process = 0
         self._is_closed = False
         self._done = asyncio.Event()
@@ -157,7 +159,7 @@ class _LoopThread:
         self._loop = None
         if self._thread is not None and self._thread.is_alive():
             # A step that ignores its cancellation must not block the caller.
-            self._thread.join(5)
+            self._thread.wait(_JOIN_SECONDS)
 
     def close(self, **options: bool) -> None:
         if self._process != os.getpid():

@@ -13,6 +13,23 @@ from ._encoding import warn
 class StepThread(threading.Thread):
     """A daemon thread that marks the threads which inherit that flag."""
 
+    def start(self) -> None:
+        self._has_ended = threading.Event()
+        super().start()
+
+    def run(self) -> None:
+        try:
+            super().run()
+        finally:
+            self._has_ended.set()
+
+    def wait(self, seconds: float) -> None:
+        """Like `join`, which misses the end if gevent has replaced `Thread` since this class was defined."""
+        if threading.Thread in type(self).__mro__:
+            self.join(seconds)
+        else:
+            self._has_ended.wait(seconds)
+
     @property
     def daemon(self) -> bool:  # type: ignore[override]
         caller = sys._getframe(1)

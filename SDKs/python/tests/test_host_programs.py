@@ -586,3 +586,19 @@ async def test_the_task_factory_of_the_program_makes_the_tasks_of_steps_and_is_p
     asyncio.get_running_loop().set_task_factory(factory)
     assert await result_of(job)
     assert asyncio.get_running_loop().get_task_factory() is factory
+
+
+def test_closing_does_not_wait_for_a_finished_thread_if_gevent_patches_after_the_import(tmp_path):
+    program = """
+        import flotilla
+        from gevent import monkey
+
+        flotilla._blocking._JOIN_SECONDS = 3600
+        node = flotilla.BlockingNode([], memory=True)
+        monkey.patch_all()
+        node.open()
+        node.close()
+        print("closed")
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "closed\n", finished.stderr
