@@ -14,7 +14,7 @@ import typing
 from collections import abc
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
 from typing import Any, TypeVar, get_args, get_origin
@@ -193,7 +193,7 @@ def _class(kind: Any, hint: object) -> Decoder:
     if issubclass(kind, enum.Enum):
         return lambda value: _member(kind, value)
     if issubclass(kind, date | time):
-        return _from((str,), kind, kind.fromisoformat)
+        return _from((str,), kind, _date if kind is date else kind.fromisoformat)
     if kind is timedelta:
         return _from((str, *_NUMBERS), kind, _duration)
     if kind is Decimal:
@@ -226,6 +226,15 @@ def _member(kind: type[enum.Enum], value: Any) -> enum.Enum:
             if parse(encode(member)) == value:
                 return member
         raise
+
+
+def _date(text: str) -> date:
+    try:
+        return date.fromisoformat(text)
+    except ValueError:
+        # This raises for any other text. Type checkers accept a datetime as a date.
+        datetime.fromisoformat(text)
+    raise DecodingError("expected date, found a datetime; annotate it as datetime, or pass its .date() in new runs")
 
 
 def _duration(value: str | float) -> timedelta:

@@ -824,3 +824,8 @@ def test_a_converter_decodes_its_member_of_a_union_and_pydantic_chooses_among_th
 def test_the_longest_timedelta_comes_back() -> None:
     codec = flotilla._codec.Codec(timedelta)
     assert codec.decode(float(codec.encode(timedelta.max))) == timedelta.max
+
+
+def test_a_datetime_that_is_read_as_a_date_is_named_as_the_cause():
+    with pytest.raises(ValueError, match="expected date, found a datetime; annotate it as datetime"):
+        decoder(date)("2026-01-02T03:04:05")
