@@ -200,7 +200,7 @@ func (b *branch) wait(c *call) ([]byte, error) {
 		b.requireDecoded("error", c.name, problem)
 	}
 	b.execution.noteOrigin(err, c.number)
-	return nil, err
+	return nil, b.execution.session.warnOfForeign(err)
 }
 
 // perform makes a call from the current branch, and waits for it. prepare may be nil.

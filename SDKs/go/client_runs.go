@@ -66,7 +66,7 @@ func (r *Run[O]) Result(ctx context.Context) (output O, err error) {
 	case "completed":
 		return decodeAs[O](end.Output, ErrUndecodableResult, "the result of "+subject)
 	case "failed":
-		return output, failedWith(ErrFailed, end.Failure, subject+" failed")
+		return output, r.client.session.warnOfForeign(failedWith(ErrFailed, end.Failure, subject+" failed"))
 	case "cancelled", "terminated":
 		return output, newError(Code(end.Status), "%s", strings.TrimSuffix(subject+" was "+end.Status+": "+end.Reason, ": "))
 	}

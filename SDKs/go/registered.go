@@ -326,8 +326,11 @@ func lostFields(a, b reflect.Value) (paths []string) {
 func (r registeredError) compare(err error, value []byte, sizeMax int) (found []difference) {
 	defer func() { _ = recover() }() // The user's methods may panic.
 	restored, _ := r.restore(value, nil)
-	if r.sentinel != nil || restored == nil {
+	if r.sentinel != nil || restored == nil && (isNilPointer(err) || r.declared.Kind() == reflect.Interface) {
 		return nil
+	} else if restored == nil {
+		return []difference{{retyped, "", fmt.Sprintf("it has no JSON of up to %d bytes that its type decodes, "+
+			"so errors.As will not find it; check its JSON methods, or make it a struct", sizeMax)}}
 	}
 	original, nested := splitNested(err)
 	copied, kept := splitNested(restored)
@@ -344,6 +347,8 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 		if d := (comparison{}).values(a, b); d.severity != unchanged {
 			if isEmpty(b) && (lacksNested || len(value)+len(path)+len(data) > sizeMax) {
 				d.text = tooLarge
+			} else if path == "" && a.Kind() == reflect.String && len(data) > sizeMax {
+				d.text = fmt.Sprintf("the error does not fit into %d bytes, so it is cut; shorten it", sizeMax)
 			}
 			found = append(found, difference{d.severity, path, d.text})
 		}
@@ -421,6 +426,9 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 				return whole
 			}
 		}
+		if plain := plainScalar(rest, whole, sizeMax); plain != nil && !fits(whole) && fits(plain) {
+			return plain
+		}
 		if !fits(whole) && fits([]byte("[]")) {
 			// The type still matches without its elements.
 			return []byte("[]")
@@ -454,6 +462,33 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		}
 		delete(members, largest)
 	}
+}
+
+// plainScalar returns other JSON for an error whose own does not fit: a number or a boolean without its methods, or
+// the start of a string. It returns nil for other errors.
+func plainScalar(v reflect.Value, own []byte, sizeMax int) (data []byte) {
+	var plain any
+	var text string
+	switch v = reflect.Indirect(v); {
+	case v.CanInt():
+		plain = v.Int()
+	case v.CanUint():
+		plain = v.Uint()
+	case v.CanFloat():
+		plain = v.Float()
+	case v.Kind() == reflect.Bool:
+		plain = v.Bool()
+	case v.Kind() == reflect.String:
+		if json.Unmarshal(own, &text) != nil {
+			text = v.String()
+		}
+		// Quotes double in size.
+		plain = cutEscaped(text, sizeMax/3)
+	default:
+		return nil
+	}
+	data, _ = encode(plain, "an error") // NaN has none.
+	return data
 }
 
 type errorField struct {
@@ -640,6 +675,7 @@ func restoreChain(records []recordedError) (chain []error, problem error) {
 }
 
 func (r recordedError) restore(inner []error) (restored, problem error) {
+	r, _ = r.localized()
 	entries, mark := named(r.Type, registered()), annexOf(r.Value).Sentinel
 	for _, entry := range entries {
 		if mark == "" || mark == entry.mark || entries[0].sentinel == nil {

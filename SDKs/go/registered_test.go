@@ -281,3 +281,42 @@ func TestAFieldWithTheStringOptionSurvivesBesideOneWithoutJSON(t *testing.T) {
 	errors.As(second(runOnce(t, Config{}, func(*Context) (None, error) { return none, want })), &got)
 	equal(t, got, want)
 }
+
+type (
+	labelledError int
+	textError     string
+	functionError func()
+)
+
+func (labelledError) Error() string                { return "labelled" }
+func (labelledError) MarshalText() ([]byte, error) { return []byte("label"), nil }
+func (e textError) Error() string                  { return string(e) }
+func (functionError) Error() string                { return "function" }
+
+func afterAStep[E error](t *testing.T, thrown E) (got E, logged string) {
+	ForgetErrorsAfter(t)
+	RegisterError[E]("Thrown")
+	var log journal
+	_, err := runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) {
+		return none, Do(w, "fail", func(context.Context) error { return thrown })
+	})
+	errors.As(err, &got)
+	return got, log.String()
+}
+
+func TestANumericErrorWithOnlyMarshalTextComesBackEqual(t *testing.T) {
+	got, log := afterAStep(t, labelledError(2))
+	equal(t, got, 2)
+	equal(t, strings.Count(log, "the error 'Thrown'"), 0)
+}
+
+func TestALongStringErrorIsCutAndKeepsItsType(t *testing.T) {
+	got, log := afterAStep(t, textError(strings.Repeat(`é"`, 35_000)))
+	equal(t, strings.HasPrefix(string(got), `é"é"`), true)
+	equal(t, strings.Count(log, "so it is cut"), 1)
+}
+
+func TestAnErrorThatCannotKeepItsTypeIsLogged(t *testing.T) {
+	_, log := afterAStep(t, functionError(func() {}))
+	equal(t, strings.Count(log, "errors.As will not find it"), 1)
+}

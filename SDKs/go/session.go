@@ -191,7 +191,7 @@ func (s *session) request(ctx context.Context, f wire.Frame) (wire.Frame, error)
 			return f, s.stopped()
 		}
 		if reply.Kind == wire.Refusal {
-			return reply, parseError(reply.Payload)
+			return reply, s.warnOfForeign(parseError(reply.Payload))
 		}
 		return reply, nil
 	case <-ctx.Done():

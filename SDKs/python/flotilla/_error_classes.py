@@ -29,6 +29,7 @@ _CAUSES_MAX = 20
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
 _ANCESTORS, _MARK, _AMBIGUOUS, _TEXT, _BYTES = "$ancestors", "$mark", "$ambiguous", "$text", "$bytes"
 _SUBSTITUTE = "$substitute"
+_JAVA_FIELDS = ("$derived", "$baseFields", "$fields")
 _KEPT_TEXT = "_flotilla_text"
 
 _by_name: dict[str, type[Exception]] = {}
@@ -433,10 +434,26 @@ def restore(cause: dict[str, Any] | None) -> tuple[BaseException | None, bool]:
     except (ValueError, TypeError):
         # No value of such a class can be restored, so the first execution has not seen one either.
         return None, False
+    if (local := _localized(kind, marks)) != marks:
+        try:
+            return convert(lambda value: _fill(kind.__new__(kind), value), local), _WRAPPED in marks
+        except DecodingError:
+            # Earlier versions ignored these fields, so they must not pause a run.
+            warn(f"{kind.__qualname__} comes back without the fields that Java has recorded; check their types")
     try:
         return convert(lambda value: _fill(blank, dict(value)), value), _WRAPPED in marks
     except DecodingError as problem:
         raise DecodingError(f"the class {name} does not fit: {problem}") from None
+
+
+def _localized(kind: type, value: dict[str, Any]) -> dict[str, Any]:
+    """Moves the fields and the message of a Java exception to where Python records them."""
+    for annex in _JAVA_FIELDS:
+        value = value | value.get(annex, {})
+    omits_args = dataclasses.is_dataclass(kind) or _DROPPED in value or _django_errors.MEMBER in value
+    if "message" in value and not omits_args:
+        return {"args": [value["message"]]} | value
+    return value
 
 
 def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:

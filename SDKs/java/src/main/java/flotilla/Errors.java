@@ -101,7 +101,7 @@ final class Errors {
                 Json value = value(type, link, link != error);
                 // A value that its own type cannot decode would pause the run.
                 cause(Json.object("type", name, "value", value));
-                return description.with("value", withCauses(value, type, link));
+                return description.with("value", withDerived(withCauses(value, type, link), type, link));
             } catch (Throwable e) {
                 Log.failure("cannot encode and decode a " + type.name() + ", so only its message is recorded", e);
             }
@@ -143,7 +143,7 @@ final class Errors {
             ExceptionType<?> inner = typeOf(link);
             try {
                 if (inner != null) {
-                    causes.add(Json.object("type", inner.name(), "value", value(inner, link, false)));
+                    causes.add(Json.object("type", inner.name(), "value", withDerived(value(inner, link, false), inner, link)));
                     Json object = value.bytes()[0] == '{' ? value : Json.object("$value", value);
                     Json larger = annexed(object, type, "$causes", Json.of(causes));
                     if (larger != object && chain(copy(larger, type)).size() > causes.size()) {
@@ -166,7 +166,7 @@ final class Errors {
         Throwable last = error;
         try {
             for (Json recorded : causes.elements()) {
-                RuntimeException next = cause(recorded);
+                RuntimeException next = localCause(recorded, null);
                 if (next == null || last.getCause() != null) continue;
                 last.initCause(next);
                 last = next;
@@ -185,6 +185,18 @@ final class Errors {
         Map<String, Json> lost = new LinkedHashMap<>(Fields.encodable(error, fields, values).members());
         Fields.encodable(copy(value, type), fields, values).members().forEach(lost::remove);
         return lost.isEmpty() ? value : annexed(value, type, "$baseFields", within(roomBeside(value), Json.of(lost)));
+    }
+
+    /** Adds the fields that the type's function does restore. Only other languages read them. */
+    private Json withDerived(Json value, ExceptionType<?> type, Throwable error) {
+        if (type.hasData) return value;
+        Map<String, Json> fields = Fields.encodable(error, Fields.of(type.type, RuntimeException.class), values).members();
+        for (String name : fields.keySet()) {
+            if (value.get("$baseFields").members().containsKey(name)) continue;
+            Json larger = value.with("$derived", value.get("$derived").with(name, fields.get(name)));
+            if (larger.bytes().length <= VALUE_MAX) value = larger;
+        }
+        return value;
     }
 
     /** Adds the stored message, if a constructor or getMessage would add its text a second time. */
@@ -271,7 +283,9 @@ final class Errors {
     RuntimeException restoreExactly(Json error) {
         if ("branchCancelled".equals(error.get("code").asText())) return new BranchCancelled();
         Json recorded = error.get("failure").get("cause");
-        RuntimeException cause = cause(recorded);
+        boolean hasItsMessage = error.get("failure").get("type").equals(recorded.get("type"))
+                && recorded.get("value").get("$wrapped").isNull();
+        RuntimeException cause = localCause(recorded, hasItsMessage ? error.get("failure").get("message").asText() : null);
         boolean isThrown = error.get("isOwn").isTrue() && recorded.get("value").get("$wrapped").isNull();
         return cause != null && isThrown ? cause : exception(error, cause == null ? ownCause(error) : cause);
     }
@@ -325,6 +339,13 @@ final class Errors {
         return Stream.of(ErrorCode.STEP_TIMED_OUT, ErrorCode.UNENCODABLE, ErrorCode.RESULT_TOO_LARGE)
                 .filter(code -> recordedName(code).equals(failure.get("type").asText())).findAny()
                 .map(code -> new FlotillaException(code, failure.get("message").asText())).orElse(null);
+    }
+
+    /** Restores an exception that any language may have recorded. */
+    private RuntimeException localCause(Json cause, String message) {
+        ExceptionType<?> type = byName.get(baseName(cause));
+        if (type == null || type.hasData || cause.get("value").isNull()) return cause(cause);
+        return copy(ForeignErrors.localized(cause.get("value"), message, type, values), type);
     }
 
     private RuntimeException cause(Json cause) {

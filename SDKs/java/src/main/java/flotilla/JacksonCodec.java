@@ -66,6 +66,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** The default codec. It needs Jackson 2.14 or a later 2.x on the class path. */
@@ -202,6 +203,7 @@ public final class JacksonCodec implements JsonCodec {
         mapper.coercionConfigFor(LogicalType.Float).setCoercion(CoercionInputShape.Integer, CoercionAction.TryConvert);
         // A portable decimal is a string.
         mapper.coercionConfigFor(BigDecimal.class).setCoercion(CoercionInputShape.String, CoercionAction.TryConvert);
+        Misreadings.addTo(mapper);
         return mapper;
     }
 
@@ -239,9 +241,15 @@ public final class JacksonCodec implements JsonCodec {
 
     @Override
     public Object decode(byte[] json, Type type) throws IOException {
+        return decode(json, type, misreading -> { });
+    }
+
+    Object decode(byte[] json, Type type, Consumer<String> warn) throws IOException {
         for (int round = 0; ; round++) {
-            try (JsonParser in = new LongParser(mapper.createParser(padded(json)))) {
-                return mapper.readValue(in, mapper.constructType(type));
+            try (var in = new Misreadings(new LongParser(mapper.createParser(padded(json))), warn)) {
+                Object value = mapper.readValue(in, mapper.constructType(type));
+                in.finish(mapper, json);
+                return value;
             } catch (MismatchedInputException e) {
                 json = WholeNumbers.corrected(json, e, round >= CORRECTIONS_MAX);
                 if (json == null) throw e;

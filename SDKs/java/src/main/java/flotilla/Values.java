@@ -253,7 +253,9 @@ final class Values {
         if (type.type() == Void.class) return null;
         if (type.type() == Json.class) return (T) Json.wrap(json);
         try {
-            return (T) codec.decode(json.length == 0 ? Json.NULL.bytes() : json, type.type());
+            byte[] document = json.length == 0 ? Json.NULL.bytes() : json;
+            if (jackson == null) return (T) codec.decode(document, type.type());
+            return (T) jackson.decode(document, type.type(), misreading -> warnOnce("the type " + type + " reads " + misreading));
         } catch (Throwable e) {
             throw new FlotillaException(code, "the value is not a " + type + ": " + Errors.message(e), e);
         }
