@@ -7,7 +7,8 @@ import pytest
 
 import flotilla
 from flotilla import _error_classes
-from support import node_with, redeploy, until_paused
+from support import node_with, redeploy, stock_node, until_paused
+from test_workers import worker_with
 
 pytestmark = pytest.mark.flotilla
 
@@ -186,6 +187,17 @@ async def test_a_renamed_input_field_pauses_a_strict_run_that_was_delayed():
     async with node_with(billing) as node:
         run = await node.start("billing", {"cents": 500}, options=flotilla.StartOptions(delay=0.01))
         assert "'cents' of the input" in await until_paused(run)
+
+
+async def test_a_renamed_input_field_pauses_a_delayed_strict_run_on_a_worker():
+    @flotilla.workflow(strict=True)
+    async def billing(order: record("Order", "total")):
+        return order.total
+
+    with stock_node() as address:
+        async with worker_with(address, billing) as worker:
+            run = await worker.start("billing", {"cents": 500}, options=flotilla.StartOptions(delay=0.01))
+            assert "'cents' of the input" in await until_paused(run)
 
 
 async def test_an_added_read_of_the_attributes_pauses_a_strict_run():

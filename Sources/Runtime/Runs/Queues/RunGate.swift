@@ -217,3 +217,8 @@ extension WorkflowInfo {
     /// Whether the run waits for its delay or for a slot. Its `status` is `running` or `paused` meanwhile.
     public var isQueued: Bool { queue?.reason != nil }
 }
+
+extension RunGate {
+    /// Stands for the gate of a run on a worker, which only needs to know that the run may have waited.
+    package static let passed = RunGate(queue: "", key: "", phase: .admitted)
+}

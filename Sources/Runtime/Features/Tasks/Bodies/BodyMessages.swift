@@ -20,7 +20,7 @@ extension LinkBytes {
 
     init(_ run: Run, _ key: RunKey) {
         var run = run
-        // Older workers refuse these fields, and no worker needs them.
+        // Older workers refuse these fields.
         (run.tenure, run.wakeAt) = (0, 0)
         (run.gate, run.successor) = (nil, nil)
         (run.lease, run.build, run.hasOutdatedExecution) = (nil, nil, false)
@@ -59,6 +59,8 @@ struct BodyTerms: Codable, Sendable {
     var backlog: Int?
     /// See `LentBody.isReferral`. Nil from older nodes, which refer nothing.
     var isReferral: Bool?
+    /// Whether the run has a `RunGate`, which `run` omits. Nil from older nodes.
+    var hasStartOptions: Bool?
     var wantsSpans: Bool
     /// The build that the run is pinned to.
     var build: String?
@@ -77,6 +79,7 @@ struct BodyTerms: Codable, Sendable {
         tokenOffset = environment.context.tokenOffset
         isDraining =
             run.status == .paused || run.hasOutdatedExecution || environment.context.isFleetHeld.withLock { $0 }
+        hasStartOptions = run.gate != nil
         wantsSpans = environment.context.spans != nil
     }
 

@@ -14,7 +14,8 @@ final class WorkerExecution: Sendable {
     private let work: @Sendable () async -> BodyEnd?
 
     init(_ terms: BodyTerms, _ code: BodyWorker) throws {
-        let lent = try terms.run.run
+        var lent = try terms.run.run
+        if terms.hasStartOptions == true { lent.run.gate = .passed }
         guard let definition = code.definitions[lent.run.type] else {
             throw WorkflowError(.unknownWorkflow, "this worker does not have \(lent.run.type)")
         }
