@@ -214,10 +214,12 @@ extension RunExecution {
         try checkOutlastedWait()
         try checkDroppedMessages(isContinuing: false)
         let later = laterRecord
-        if let marker = state.withLock({ $0.unclaimed.patchBeforeDroppedStep }) {
+        if let marker = state.withLock({
+            $0.unclaimed.patchBeforeDroppedStep ?? $0.unclaimed.unfinishedPatch(in: recorded)
+        }) {
             throw pause(
                 "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code returns "
-                    + "without it and without a step after it", remedy: "deploy the code that has the patch",
+                    + "without it and without a call after it", remedy: "deploy the code that has the patch",
                 accepting: "skips the rest of the patch")
         }
         guard let later else { return }

@@ -409,6 +409,19 @@ struct UnclaimedRecords {
         return Self.earliest(of: patches.filter { $0.value < time && recentPatches.contains($0.key) })?.key
     }
 
+    /// Returns a patch that the run may still be inside of: the history goes further, or a later wait has not ended.
+    func unfinishedPatch(in run: Run) -> StepKey? {
+        guard let patch = Self.earliest(of: patches.filter { recentPatches.contains($0.key) }),
+            let time = patches[patch]
+        else { return nil }
+        func isOpen(_ record: RecordKey) -> Bool {
+            record.kind == .sleep
+                ? run.timers[record.key]?.firedAt == nil
+                : record.kind == .receipt && run.messages?.receipt(of: record.key) == nil
+        }
+        return !times.isEmpty || passed.contains { $0.value > time && isOpen($0.key) } ? patch.key : nil
+    }
+
     /// Returns a patch that the run took before its next wait. A rollback may have removed it with the calls before it.
     func patch(soonAfter position: Int64) -> StepKey? {
         guard let patch = Self.earliest(of: patches.filter { $0.value > position && recentPatches.contains($0.key) }),

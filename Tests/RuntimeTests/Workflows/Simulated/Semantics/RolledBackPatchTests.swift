@@ -33,6 +33,38 @@ import Testing
         #expect(world.effects == patched + ["charge", "mail"])
     }
 
+    @Test("a run that waits inside the patch does not complete without it", arguments: [false, true])
+    func unfinished(isInBackground: Bool) async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await world.step("charge", context)
+                try await withThrowingTaskGroup(of: Void.self) { group in
+                    if hasPatch, try await context.patched("remind") {
+                        group.addTask {
+                            try await context.sleep(for: .seconds(100))
+                            try await world.step("remind", context)
+                        }
+                    }
+                    if isInBackground {
+                        for _ in 0..<2 { _ = try await context.step("shared") { _ in 0 } }
+                        _ = try await context.receive(Semantics.proceed)
+                    }
+                    try await group.waitForAll()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await deploy(code(hasPatch: false), simulation)
+            if isInBackground { try await simulation.signal("run", Semantics.proceed, 1) }
+            await simulation.advance(by: .seconds(1))
+            try #require(try await pauseReason(simulation).contains("took the patch 'remind'"))
+            try await deploy(code(hasPatch: true), simulation)
+            #expect(try await simulation.status(after: 120) == .completed)
+        }
+        #expect(world.effects == ["charge", "remind"])
+    }
+
     @Test("a child does not take the record of a child inside the patch", arguments: [false, true], [false, true])
     func child(isOtherSide: Bool, isRunning: Bool) async throws {
         let child = Workflow("child", version: 1) { (name: String, context: WorkflowContext) in
