@@ -62,7 +62,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case retried
         /// A retry has forgotten the failure or the cancellation of this step.
         case redone
-        /// A retry after the run's timeout has restarted the open timeouts.
+        /// A retry has restarted a stopped function, or the timeouts that were open at the run's timeout.
         case restarted
         /// At a retry, this checkpoint or stream had as many values as the occurrence says. No later call takes one of them.
         case written

@@ -42,6 +42,10 @@ extension WorkflowState {
             }
             // A run whose cleanup has failed continues with that cleanup.
             if let timeoutPlan, !timeoutPlan.isCompensated { run.withdrawCancellation(timeoutPlan, context) }
+            if context.featureLevel >= FeatureLevel.release4 {
+                run.steps.remove(ReplayMarker.reopened.key)
+                if run.status != .failed { run.record(Array("true".utf8), as: ReplayMarker.reopened.key, context) }
+            }
             run.status = .parked
             (run.owner, run.failure, run.finishedAt, run.retryPlan) = (nil, nil, nil, nil)
         }
@@ -75,6 +79,15 @@ extension Run {
     var isClosingChildrenAfterTimeout: Bool {
         status.isFinished && isStoppedByTimeout
             && relations?.outbox.elements.contains(where: \.value.followsParentsEnd) == true
+    }
+
+    /// Whether the run has failed for a cause that precedes its last retry. Only now is it known that the function does
+    /// not handle that failure.
+    var isOwedRetry: Bool {
+        guard status == .failed, cancellation == nil, let retryPlan, !retryPlan.isCompensated,
+            let retriedAt = steps[ReplayMarker.reopened.key]?.recordedAt, retriedAt >= startedAt
+        else { return false }
+        return firstFailure(of: retryPlan) ?? .max < retriedAt
     }
 
     var planForRetry: RetryPlan? {

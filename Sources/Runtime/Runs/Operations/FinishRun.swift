@@ -90,6 +90,10 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
             guard context.featureLevel >= FeatureLevel.release4 else { return }
             answer.unreceivedCount = run.unreceivedCount
         }
+        if retryPlan != nil, state.runs.read(key, { $0.isOwedRetry }) == true {
+            try state.retry(key, context)
+            return OperationResult()
+        }
         state.closeRelations(key, time: context.time)
         return answer
     }
