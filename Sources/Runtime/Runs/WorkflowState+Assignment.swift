@@ -54,7 +54,12 @@ extension WorkflowState {
 
     /// Takes a running run from its owner and assigns it again.
     mutating func reassign(_ sequence: UInt64, at time: Int64) {
-        if let key = startOrder[sequence] { update(key) { $0.noteInterruption(at: time) } }
+        if let key = startOrder[sequence] {
+            update(key) { $0.noteInterruption(at: time) }
+            if runs.read(key, { $0.gate?.mayRenewGracePeriod == true && !$0.isDormant }) == true {
+                transition(key) { $0.gate?.renewGracePeriod() }
+            }
+        }
         assign(sequence)
     }
 

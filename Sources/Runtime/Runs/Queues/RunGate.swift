@@ -49,6 +49,10 @@ package struct RunGate: Hashable, Sendable {
     var debouncedUntil: Int64 = 0
     /// Whether it has the place of a superseded run whose delay was over.
     var keepsTurn = false
+    /// How often an interruption has restarted the grace period.
+    var renewals: UInt8 = 0
+    /// Whether the grace period starts over when a worker gets the run.
+    var awaitsWorker = false
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn
 
@@ -56,15 +60,23 @@ package struct RunGate: Hashable, Sendable {
     var isHeld: Bool { phase == .delayed || phase == .waiting }
 
     mutating func follow(_ status: WorkflowStatus) {
-        if status.isFinished { (phase, dueAt) = (.waiting, 0) }
+        if status.isFinished { (phase, dueAt, renewals, awaitsWorker) = (.waiting, 0, 0, false) }
         // A paused or parked run cannot clean up, so its grace period starts over when it can.
         if hasExpired, phase == .expired, status != .running { dueAt = 0 }
+    }
+
+    /// The limit ends a run whose cleanup itself causes the interruptions.
+    var mayRenewGracePeriod: Bool { hasExpired && phase == .expired && renewals < 10 }
+
+    mutating func renewGracePeriod() {
+        if mayRenewGracePeriod, dueAt != 0, !awaitsWorker { (dueAt, renewals) = (0, renewals + 1) }
     }
 
     /// The gate of a fork, which queues like a new run.
     var forked: RunGate {
         var gate = self
         (gate.phase, gate.dueAt, gate.isMember, gate.isDebounced, gate.hasRun) = (.waiting, 0, false, false, true)
+        (gate.renewals, gate.awaitsWorker) = (0, false)
         return gate
     }
 }
@@ -102,6 +114,8 @@ extension RunGate {
         writer.bool(14, wasDispatched)
         writer.signed(15, debouncedUntil)
         writer.bool(16, keepsTurn)
+        writer.varint(17, UInt64(renewals))
+        writer.bool(18, awaitsWorker)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -128,6 +142,8 @@ extension RunGate {
             case 14: wasDispatched = try reader.bool()
             case 15: debouncedUntil = try reader.signed()
             case 16: keepsTurn = try reader.bool()
+            case 17: renewals = UInt8(clamping: try reader.varint())
+            case 18: awaitsWorker = try reader.bool()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }

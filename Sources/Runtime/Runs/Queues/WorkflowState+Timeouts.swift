@@ -7,6 +7,11 @@ import FlotillaValues
 extension WorkflowState {
     /// How often a timed-out run that waits for a worker is looked at.
     private static let workerCheckInterval: Int64 = 60_000_000_000
+    /// How long cleanup that has begun waits for a worker. It has a limit because a node may have taken the workflow over.
+    private static let workerWaitMax: Int64 = 86_400_000_000_000
+    private static let leaseWait: Int64 = 120_000_000_000
+    /// A timer that fires later than this shows that the group was down.
+    private static let latenessMax: Int64 = 1_000_000_000
 
     mutating func fireTimeout(of key: RunKey, _ gate: RunGate, _ context: ApplyContext) {
         let reason = Run.timeoutPrefix + DurationText.text(.nanoseconds(gate.timeout))
@@ -18,9 +23,12 @@ extension WorkflowState {
             _ = try? control(key.workflowID.text, .cancel, reason: reason, context)
             changes.timedOut.append(key)
         } else if gate.dueAt == 0 {
-            startGracePeriod(of: key, gate.gracePeriod, context)
+            restartGracePeriod(of: key, gate, context)
         } else if runs.read(key, { $0.awaitsWorkerToCleanUp }) == true {
             startGracePeriod(of: key, Self.workerCheckInterval, context)
+        } else if gate.mayRenewGracePeriod, !gate.awaitsWorker, isKeptFromCleanup(key, gate, context) {
+            transition(key) { $0.gate?.renewGracePeriod() }
+            restartGracePeriod(of: key, gate, context)
         } else {
             // A run that an operator has cancelled loses its cleanup here, and has not been reported yet.
             if runs.read(key, { $0.isTimedOut }) == false { changes.timedOut.append(key) }
@@ -28,11 +36,27 @@ extension WorkflowState {
         }
     }
 
+    private func isKeptFromCleanup(_ key: RunKey, _ gate: RunGate, _ context: ApplyContext) -> Bool {
+        if timeoutClock.deadline(after: 0, context) - gate.dueAt > Self.latenessMax { return true }
+        return runs.read(key) { run in
+            run.lacksWorker || !run.isDormant && run.owner.map { isOwned(run, by: $0) } == false
+        } == true
+    }
+
+    private mutating func restartGracePeriod(of key: RunKey, _ gate: RunGate, _ context: ApplyContext) {
+        guard let (lacksWorker, hasLease) = runs.read(key, { ($0.lacksWorker, $0.lease != nil) }) else { return }
+        // The worker may have been lost with the owner, which shows only when its lease expires.
+        let least = lacksWorker ? Self.workerWaitMax : hasLease ? Self.leaseWait : 0
+        startGracePeriod(of: key, max(gate.gracePeriod, least), context)
+        if lacksWorker { update(key) { $0.gate?.awaitsWorker = true } }
+    }
+
     private mutating func startGracePeriod(of key: RunKey, _ length: Int64, _ context: ApplyContext) {
         let end = timeoutClock.deadline(after: length, context)
         transition(key) { run in
             run.gate?.phase = .expired
             run.gate?.dueAt = end
+            run.gate?.awaitsWorker = false
             if context.featureLevel >= FeatureLevel.release4 { run.gate?.hasExpired = true }
         }
     }
@@ -41,7 +65,7 @@ extension WorkflowState {
     mutating func noteDispatch(of key: RunKey, _ context: ApplyContext) {
         guard context.featureLevel >= FeatureLevel.release4, let gate = gate(of: key), gate.timeout > 0 else { return }
         update(key) { $0.gate?.wasDispatched = true }
-        if gate.phase == .expired, runs.read(key, { $0.hasUndeliveredCancellation }) == true {
+        if gate.phase == .expired, gate.awaitsWorker || runs.read(key, { $0.hasUndeliveredCancellation }) == true {
             startGracePeriod(of: key, gate.gracePeriod, context)
         }
     }
@@ -65,6 +89,8 @@ extension Run {
     package var restartedAt: Int64 { steps[ReplayMarker.restarted.key]?.recordedAt ?? .min }
 
     fileprivate var hasUndeliveredCancellation: Bool { cancellation != nil && steps[.endRequest] == nil }
+
+    fileprivate var lacksWorker: Bool { gate?.wasDispatched == true && worker == nil && lease == nil && !isDormant }
 
     fileprivate var awaitsWorkerToCleanUp: Bool {
         gate?.wasDispatched == true && lease == nil && hasUndeliveredCancellation

@@ -51,6 +51,7 @@ extension TransferOperation.ExportRun: ReplicatedOperation {
         run.epoch += 1
         if state.mayBeExecuting(run, key) { run.noteInterruption(at: context.time) }
         run.pausedOwner = nil
+        if !run.isDormant { run.gate?.renewGracePeriod() }
         run.shiftTimeout(by: state.timeoutClock.lag(at: context.time))
         // A home that has handed its slot over has told where its runs are.
         if state.transfers.slots[key.slot].map({ $0.phase != .open }) ?? false { run.isListed = true }
