@@ -53,6 +53,25 @@ extension WorkflowState {
         assign(sequence)
     }
 
+    /// Reopens a run with `Run.hasUnfinishedCleanup`. It keeps its cancellation, so it can only finish that cleanup.
+    mutating func continueCleanup(_ key: RunKey, _ context: ApplyContext) {
+        guard let sequence = runs.read(key, { $0.sequence }) else { return }
+        transition(key) { run in
+            for step in run.failingCleanup { run.attempts.update(step) { $0.nextAt = $0.failedAt } }
+            run.retryChildren(including: [], startedFrom: run.cancellation?.requestedAt ?? .max, context)
+            (run.status, run.owner, run.finishedAt, run.intervention) = (.parked, nil, nil, nil)
+        }
+        noteOutbox(key)
+        assign(sequence)
+    }
+
+    static func refusal(toRetryCleanupOf id: String) -> Refused {
+        Refused(
+            .wrongState,
+            "workflow '\(id)' has unfinished cleanup, and no failed step to retry; before any fork from the first step "
+                + "that was undone, finish the cleanup with: flotilla workflow resume \(quoted(id))")
+    }
+
     private static func refusal(toRetry id: String, _ plan: RetryPlan, isTimedOut: Bool) -> Refused {
         let otherwise =
             isTimedOut ? "fork it from the first step that was undone, or start a new run" : "start a new run instead"
@@ -168,11 +187,13 @@ extension Run {
     }
 
     /// Asks the open children to retry. An abandoned child is left alone unless the parent was waiting for it.
-    private mutating func retryChildren(including awaited: Set<StepKey>, _ context: ApplyContext) {
+    fileprivate mutating func retryChildren(
+        including awaited: Set<StepKey>, startedFrom: Int64 = .min, _ context: ApplyContext
+    ) {
         guard relations != nil else { return }
         let epoch = epoch
         withRelations { relations in
-            for (key, child) in relations.children.sorted() {
+            for (key, child) in relations.children.sorted() where child.startedAt >= startedFrom {
                 guard child.policy != .abandon || awaited.contains(key), !(child.end.map(Self.isCompletion) ?? false)
                 else { continue }
                 // The number that the message gets is higher than that of any earlier retry.

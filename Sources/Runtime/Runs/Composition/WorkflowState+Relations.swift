@@ -27,6 +27,7 @@ extension WorkflowState {
         // A run that is tried again asks how its children ended.
         let mayBeRetried =
             run.status == .failed || run.isStoppedByTimeout || run.status == .terminated && relations.isClosedByParent
+            || run.hasUnfinishedCleanup
         if isLast, !mayBeRetried { relations.children = BucketedMap() }
         if isLast, let parent = relations.parent {
             relations.add(

@@ -118,6 +118,10 @@ extension WorkflowState {
                 (run.owner, run.pausedOwner) = (nil, hasGracePeriod ? owner ?? lost : nil)
                 run.intervention = request
             }
+        case (.resume, .terminated) where run.hasUnfinishedCleanup: continueCleanup(key, context)
+        case (.retry, .terminated) where run.hasUnfinishedCleanup:
+            guard !run.failingCleanup.isEmpty else { throw Self.refusal(toRetryCleanupOf: workflowID) }
+            continueCleanup(key, context)
         case (.resume, let status) where run.traps != nil && status != .paused:
             // Its queries are answered again.
             transition(key) { $0.traps = nil }

@@ -32,7 +32,8 @@ extension WorkflowState {
         } else {
             // A run that an operator has cancelled loses its cleanup here, and has not been reported yet.
             if runs.read(key, { $0.isTimedOut }) == false { changes.timedOut.append(key) }
-            _ = try? control(key.workflowID.text, .terminate, reason: reason, context)
+            let note = gate.hasExpired && runs.read(key, { $0.isInCleanup }) == true ? Run.unfinishedSuffix : ""
+            _ = try? control(key.workflowID.text, .terminate, reason: reason + note, context)
         }
     }
 
@@ -73,6 +74,24 @@ extension WorkflowState {
 
 extension Run {
     fileprivate static let timeoutPrefix = "timed out after "
+    fileprivate static let unfinishedSuffix = "; its cleanup is unfinished"
+
+    /// Whether the end of its grace period has terminated the run in its cleanup.
+    package var hasUnfinishedCleanup: Bool {
+        status == .terminated && gate?.hasExpired == true
+            && intervention?.reason.hasSuffix(Self.unfinishedSuffix) == true
+    }
+
+    /// Whether an open run can only finish its cancellation, and no longer continue as if it had none.
+    fileprivate var isInCleanup: Bool {
+        cancellation != nil && (!isStoppedByTimeout || planWithoutCancellation(isCutOff: true).isCompensated)
+    }
+
+    /// The steps that have failed since the cancellation, and wait for another attempt.
+    var failingCleanup: [StepKey] {
+        guard let time = steps[.endRequest]?.recordedAt else { return [] }
+        return attempts.sorted().filter { $0.value.failedAt > time && $0.value.nextAt != nil }.map(\.key)
+    }
 
     package var hasTimeout: Bool { gate?.timeout ?? 0 > 0 }
 
@@ -99,13 +118,17 @@ extension Run {
     /// How to continue a run as if it had not timed out. Any call after the cancellation may have undone work.
     var planAfterTimeout: RetryPlan? {
         guard isStoppedByTimeout, [.cancelled, .terminated, .failed].contains(status) else { return nil }
+        return planWithoutCancellation(isCutOff: status == .terminated)
+    }
+
+    private func planWithoutCancellation(isCutOff: Bool) -> RetryPlan {
         var plan = RetryPlan()
         guard let position = steps[.endRequest] else { return plan }
         let time = position.recordedAt
         // The owner has listed the steps that were running. If that list is encrypted, they count as cleanup too.
         let running = (try? JSONCoding.decode(Set<StepKey>.self, from: position.value)) ?? []
         // Unless one of them has hung, the run was terminated in its cleanup, which may have no record yet.
-        plan.isCompensated = status == .terminated && running.allSatisfy { outcome(of: RecordKey(.step, $0)) != nil }
+        plan.isCompensated = isCutOff && running.allSatisfy { outcome(of: RecordKey(.step, $0)) != nil }
         archives?.visit { if $1.lastAt > time { plan.isCompensated = true } }
         // A fork cannot begin after the cancellation.
         if let first = retryPlan?.forkStep, steps[first]?.recordedAt ?? .min < time { plan.forkStep = first }

@@ -51,7 +51,7 @@ extension RelationOperation.CompleteDelivery: ReplicatedOperation {
             // A run that failed may be tried again: then it would send once more what has no answer.
             let mayAsk =
                 !run.status.isFinished || (run.status == .failed && !mutated(.forgetsAnswersOfFailedRuns))
-                || run.relations?.isClosedByParent == true
+                || run.relations?.isClosedByParent == true || run.hasUnfinishedCleanup
             guard mayAsk, let value else { return }
             run.record(value, as: step, context)
             if message.fingerprint != 0 { run.steps.update(step) { $0.fingerprint = message.fingerprint } }
