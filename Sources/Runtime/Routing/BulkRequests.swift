@@ -55,6 +55,28 @@ package struct ActOnRun: RunRequest {
     }
 }
 
+/// Tells a selected child that a bulk operation is about to cancel it. Sent only from `FeatureLevel.release4` on.
+package struct AnnounceCancellation: RunRequest {
+    package typealias Reply = Nothing
+    package static let name = "announce-cancellation"
+    package var id: String
+    package var order: BulkOrder
+
+    package init(id: String, order: BulkOrder) { (self.id, self.order) = (id, order) }
+
+    package var subject: String? { id }
+    package func perform(on engine: WorkflowEngine) async throws -> Nothing {
+        if try await isDue(engine) { try await engine.announceCancellation(of: id) }
+        return Nothing()
+    }
+
+    private func isDue(_ engine: WorkflowEngine) async throws -> Bool {
+        let key = RunKey(defaultNamespace, id)
+        let run = try await engine.recordedRun(key)
+        return run.relations?.parent != nil && order.verdict(on: run, key) == .due
+    }
+}
+
 /// Asks whether a run has compensated for a child. Sent only from `FeatureLevel.release4` on.
 struct CheckCompensation: RunRequest {
     static let name = "check-compensation"

@@ -33,6 +33,7 @@ package struct CloseChild: RunRequest {
     /// See `OutboxDelivery.sparesSlot`.
     var sparesSlot: Bool?
     var hasTimedOut: Bool?
+    var sparesCleanup: Bool?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
@@ -40,7 +41,8 @@ package struct CloseChild: RunRequest {
         if sparesSlot == true, try await engine.environment.withMachine({ $0.state.holdsWantedSlot(key) }) {
             return Reply(isSpared: true)
         }
-        try await engine.closeChild(id, of: parent, policy, hasTimedOut: hasTimedOut == true)
+        try await engine.closeChild(
+            id, of: parent, policy, hasTimedOut: hasTimedOut == true, sparesCleanup: sparesCleanup == true)
         return Reply()
     }
 }

@@ -153,6 +153,7 @@ package struct Run: Sendable {
         var pausedOwner: PausedOwner?
         var formerCancellationAt: Int64 = 0
         var isClosedByParentsTimeout = false
+        var expectsCancellation = false
     }
 
     /// Counts the starts of the group; lists go by it.
@@ -249,6 +250,17 @@ package struct Run: Sendable {
     var isClosedByParentsTimeout: Bool {
         get { interruption?.isClosedByParentsTimeout ?? false }
         set { changeInterruption { $0.isClosedByParentsTimeout = newValue } }
+    }
+
+    /// Whether a bulk cancellation has selected this child, so that its parent's end does not terminate it first.
+    var expectsCancellation: Bool {
+        get { interruption?.expectsCancellation ?? false }
+        set { changeInterruption { $0.expectsCancellation = newValue } }
+    }
+
+    /// Clears what only the group needs to know about cancellations.
+    package mutating func forgetCancellationNotes() {
+        (formerCancellationAt, isClosedByParentsTimeout, expectsCancellation) = (0, false, false)
     }
 
     private mutating func changeInterruption(_ change: (inout Interruption) -> Void) {

@@ -89,6 +89,7 @@ extension Run {
         writer.bool(115, hasOutdatedExecution)
         writer.signed(116, formerCancellationAt)
         writer.bool(117, isClosedByParentsTimeout)
+        writer.bool(118, expectsCancellation)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -211,6 +212,7 @@ private struct RunHeader {
     var interruptedAt: Int64 = 0
     var formerCancellationAt: Int64 = 0
     var isClosedByParentsTimeout = false
+    var expectsCancellation = false
     var pausedOwner: Run.PausedOwner?
     var retryPlan: RetryPlan?
     var tenure: UInt32 = 0
@@ -295,6 +297,7 @@ private struct RunHeader {
         case 115: dispatch.isOutdated = try reader.bool()
         case 116: formerCancellationAt = try reader.signed()
         case 117: isClosedByParentsTimeout = try reader.bool()
+        case 118: expectsCancellation = try reader.bool()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -332,6 +335,7 @@ private struct RunHeader {
         run.dispatch = dispatch.unlessEmpty
         (run.semantics, run.interruptedAt, run.formerCancellationAt) = (semantics, interruptedAt, formerCancellationAt)
         run.isClosedByParentsTimeout = isClosedByParentsTimeout
+        run.expectsCancellation = expectsCancellation
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)
         (run.gate, run.queueRecord, run.successor) = (gate, queueRecord, successor)

@@ -51,6 +51,8 @@ struct BulkState: Codable, Sendable {
     var missed: [String]?
     /// Whether `ids` must be changed one at a time.
     var isSerial: Bool?
+    /// Whether a cancellation has yet to be announced to the children that it selects.
+    var announces: Bool?
 }
 
 extension [WorkflowInfo] {
@@ -133,6 +135,11 @@ private struct BulkRunner {
 
     /// - Returns: whether there is more to do.
     mutating func runBatch() async throws -> Bool {
+        if state.announces == true {
+            state.cursor = try await context.step("announce", retry: Self.policy) { [self] _ in try await announce() }
+            if state.cursor == nil { state.announces = nil }
+            return true
+        }
         let batch = try await context.step("list", retry: Self.policy) { [self] in try await list($0) }
         if !batch.targets.isEmpty {
             let known = state.counts.failures
@@ -159,6 +166,27 @@ private struct BulkRunner {
         let pause = Int64(batch.targets.count) * 1_000_000_000 / Int64(state.rate)
         try await context.sleep(until: WallTime(nanoseconds: batch.listedAt + pause), name: "rate")
         return true
+    }
+
+    /// No order of cancellations is safe by itself: a parent's end terminates its children, and a child's end can make its
+    /// parent fail or take a fallback.
+    /// - Returns: the cursor of the next page.
+    private func announce() async throws -> String? {
+        let (router, order) = (try router, state.order)
+        var (ids, next) = (state.ids ?? [], String?.none)
+        if state.ids == nil {
+            let page = try await router.list(order.filter, after: state.cursor, limit: BulkRequest.idsMax)
+            ids = page.runs.filter { $0.parent.map { !InternalID.isInternal($0) } == true }.map(\.workflowID)
+            next = page.next
+        }
+        for start in stride(from: 0, to: ids.count, by: Self.batchMax) {
+            // A cluster that is down must not keep the others' runs from being cancelled.
+            _ = await concurrently(ids[start...].prefix(Self.batchMax)) {
+                try? await router.perform(AnnounceCancellation(id: $0, order: order), on: $0)
+            }
+        }
+        try Task.checkCancellation()
+        return next
     }
 
     /// Waits until no run is moving and all clusters respond.

@@ -67,7 +67,10 @@ struct RunningBulk: RunningFeature, BulkCalls {
         attributes["bulk.build"] = request.target?.build.map(Self.shortened)
         if !principal.isEmpty { attributes["bulk.principal"] = Self.shortened(principal) }
         var state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
-        if router.core.featureLevel.agreed >= FeatureLevel.release4 { await arrangeForQueues(&state) }
+        if router.core.featureLevel.agreed >= FeatureLevel.release4 {
+            await arrangeForQueues(&state)
+            if order.action == .cancel { state.announces = true }
+        }
         var isNew = false
         do {
             isNew = try await !router.start(

@@ -41,7 +41,8 @@ extension NodeGroupAccess: OutboxAccess {
         case .closeChild(let policy):
             let request = CloseChild(
                 id: id, parent: delivery.runID, policy: policy, sparesSlot: delivery.sparesSlot ? true : nil,
-                hasTimedOut: delivery.hasTimedOut ? true : nil)
+                hasTimedOut: delivery.hasTimedOut ? true : nil,
+                sparesCleanup: delivery.sparesCleanup && core.featureLevel.agreed >= FeatureLevel.release4 ? true : nil)
             guard try await router.perform(request, on: id).isSpared != true else {
                 throw WorkflowError(.unavailable, "the child keeps its slot until its queued siblings have ended")
             }

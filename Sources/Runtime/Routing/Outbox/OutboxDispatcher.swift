@@ -21,6 +21,8 @@ package struct OutboxDelivery: Sendable {
     var sparesSlot = false
     /// Whether a timeout has ended the sender.
     var hasTimedOut = false
+    /// Whether the sender has ended, and not because an operator terminated it.
+    var sparesCleanup = false
 
     package var address: RunAddress { RunAddress(workflowID: from.workflowID.text, runID: runID) }
 }
@@ -295,6 +297,8 @@ extension OutboxDelivery {
     fileprivate init(_ run: Run, _ key: RunKey, _ number: UInt64, _ message: OutboxMessage) {
         self.init(from: key, runID: run.runID, execution: run.execution, number: number, message: message)
         (trace, hasTimedOut) = (run.span, run.isStoppedByTimeout)
+        let isEndedByEngine = hasTimedOut || run.hasUnfinishedCleanup || run.relations?.isClosedByParent == true
+        sparesCleanup = message.followsParentsEnd && (run.status != .terminated || isEndedByEngine)
         sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }

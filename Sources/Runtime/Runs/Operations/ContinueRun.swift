@@ -140,6 +140,7 @@ extension WorkflowState {
         if !former.hasAnsweredCancellation, former.status != .cancelled { next.cancellation = former.cancellation }
         if context.featureLevel >= FeatureLevel.release4 {
             next.formerCancellationAt = former.cancellation?.requestedAt ?? former.formerCancellationAt
+            next.expectsCancellation = former.expectsCancellation && former.cancellation == nil
         }
         keep(&former, as: formerID, of: key, context)
         restore(next, for: key)

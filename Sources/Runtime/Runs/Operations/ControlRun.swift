@@ -11,6 +11,8 @@ extension WorkflowOperation {
         package var reason: String
         /// With `resume`, from `FeatureLevel.release4` on: the differences between code and history are intended.
         package var accepts: Bool
+        /// With `cancel`, from `FeatureLevel.release4` on: it only sets `Run.expectsCancellation`.
+        package var isAnnouncement = false
 
         package init(workflowID: String, action: WorkflowAction, reason: String, accepts: Bool = false) {
             (self.workflowID, self.action, self.reason, self.accepts) = (workflowID, action, reason, accepts)
@@ -31,23 +33,26 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         writer.varint(2, UInt64(action.rawValue))
         writer.string(3, reason)
         writer.bool(4, accepts)
+        writer.bool(5, isAnnouncement)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var (workflowID, reason) = ("", "")
         var action: WorkflowAction?
-        var accepts = false
+        var (accepts, isAnnouncement) = (false, false)
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
             case 2: action = UInt8(exactly: try reader.varint()).flatMap(WorkflowAction.init(rawValue:))
             case 3: reason = try reader.string()
             case 4: accepts = try reader.bool()
+            case 5: isAnnouncement = try reader.bool()
             default: throw reader.unknownField(in: "controlRun")
             }
         }
         guard let action else { throw WireError(.invalidValue, "an action on a run that this version does not know") }
         self.init(workflowID: workflowID, action: action, reason: reason, accepts: accepts)
+        self.isAnnouncement = isAnnouncement
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -59,6 +64,11 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
                 .staleOwner, "run \(run.runID) is in epoch \(run.epoch), the command came from \(context.ownerEpoch)")
         }
         let key = RunKey(context.namespace, workflowID)
+        if isAnnouncement {
+            guard state.runs.outline(key) != nil else { throw state.absence(of: key) }
+            state.transition(key) { $0.expectsCancellation = true }
+            return OperationResult()
+        }
         if accepts, action == .resume, state.runs.read(key, { $0.isPausedForDifference }) == true {
             state.update(key) { $0.acceptHistory(byOperator: true, context) }
         }

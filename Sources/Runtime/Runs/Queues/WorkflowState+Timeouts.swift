@@ -37,6 +37,16 @@ extension WorkflowState {
         }
     }
 
+    /// A child with the same timeout as its parent is due a moment later, because it has started later.
+    /// - Returns: whether the run has now timed out.
+    mutating func fireImminentTimeout(of key: RunKey, _ context: ApplyContext) -> Bool {
+        guard let gate = gate(of: key), gate.phase == .admitted, gate.dueAt != 0,
+            gate.dueAt <= timeoutClock.deadline(after: 2_000_000_000, context)
+        else { return false }
+        fireTimeout(of: key, gate, context)
+        return true
+    }
+
     private func isKeptFromCleanup(_ key: RunKey, _ gate: RunGate, _ context: ApplyContext) -> Bool {
         if timeoutClock.deadline(after: 0, context) - gate.dueAt > Self.latenessMax { return true }
         return runs.read(key) { run in

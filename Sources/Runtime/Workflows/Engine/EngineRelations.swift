@@ -11,9 +11,17 @@ extension WorkflowEngine {
         try await proposing(.reportEnd(parent, child: child, outcome))
     }
 
-    package func closeChild(_ id: String, of parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool) async throws
-    {
-        try await proposing(.closeChild(workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut))
+    package func closeChild(
+        _ id: String, of parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool, sparesCleanup: Bool
+    ) async throws {
+        try await proposing(
+            .closeChild(workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut, sparesCleanup: sparesCleanup))
+    }
+
+    package func announceCancellation(of id: String) async throws {
+        var control = WorkflowOperation.ControlRun(workflowID: id, action: .cancel, reason: "")
+        control.isAnnouncement = true
+        _ = try await apply(.controlRun(control), to: id)
     }
 
     /// - Throws: `WorkflowError` with `unavailable` while the child is still cleaning up after its cancellation.

@@ -23,6 +23,7 @@ extension LinkBytes {
         // Older workers refuse these fields.
         (run.tenure, run.wakeAt) = (0, 0)
         (run.gate, run.successor) = (nil, nil)
+        run.forgetCancellationNotes()
         (run.lease, run.build, run.hasOutdatedExecution) = (nil, nil, false)
         self.init(TransferredRun(key: key, run: run).encoded)
     }

@@ -10,12 +10,18 @@ extension RelationOperation {
         package var policy: ParentClosePolicy
         /// Whether a timeout has ended the parent. From `FeatureLevel.release4` on.
         var hasTimedOut: Bool
+        /// Whether a cancelled child may finish. From `FeatureLevel.release4` on.
+        var sparesCleanup: Bool
     }
 
     package static func closeChild(
-        workflowID: String, parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool = false
+        workflowID: String, parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool = false,
+        sparesCleanup: Bool = false
     ) -> RelationOperation {
-        .closeChild(CloseChild(workflowID: workflowID, parent: parent, policy: policy, hasTimedOut: hasTimedOut))
+        .closeChild(
+            CloseChild(
+                workflowID: workflowID, parent: parent, policy: policy, hasTimedOut: hasTimedOut,
+                sparesCleanup: sparesCleanup))
     }
 }
 
@@ -27,6 +33,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         writer.write(RunAddress(workflowID: workflowID, runID: parent))
         writer.varint(3, UInt64(policy.rawValue))
         writer.bool(11, hasTimedOut)
+        writer.bool(12, sparesCleanup)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -36,7 +43,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         }
         self.init(
             workflowID: fields.address.workflowID, parent: fields.address.runID, policy: policy,
-            hasTimedOut: fields.hasTimedOut)
+            hasTimedOut: fields.hasTimedOut, sparesCleanup: fields.sparesCleanup)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -47,10 +54,18 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         }
         // Its grace period ends it, and it may be compensating.
         if run.isTimedOut { return OperationResult(wasDone: true) }
+        let reason = "its parent has ended"
+        if sparesCleanup, policy != .abandon {
+            if run.cancellation != nil || run.expectsCancellation {
+                return try state.control(workflowID, .cancel, reason: reason, context)
+            }
+            if hasTimedOut, policy == .terminate, state.fireImminentTimeout(of: key, context) {
+                return OperationResult()
+            }
+        }
         if hasTimedOut, policy != .abandon, run.cancellation == nil {
             state.update(key) { $0.isClosedByParentsTimeout = true }
         }
-        let reason = "its parent has ended"
         if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.release3 {
             state.update(key) { $0.withRelations { $0.isClosedByParent = true } }
         }

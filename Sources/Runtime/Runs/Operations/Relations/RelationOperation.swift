@@ -54,6 +54,7 @@ struct RelationFields {
     private(set) var value: [UInt8]?
     private(set) var isFailure = false
     private(set) var hasTimedOut = false
+    private(set) var sparesCleanup = false
     private(set) var child = StepKey("", 0)
     private(set) var parent: RunRelations.Parent?
 
@@ -79,6 +80,7 @@ struct RelationFields {
                 var inner = try reader.message()
                 parent = try RunRelations.Parent(from: &inner)
             case 11: hasTimedOut = try reader.bool()
+            case 12: sparesCleanup = try reader.bool()
             default: throw reader.unknownField(in: "\(operation)")
             }
         }
