@@ -101,7 +101,11 @@ extension WorkflowState {
                 cancelUnstarted(key, request)
                 break
             }
-            transition(key) { $0.cancellation = request }
+            transition(key) { run in
+                run.cancellation = request
+                guard context.featureLevel >= FeatureLevel.release4, run.gate?.phase == .delayed else { return }
+                run.gate?.dueAt = context.time
+            }
             wake(key, at: context.time)
         case (.terminate, .running), (.terminate, .parked), (.terminate, .paused):
             transition(key) { run in
