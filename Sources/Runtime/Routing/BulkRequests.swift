@@ -38,7 +38,14 @@ package struct ActOnRun: RunRequest {
         case .terminate: try await engine.control(id, .terminate, reason: order.reason)
         case .pause: try await engine.control(id, .pause, reason: order.reason)
         case .resume: _ = try await engine.control(id, .resume, reason: order.reason, accepts: order.accepts == true)
-        case .retry: try await engine.control(id, .retry, reason: order.reason)
+        case .retry:
+            do {
+                try await engine.control(id, .retry, reason: order.reason)
+            } catch let error as WorkflowError where error.code == .wrongState {
+                // The retry of its parent may have reopened it since the check.
+                guard try await verdict(engine) == .alreadyDone else { throw error }
+                return .alreadyDone
+            }
         case .prune: try await engine.prune(id)
         case .signal:
             guard let signal = order.signal else { throw WorkflowError(.invalidInput, "the signal is missing") }
