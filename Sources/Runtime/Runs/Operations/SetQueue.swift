@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
 
@@ -53,7 +54,7 @@ extension WorkflowOperation.SetQueue: ReplicatedOperation {
             throw Refused(.conflict, "a workflow has the ID '\(key.workflowID)', which the queue needs")
         }
         if let limits {
-            record.set(limits, at: context.time)
+            record.set(limits, at: context.time, remembersRate: context.featureLevel >= FeatureLevel.release4)
             state.transition(key) { $0.queueRecord = record }
             return OperationResult()
         }

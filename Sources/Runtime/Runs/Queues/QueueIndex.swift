@@ -166,7 +166,8 @@ package struct QueueLine: Sendable {
         (place.key, place.rank) = (gate.key, -Int64(gate.priority))
         guard gate.phase == .waiting, run.status == .running else { return }
         changeKey(gate.key, by: step, (place, gate.turn))
-        ages.change(Turn(time: max(gate.ticket, gate.dueAt), sequence: run.sequence), to: (), by: step)
+        let since = gate.keepsTurn && !gate.hasRun ? gate.ticket : max(gate.ticket, gate.dueAt)
+        ages.change(Turn(time: since, sequence: run.sequence), to: (), by: step)
     }
 
     /// - Parameter waiter: nil changes the number of the key's slots.

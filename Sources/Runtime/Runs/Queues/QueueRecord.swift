@@ -36,8 +36,10 @@ struct QueueRecord: Hashable, Sendable {
         nextStartAt = Int64(clamping: limiter.next.nanoseconds)
     }
 
-    mutating func set(_ new: WorkflowQueueLimits, at time: Int64) {
+    mutating func set(_ new: WorkflowQueueLimits, at time: Int64, remembersRate: Bool = false) {
         limits = new
+        // A stopped queue may get its rate back.
+        if remembersRate, new.concurrency == 0, new.rate == nil { return }
         // A higher rate must not wait out the interval of the old one.
         nextStartAt = new.rate.map { min(nextStartAt, time + $0.period.clampedNanoseconds / Int64($0.count) + 1) } ?? 0
     }
