@@ -93,6 +93,8 @@ struct CheckCompensation: RunRequest {
 
     struct Reply: Codable, Sendable {
         var hasCompensated: Bool
+        /// Whether the run has completed after the child's failure.
+        var hasHandled: Bool?
         /// Nil unless the run has ended without success, and has not abandoned the child.
         var parent: RunRelations.Parent?
     }
@@ -104,18 +106,22 @@ struct CheckCompensation: RunRequest {
         let hasFailed = run.status.isFinished && run.status != .completed
         return Reply(
             hasCompensated: link.map(run.hasCompensated) == true,
+            hasHandled: isRelated == true && run.status == .completed
+                && link.flatMap { run.steps[ChildKey.end(of: $0.child)] } != nil,
             parent: isRelated != false && hasFailed ? run.relations?.parent : nil)
     }
 }
 
 extension WorkflowRouter {
     /// Returns the ancestor that has compensated for a failed run, if one has and is still retained.
-    package func compensatedAncestor(of id: String) async throws -> String? {
+    /// - Parameter ifHandled: gets an ancestor that has completed despite the failure.
+    package func compensatedAncestor(of id: String, ifHandled: (String) -> Void) async throws -> String? {
         var request = CheckCompensation(id: id)
         do {
             while true {
                 let reply = try await perform(request, on: request.id)
                 if reply.hasCompensated { return request.id }
+                if reply.hasHandled == true { ifHandled(request.id) }
                 guard let parent = reply.parent, !InternalID.isInternal(parent.workflowID) else { return nil }
                 request = CheckCompensation(id: parent.workflowID, link: parent)
             }

@@ -290,8 +290,13 @@ private struct BulkRunner {
             let message = "its parent '\(parent)' may have handled the timeout; retry the parent, or this run by its ID"
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         }
+        func warn(of ancestor: String) {
+            context.logger.warning("retrying '\(target.id)', although '\(ancestor)' has completed without it")
+        }
         do {
-            if target.checksAncestors == true, let ancestor = try await router.compensatedAncestor(of: target.id) {
+            if target.checksAncestors == true,
+                let ancestor = try await router.compensatedAncestor(of: target.id, ifHandled: warn)
+            {
                 let message = "'\(ancestor)' has compensated for it; fork that run, or retry this one by its ID"
                 return .refused(BulkOperation.Failure(id: target.id, message: message))
             }
