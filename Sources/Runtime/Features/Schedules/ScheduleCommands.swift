@@ -152,6 +152,14 @@ package enum ScheduleCommands {
             }
             body[member] = .integer(seconds)
         }
+        let overlap = options.string("overlap")
+        if overlap == "cancel" || overlap == "allow" && options.string("debounce-max") == nil,
+            let every = options.string("every").flatMap({ DurationText.wholeSeconds($0) }),
+            let debounce = options.string("debounce").flatMap({ DurationText.wholeSeconds($0) }), debounce >= every
+        {
+            Terminal.writeLine(
+                "warning: --debounce is at least --every, so each run is cancelled before it starts", to: .error)
+        }
         if let version = try options.number("version", in: 1...UInt32.max) {
             body["version"] = .integer(Int64(version))
         }
