@@ -53,4 +53,27 @@ struct BulkRetryTests {
             #expect(operation.done + operation.failures.count == 6)
         }
     }
+
+    @Test("a bulk retry skips the runs that something else has just reopened")
+    func reopened() async throws {
+        let isDown = Lock(true)
+        let leaf = Workflow<Int, Int>("leaf", version: 1) { _, context in
+            try await context.step("work") { _ in if isDown.withLock({ $0 }) { throw QueueSamples.Refusal() } }
+            return 0
+        }
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            try await context.child(leaf, input: 0).result()
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [parent, leaf]) { simulation in
+            let node = try simulation.node(1)
+            for number in 0..<12 { try await node.start(parent, id: "p\(number)", input: 0) }
+            await simulation.advance(by: .seconds(2))
+            isDown.withLock { $0 = false }
+            let request = BulkRequest(.retry, WorkflowFilter())
+            async let other = node.bulk.start(request)
+            for id in try await [node.bulk.start(request).id, other.id] {
+                #expect(try await node.bulk.wait(for: id).failures.isEmpty)
+            }
+        }
+    }
 }

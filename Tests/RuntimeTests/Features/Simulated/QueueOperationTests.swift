@@ -396,6 +396,31 @@ struct QueueOperationTests {
             }
         }
     }
+
+    @Test("stopping a queue and restoring its rate allows no early start")
+    func restoredRate() async throws {
+        try await Samples.run { _, node in
+            try await node.setQueue("q", .init(rate: .init("1/m")))
+            for id in ["a", "b"] { try await node.enqueue(id) }
+            try await node.setQueue("q", .init(concurrency: 0))
+            try await node.setQueue("q", .init(rate: .init("1/m")))
+            #expect(try await node.admitted() == ["a"])
+        }
+    }
+
+    @Test("a debounced run takes over the age of the waiting run that it supersedes")
+    func debouncedAge() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init(concurrency: 0))
+            for id in ["a", "b"] {
+                try await node.start(
+                    Samples.quick, id: id, input: 0, options: .init(queue: "q", key: "k", debounce: .seconds(1)))
+                await simulation.advance(by: .seconds(10))
+            }
+            let queues: [QueueHealth]? = try await node.facts(maxAge: .zero).workflowQueues
+            #expect(queues?.first?.oldestSeconds == 20)
+        }
+    }
 }
 
 extension Node {

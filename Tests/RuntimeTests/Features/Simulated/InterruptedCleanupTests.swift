@@ -1,0 +1,176 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFeatures
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Cleanup that is interrupted", .timeLimit(.minutes(5)))
+struct InterruptedCleanupTests {
+    private typealias Samples = QueueSamples
+    private static let options = StartOptions(timeout: .seconds(5), gracePeriod: .seconds(30))
+    private let effects = Notes()
+
+    private func payment(refund: @escaping @Sendable (StepContext) async throws -> Void) -> Workflow<Int, Int> {
+        Workflow("payment", version: 1) { [effects] _, context in
+            try await context.compensating { scope in
+                try await context.step("charge") { _ in effects.add("charge") }
+                scope.undo("refund") { step in
+                    try await refund(step)
+                    effects.add("refund")
+                }
+                return try await context.receive(Samples.go)
+            }
+        }
+    }
+
+    @Test(
+        "one retry of a parent redoes the failures of children that it terminated in their cleanup",
+        arguments: [false, true])
+    func failedChildren(staysDown: Bool) async throws {
+        let isDown = Lock(true)
+        let child = Workflow<Int, Int>("inner", version: 1) { [effects] seconds, context in
+            _ = try? await context.step("handled") { _ -> Int in
+                effects.add("handled")
+                throw Samples.Refusal()
+            }
+            do {
+                try await context.step("ship") { _ in if isDown.withLock({ $0 }) { throw Samples.Refusal() } }
+            } catch {
+                try await context.step("tidy") { try await $0.clock.sleep(for: .seconds(seconds)) }
+                throw error
+            }
+            return seconds
+        }
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            let slow = try await context.child(child, id: "slow", input: 5)
+            return try await context.child(child, id: "fast", input: 1).result() + slow.result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, child]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(10))
+            try #require(try await node.describe("slow").info.status == .terminated)
+            isDown.withLock { $0 = staysDown }
+            try await node.control("p", .retry)
+            await simulation.advance(by: .seconds(20))
+            #expect(try await node.describe("p").info.status == (staysDown ? .failed : .completed))
+        }
+        #expect(effects.lines.count == 2)
+    }
+
+    @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
+    func renewed(interruption: String) async throws {
+        let payment = payment { try await $0.clock.sleep(for: .seconds(25)) }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [payment]) { simulation in
+            try await simulation.node(1).start(payment, id: "r", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(15))
+            if interruption == "hold" {
+                try await simulation.node(1).holdFleet()
+                await simulation.advance(by: .seconds(20))
+                try await simulation.node(1).resumeFleet()
+            } else {
+                simulation.crash(1)
+                await simulation.advance(by: .seconds(interruption == "outage" ? 60 : 1))
+                simulation.restart(1)
+                try await simulation.untilFormed()
+            }
+            await simulation.advance(by: .seconds(40))
+            #expect(try await simulation.node(1).describe("r").info.status == .cancelled)
+        }
+    }
+
+    @Test("repeated interruptions do not extend the grace period forever")
+    func bounded() async throws {
+        let payment = payment { try await $0.clock.sleep(for: .seconds(900)) }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [payment]) { simulation in
+            try await simulation.node(1).start(payment, id: "r", input: 0, options: Self.options)
+            for _ in 0..<15 {
+                await simulation.advance(by: .seconds(10))
+                try await simulation.node(1).holdFleet()
+                try await simulation.node(1).resumeFleet()
+            }
+            let info = try await simulation.node(1).describe("r").info
+            #expect(info.status == .terminated, "\(info.reason ?? "")")
+        }
+    }
+
+    @Test(
+        "cleanup that outlasts its grace period is reported, and can be continued", arguments: [false, true],
+        [false, true])
+    func unfinished(hangs: Bool, isCancelledFirst: Bool) async throws {
+        let isDown = Lock(true)
+        let payment = payment { step in
+            guard isDown.withLock({ $0 }) else { return }
+            if hangs { try await step.clock.sleep(for: .seconds(900)) }
+            throw Samples.Refusal()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [payment.strict()]) { simulation in
+            let node = try simulation.node(1)
+            let options = StartOptions(timeout: .seconds(2), gracePeriod: .seconds(3))
+            try await node.start(payment, id: "r", input: 0, options: options)
+            await simulation.advance(by: .seconds(1))
+            if isCancelledFirst { try await node.control("r", .cancel) }
+            for isLast in [false, true] {
+                await simulation.advance(by: .seconds(10))
+                #expect(try await node.describe("r").info.reason == "timed out after 2s; its cleanup is unfinished")
+                isDown.withLock { $0 = !isLast }
+                try await node.control("r", hangs ? .resume : .retry)
+            }
+            await simulation.advance(by: .seconds(1))
+            #expect(try await node.describe("r").info.status == .cancelled)
+            await Samples.expect(.wrongState) { try await node.control("r", .retry) }
+            await Samples.expect(.wrongState) { try await node.control("r", .resume) }
+        }
+        #expect(effects.lines == ["charge", "refund"])
+    }
+
+    @Test(
+        "a child that is cancelled with its parent compensates, unless an operator terminates the parent",
+        arguments: ["cancel", "bulk", "ids", "timeout", "terminate", "only the parent"])
+    func children(end: String) async throws {
+        let payment = payment { try await $0.clock.sleep(for: .seconds(3)) }
+        let options = end == "timeout" ? Self.options : StartOptions()
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            try await context.sleep(for: .milliseconds(500))
+            return try await context.child(payment, id: "c", input: 0, options: options).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, payment]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0, options: options)
+            await simulation.advance(by: .seconds(2))
+            if end == "cancel" || end == "terminate" {
+                try await node.control("c", .cancel)
+                try await node.control("p", end == "cancel" ? .cancel : .terminate)
+            } else if end != "timeout" {
+                var request = BulkRequest(.cancel, WorkflowFilter(type: end == "only the parent" ? "outer" : nil))
+                (request.rate, request.ids) = (1, end == "ids" ? ["p", "c"] : nil)
+                _ = try await node.bulk.start(request)
+            }
+            await simulation.advance(by: .seconds(15))
+        }
+        #expect(effects.lines.contains("refund") == !["terminate", "only the parent"].contains(end))
+    }
+
+    @Test("a cancellation ends the delay of a retried run")
+    func delayed() async throws {
+        try await Samples.run { simulation, node in
+            try await node.setQueue("q", .init())
+            try await node.enqueue("r")
+            try await node.finish("r", with: -1)
+            try await node.setQueue("q", .init(concurrency: 0))
+            try await node.control("r", .retry)
+            _ = try await node.requeue("r", priority: nil, delay: .seconds(3_600))
+            try await node.setQueue("q", .init())
+            try await node.control("r", .cancel)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.describe("r").info.status.isFinished)
+        }
+    }
+}
