@@ -50,8 +50,8 @@ func Checkpoint(r Recorder, key string, value any) error {
 	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value), &options{})
 }
 
-// CheckpointKeepLast is like Checkpoint, and drops all but the key's last n values. n must be at least 1. Nothing more
-// is dropped once the workflow function has read the key with Latest.
+// CheckpointKeepLast is like Checkpoint, and drops all but the key's last n values. n must be at least 1. Dropping
+// stops at a value that the workflow function has read with Latest.
 func CheckpointKeepLast(r Recorder, key string, value any, n int) error {
 	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value), keepLast(n))
 }

@@ -102,7 +102,7 @@ async def _record(what: str, kind: int, name: str = "", payload: bytes = b"", ke
 async def checkpoint(key: str, value: object, *, keep_last: int | None = None) -> None:
     """Records a value under a key. Clients can read it and the key's earlier values.
 
-    `keep_last` drops all but so many values. Nothing more is dropped once the workflow function has read the key.
+    `keep_last` drops all but so many values. Dropping stops at a value that the workflow function has read.
     """
     if type(value) is dict or (codec := codec_of(value)) is ANY:
         codec = UNDECLARED

@@ -18,6 +18,12 @@ go = flotilla.Signal("go", bool)
 typed = flotilla.Stream("typed", int)
 
 
+@pytest.fixture(autouse=True)
+def info_lines(caplog: pytest.LogCaptureFixture) -> None:
+    """`worker_with` waits for a line of this level."""
+    caplog.set_level(logging.INFO, "flotilla.node")
+
+
 async def record(keep_last: int | None, numbers: range = range(5)) -> None:
     for number in numbers:
         await flotilla.checkpoint("count", number, keep_last=keep_last)
@@ -86,33 +92,31 @@ async def test_a_reader_whose_next_value_was_dropped_gets_invalid_page() -> None
             await anext(events)
 
 
-async def test_the_default_of_the_node_applies_on_a_worker_before_and_after_a_replay(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    caplog.set_level(logging.INFO, "flotilla.node")
+async def test_the_default_of_the_node_applies_on_a_worker_before_and_after_a_replay() -> None:
+    reads: list[int | None] = []
 
     @flotilla.workflow
-    async def counts() -> tuple[int | None, int]:
+    async def counts() -> None:
         await record(None)
         for number in range(8):
             await flotilla.checkpoint("own", number, keep_last=1)
             await flotilla.checkpoint("read", number)
             if number == 3:
-                read = await flotilla.latest("read", int)
+                reads.append(await flotilla.latest("read", int))
         await go.receive()
         await record(None, range(5, 8))
-        return read, flotilla.current_run().execution
 
-    with stock_node("--keep-values", "2") as address:
-        async with worker_with(address, counts) as worker:
+    async with node_with(http="127.0.0.1:0", keep_values=2) as node:
+        assert node.http_address
+        async with worker_with(node.http_address, counts) as worker:
             run = await worker.start(counts)
             await until_waiting(run)
             assert await run.checkpoints("count") == [3, 4]
             await redeploy(run)
             await run.signal(go, True)
-            read, execution = await run.result()
-            assert read == 3
-            assert execution > 1
+            await run.result()
+            assert set(reads) == {3}
+            assert len(reads) > 1
             await assert_keeps(run, [6, 7])
             assert await run.checkpoints("own") == [7]
             assert await run.checkpoints("read") == [3, 4, 5, 6, 7]

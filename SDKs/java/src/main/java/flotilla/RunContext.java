@@ -44,8 +44,8 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
     }
 
     /**
-     * Records a value, and drops all but the key's last {@code count} values, which must be at least 1. Nothing more is
-     * dropped once the workflow function has read the key.
+     * Records a value, and drops all but the key's last {@code count} values, which must be at least 1. Dropping stops
+     * at a value that the workflow function has read.
      */
     public void checkpointKeepLast(String key, Object value, int count) {
         // As an overload of checkpoint, this would capture the calls checkpoint(key, type, 1).
