@@ -11,9 +11,9 @@ const pair = (placeholder) => ({ placeholder, title: placeholder, pattern: "[^=]
 const more = {
   finishedFrom: ["Finished from"],
   finishedBefore: ["Finished before"],
-  parent: ["Parent", { placeholder: "ID" }],
+  parent: ["Parent", { placeholder: "ID", size: 8 }],
   version: ["Version", { pattern: "[0-9]+", title: "a whole number", inputmode: "numeric", size: 3 }],
-  queueKey: ["Queue key"],
+  queueKey: ["Queue key", { size: 8 }],
   attributePrefix: ["Attribute prefix", pair("name=prefix")],
   attributeFrom: ["Attribute at least", pair("name=value")],
   attributeBefore: ["Attribute below", pair("name=value")],
