@@ -195,6 +195,13 @@ def _own_arguments(problem: BaseException, built: tuple[object, ...], kept: dict
     restored = built or tuple(fields.values())[: len(problem.args)]
     if "args" in fields or [*map(id, restored)] == [*map(id, problem.args)] or has_same_json(restored, problem.args):
         return {}
+    # A class with its own message may hide a secret argument on purpose.
+    try:
+        message = str(problem)
+        if not all(str(each) in message or repr(each) in message for each in problem.args):
+            return {}
+    except Exception:
+        return {}
     room = _VALUE_BYTES_MAX - sum(_member_size(name, item) for name, item in kept.items())
     value = _encodable(problem, {"args": problem.args}, max(room, 0))
     return {} if _DROPPED in value else value

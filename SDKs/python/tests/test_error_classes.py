@@ -672,3 +672,19 @@ async def test_the_arguments_of_a_dataclass_do_not_displace_a_field(size, caplog
     error = reworded(Disputed(Decimal(1), "e" * size), "m" * 30_000)
     assert await caught(lambda: error) == [error] * 2
     assert "Disputed.args" in caplog.text
+
+
+@flotilla.error
+@dataclass
+class MaskedCard(Exception):
+    card: str
+
+    def __post_init__(self):
+        self.card = self.card[-4:]
+
+    def __str__(self):
+        return f"card {self.card}"
+
+
+async def test_an_argument_that_a_dataclass_hides_is_not_recorded():
+    assert [each.args for each in await caught(lambda: MaskedCard("4111111111111234"))] == [("1234",)] * 2

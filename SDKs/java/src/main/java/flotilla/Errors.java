@@ -2,6 +2,7 @@ package flotilla;
 
 import java.io.InterruptedIOException;
 import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -190,13 +191,25 @@ final class Errors {
     /** Adds the fields that the type's function does restore. Only other languages read them. */
     private Json withDerived(Json value, ExceptionType<?> type, Throwable error) {
         if (type.hasData) return value;
-        Map<String, Json> fields = Fields.encodable(error, Fields.of(type.type, RuntimeException.class), values).members();
+        List<Field> exposed = Fields.of(type.type, RuntimeException.class).stream().filter(Errors::isExposed).toList();
+        Map<String, Json> fields = Fields.encodable(error, exposed, values).members();
         for (String name : fields.keySet()) {
             if (value.get("$baseFields").members().containsKey(name)) continue;
             Json larger = value.with("$derived", value.get("$derived").with(name, fields.get(name)));
             if (larger.bytes().length <= VALUE_MAX) value = larger;
         }
         return value;
+    }
+
+    /** A private field without a getter may be a secret from the process's environment. */
+    private static boolean isExposed(Field field) {
+        if (!Modifier.isPrivate(field.getModifiers())) return true;
+        for (var method : field.getDeclaringClass().getMethods()) {
+            for (String prefix : List.of("", "get", "is")) {
+                if (method.getName().equalsIgnoreCase(prefix + field.getName())) return true;
+            }
+        }
+        return false;
     }
 
     /** Adds the stored message, if a constructor or getMessage would add its text a second time. */

@@ -12,6 +12,7 @@ class ForeignValueTest {
     private static final class Card extends RuntimeException {
         String reason;
         int code = 402;
+        private final String key = String.valueOf(4711);
 
         Card(String message) {
             super(message);
@@ -68,7 +69,9 @@ class ForeignValueTest {
 
     @Test
     void theFieldsThatAConstructorSetsAreRecordedForOtherLanguages() {
-        assertEquals("402", errors.describe(new Card("no")).get("value").get("$derived").get("code").toString());
+        Json derived = errors.describe(new Card("no")).get("value").get("$derived");
+        assertEquals("402", derived.get("code").toString());
+        assertNull(derived.members().get("key"));
     }
 
     @Test
